@@ -1,7 +1,7 @@
 """Collects what a `DurableEngine` needs from the user's file: flows, schedules and entities.
 
 A file's own flows are registered with the engine. Flows that it only *imports* are a fallback: a
-worker runs their jobs while no engine has them registered.
+worker runs their jobs unless another engine has declared them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from holon_actors.cli.servers.served_flows import (
     loaded_schedules,
 )
 from holon_actors.durable import DurableEngine, Entity, Schedule
-from holon_actors.durable.admin import is_same_flow
+from holon_actors.durable.admin import is_same_flow, job_name_of
 from holon_actors.durable.client import check_can_be_job
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -51,7 +51,8 @@ class DurableFile:
             isinstance(entry, Flow) for entry in listed
         )
         require("holon_jobs", listed, are_flows, "a list of flows")
-        unique = {(flow.meta.name, flow.meta.version, flow.body): flow for flow in (*listed, *jobs)}
+        named = map(_with_job_name, (*listed, *jobs))
+        unique = {(flow.meta.name, flow.meta.version, flow.body): flow for flow in named}
         jobs = list(unique.values())
         schedules = [] if target is None else loaded_schedules(target)
         entities = loaded_entities(target, packages)
@@ -61,7 +62,8 @@ class DurableFile:
         """Add the flows that a worker's modules import or rename, unless a name is ambiguous."""
         own_names = {flow.meta.name for flow in self.flows}
         by_name_and_version: dict[tuple[str, str | None], list[Flow[Any, Any]]] = {}
-        for flow in bound_flows(target, packages):
+        # The name that a flow shares with its variants stands for the original, so that goes first.
+        for flow in sorted(bound_flows(target, packages), key=_is_variant):
             if flow.meta.name not in own_names and _can_be_job(flow):
                 by_name_and_version.setdefault((flow.meta.name, flow.meta.version), []).append(flow)
         imported = []
@@ -104,6 +106,14 @@ def load_durable(target: str | None, packages: Sequence[str] = ()) -> DurableFil
     if not (file.flows or file.imported or file.schedules or file.entities):
         check_can_be_job((flows or bound_flows(target, packages))[0])  # raises the reason
     return file
+
+
+def _is_variant(flow: Flow[Any, Any]) -> bool:
+    return job_name_of(flow) != flow.meta.name
+
+
+def _with_job_name(flow: Flow[Any, Any]) -> Flow[Any, Any]:
+    return flow.with_meta(name=job_name_of(flow)) if _is_variant(flow) else flow
 
 
 def _can_be_job(flow: Flow[Any, Any]) -> bool:

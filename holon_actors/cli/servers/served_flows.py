@@ -188,6 +188,8 @@ def flows_of_worker(
             if not (has_store and bound_flows(None, [package])):
                 raise
     warn_of_skipped_modules(packages)
+    if has_store:
+        return flows  # `DurableFile` removes duplicates, after it has named the variants of flows.
     # The file may be a module of one of the packages, so a flow may have been found twice.
     unique = {(flow.meta.name, flow.meta.version, flow.body): flow for flow in flows}
     return list(unique.values())

@@ -30,6 +30,14 @@ if TYPE_CHECKING:
 _CHECK_S = 0.1
 # The last jobs of a process get this long to finish. The next process runs their further steps.
 _LAST_JOBS_S = 5.0
+_NAMES_SHOWN = 20  # The first line names at most this many flows. With `--json` it has all.
+
+
+def _listing(names: list[str]) -> str:
+    shown = ", ".join(names[:_NAMES_SHOWN])
+    if len(names) <= _NAMES_SHOWN:
+        return shown
+    return f"{shown} and {len(names) - _NAMES_SHOWN} more"
 
 
 class StoreWorker(Lifecycle):
@@ -100,13 +108,13 @@ class StoreWorker(Lifecycle):
         system = self._system
         store = self._connection.store.name
         names = sorted({name for name, _ in registry.flow_versions})
-        text = f"{system.name} runs {', '.join(names) or 'no flows'} from the store {store}"
+        text = f"{system.name} runs {_listing(names) or 'no flows'} from the store {store}"
         address = None
         if system.endpoint is not None:
             address = endpoint_url(system.endpoint)
             text += f" at {address}"
         if registry.imported:
-            text += f"; imported: {', '.join(sorted(registry.imported))}"
+            text += f"; imported: {_listing(sorted(registry.imported))}"
         entities = sorted(self.engine._entities.types)
         if entities:
             text += f"; entities: {', '.join(entities)}"
@@ -114,7 +122,12 @@ class StoreWorker(Lifecycle):
             text += f"; schedules: {', '.join(self._schedules)}"
         for name, labels in sorted(registry.missing_labels.items()):
             text += f"; {name} requires --label {','.join(labels)}"
+        runner = self.engine._runner
+        engine_id = None if runner is None else runner.leases.engine_id
+        if engine_id is not None:
+            text += f"; engine {engine_id}"
         fields: dict[str, Any] = {
+            "engine": engine_id,
             "worker": system.name,
             "address": address,
             "flows": names,

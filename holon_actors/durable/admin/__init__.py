@@ -47,5 +47,6 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.durable.entities import JsonMessage as JsonMessage
     from holon_actors.durable.entities import allow_classes_of as allow_classes_of
     from holon_actors.durable.replay import is_same_flow as is_same_flow
+    from holon_actors.durable.replay import job_name_of as job_name_of
 else:
     __getattr__, __dir__ = on_first_use(__name__)

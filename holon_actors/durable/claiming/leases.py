@@ -34,6 +34,7 @@ import psutil
 
 from holon_actors import __version__
 from holon_actors.actors.system import is_simulated
+from holon_actors.durable.claiming.declarations import Declarations, declaration_rows
 from holon_actors.durable.claiming.lease_keeper import LeaseKeeper
 from holon_actors.durable.claiming.lease_keeper_main import OUTAGE
 from holon_actors.durable.claiming.plan import SMALL_FLEET, Rotation
@@ -94,6 +95,7 @@ class Leases:
         # The names of the steps that have finished since the last renewal, for the warning.
         self.finished_steps: set[str] = set()
         self._registry = registry
+        self._declarations = Declarations(connection, registry)
         self._on_acquired = on_acquired
         self._on_expired = on_expired
         self._running_steps = running_steps
@@ -220,7 +222,7 @@ class Leases:
         """
         if self._change is None and len(self.holders) <= SMALL_FLEET:
             return write
-        return write._replace(puts=[(keys.LEASES_CHANGED, pack(write.stamp))])
+        return write._replace(puts=[*write.puts, (keys.LEASES_CHANGED, pack(write.stamp))])
 
     def _note_expiry(self) -> None:
         """Note that another engine has deleted this engine's lease."""
@@ -258,6 +260,9 @@ class Leases:
         registry = self._registry
         connection = self._connection
         self._started_at = self._started_at or connection.ordered(connection.in_seconds(0))
+        capabilities = self.capabilities | {Peers.FALLBACKS: registry.fallback_names}
+        if registry.declared_elsewhere:
+            capabilities[Peers.LEFT_TO_OTHERS] = sorted(registry.declared_elsewhere)
         return Lease(
             engine=self.engine_id,
             started_at=self._started_at,
@@ -267,7 +272,7 @@ class Leases:
             flows=registry.flow_versions,
             labels=sorted(registry.labels),
             missing_labels=[[name, labels] for name, labels in registry.missing_labels.items()],
-            capabilities=self.capabilities | {Peers.FALLBACKS: registry.fallback_names},
+            capabilities=capabilities,
         )
 
     async def release(self) -> None:
@@ -277,8 +282,14 @@ class Leases:
             (row,) = await self._connection.foreground.get([key])
             if row is None:
                 return
-            deletion = Write(key, row.stamp, self._connection.new_row_version(), None)
-            await self._connection.foreground.write(self._with_change(deletion))
+            await self._connection.foreground.write(self._deletion_of(row))
+
+    def _deletion_of(self, row: Row) -> Write:
+        """Return the write that deletes a lease, and records which flows it has declared."""
+        connection = self._connection
+        declarations = declaration_rows(Lease.of(row.value), connection.now())
+        deletion = Write(row.key, row.stamp, connection.new_row_version(), None, declarations)
+        return self._with_change(deletion)
 
     # --- the others ---
 
@@ -372,6 +383,10 @@ class Leases:
             self._connection.watch(_STALE_READS)
 
         dead = [(row, lease) for row, lease in leases if self._is_dead(lease, now)]
+        if self._registry.imported:
+            # This comes before `peers` changes, or the flows of an engine that has just stopped
+            # would be free for a moment.
+            await self._update_declarations([lease for _, lease in dead], now)
         if dead or len(self.peers.leases) != len(rows) or previous.keys() != self._decoded.keys():
             self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)
             equals = self.peers.equals_of(self.engine_id)
@@ -386,13 +401,18 @@ class Leases:
             self.renew_soon()
 
         for row, lease in dead:
-            write = Write(row.key, row.stamp, self._connection.new_row_version(), None)
-            if await self._connection.write(self._with_change(write)):
+            if await self._connection.write(self._deletion_of(row)):
                 self.holders.remove(lease.engine)
                 _log.warning("engine %s is gone: its work is taken over", engine_in_words(lease))
         if dead or not {*previous_holders} <= {*self.holders}:
             self.expect_orphans()
         return bool(dead)
+
+    async def _update_declarations(self, dead: list[Lease], now: float) -> None:
+        present = {lease.engine for lease in self._decoded.values()}
+        stopped = [lease for lease in self.peers.leases if lease.engine not in present]
+        if await self._declarations.update([*dead, *stopped], now):
+            self.renew_soon()
 
     def _has_exited(self, lease: Lease) -> bool:
         """Return True if an engine ran on this machine, and its process is known to have exited."""

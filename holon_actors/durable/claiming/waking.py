@@ -420,8 +420,8 @@ class UnknownChildren:
             if now - since >= _WARN_AFTER_S:
                 self._warned.add(head.flow)
                 _log.warning(
-                    "jobs such as %r stay queued: %s. Start a worker that imports the flow (with"
-                    " Django, in a tasks.py) and has its labels or queue, or list it in"
+                    "jobs such as %r stay queued: %s. Start a worker with the flow's file (with"
+                    " Django, a tasks.py) and its labels or queue, or list it in"
                     " `holon_jobs = [...]` in a served file, or in DurableEngine(flows=...)",
                     head.id,
                     reason,

@@ -30,7 +30,7 @@ from holon_actors.durable.client.drivers import open_driver
 from holon_actors.durable.client.job_lists import JobFilter
 from holon_actors.durable.codec import encode_input, value_digest, values
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.replay import Registry, compiled
+from holon_actors.durable.replay import Registry, compiled, job_name_of
 from holon_actors.durable.rows import (
     Head,
     JobInput,
@@ -46,7 +46,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.flows.running import current_caller
+from holon_actors.flows.running import current_caller, current_origin
 from holon_actors.jobs import STATUSES
 from holon_actors.runtime.execution import PriorityLevel, level_of
 from holon_actors.serving.catalog import Catalog, module_of
@@ -371,7 +371,7 @@ def flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None,
         return None, target
     flow = target if isinstance(target, Flow) else Catalog().add(name, target).flow
     if name is None:
-        name = flow.meta.name
+        name = job_name_of(flow)
         if name in (flow.body.kind, "<lambda>"):
             Catalog([flow])  # raises `NameNeeded`
     check_can_be_job(flow)
@@ -394,6 +394,7 @@ def _of_this_call(head: Head, value: bytes, module: str | None) -> NewJob:
 def child_job(parent: Head, job_id: str, flow: Flow[Any, Any], value: Any, now: float) -> NewJob:
     """Return a child job. Raises `CodecError`."""
     job = new_job(job_id, child_nonce(parent, job_id), flow, value, is_valid=True)
+    job.given.record = current_origin.get().record
     job.set_parent(parent)
     job.schedule(now)
     return job
@@ -611,7 +612,7 @@ def name_of(setting: str, flow: object, registry: Registry) -> str:
         return str.__str__(flow)
     require(setting, flow, callable(flow), "a flow or the name of one")
     as_flow = to_flow(flow)
-    return registry.registered_name(as_flow) or str(as_flow.meta.name)
+    return registry.registered_name(as_flow) or str(job_name_of(as_flow))
 
 
 def _check_names(where: str, names: Iterable[str], typed_dict: type) -> None:

@@ -10,6 +10,7 @@ Start with `program`, which ties the parts together, and `matching`, which pairs
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.replay.same_flows import defines_another, is_same_flow
+from holon_actors.durable.replay.variants import job_name_of
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ __all__ = [
     "is_running_job_code",
     "is_same_flow",
     "is_submission",
+    "job_name_of",
     "mark_as_message",
     "pause_for",
     "single_step_of",

@@ -6,7 +6,8 @@ rejects two different flows that would share them. An engine knows flows in thre
 - *Registered* flows were passed to the engine, and are announced in its lease.
 - *Fallbacks* are flows that registered ones start as children. The engine runs their jobs only
   while no engine has them registered.
-- *Imported* flows were found in a worker's modules. They are fallbacks of the lowest rank.
+- *Imported* flows were found in a worker's modules, or are `variants` of its flows. They are
+  fallbacks of the lowest rank, and do not run if an engine that has stopped had them registered.
 
 In each case the engine runs a flow only if it has the labels that the flow requires.
 
@@ -23,6 +24,7 @@ from typing import Any
 from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.replay.same_flows import have_one_source, implements, is_same_flow
+from holon_actors.durable.replay.variants import job_name_of, variants_of, warn_of_unnamed_variant
 from holon_actors.durable.rows import Head, Peers, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -65,6 +67,9 @@ class Registry:
         self._runnable_names: tuple[str, ...] | None = None
         self._fallbacks: dict[str, dict[str | None, AnyFlow]] = {}
         self.imported: dict[str, dict[str | None, AnyFlow]] = {}
+        # The imported flows that are left to engines which have stopped. A new one is in here until
+        # the store was read: see `claiming/declarations.py`.
+        self.declared_elsewhere: set[str] = set()
         # Registered flows and fallbacks, including those that the engine lacks labels for.
         self._known: dict[tuple[str, str | None], AnyFlow] = {}
         # The first flow of each name and version that a job has started as a child.
@@ -112,6 +117,11 @@ class Registry:
         for served in self.catalog:
             if served.flow is flow:
                 return served.name
+        variant_name = job_name_of(flow)
+        if variant_name != flow.meta.name:
+            if self.is_unknown(variant_name):
+                self.add(variant_name, flow)
+            return variant_name
         if flow._is_function:
             for served in self.catalog:
                 is_copy = (
@@ -142,8 +152,10 @@ class Registry:
         return required <= self.labels
 
     def find_fallbacks(self) -> None:
-        """Add the flows that the code of the registered ones may start as children."""
+        """Add the variants of the registered flows, and their possible children."""
         pending = [served.flow for served in self.catalog]
+        for flow in pending:
+            self._add_variants(flow)
         visited = set()
         while pending:
             for stage in stages_of(pending.pop()):
@@ -161,7 +173,7 @@ class Registry:
 
     def add_fallback(self, flow: AnyFlow) -> None:
         """Run jobs of a flow while no engine has it registered."""
-        name = flow.meta.name
+        name = job_name_of(flow)
         version = flow.meta.version
         first = self._known.setdefault((name, version), flow)
         if self._may_run(first):
@@ -169,14 +181,27 @@ class Registry:
 
     def add_imported(self, flow: AnyFlow) -> None:
         """Like `add_fallback`, but the name stays free for any other flow."""
-        if self._may_run(flow) and self.is_unknown(flow.meta.name):
-            values.allow_flow(flow)
-            self.imported.setdefault(flow.meta.name, {})[flow.meta.version] = flow
+        self._import_as(flow.meta.name, flow)
+        self._add_variants(flow)
+
+    def _add_variants(self, flow: AnyFlow) -> None:
+        for name, variant in variants_of(flow).items():
+            self._import_as(name, variant)
+
+    def _import_as(self, name: str, flow: AnyFlow) -> None:
+        if not self._may_run(flow) or not self.is_unknown(name):
+            return
+        values.allow_flow(flow)
+        if name not in self.imported and not self.is_in_test:
+            self.declared_elsewhere.add(name)
+        self.imported.setdefault(name, {})[flow.meta.version] = flow
 
     @property
     def fallback_names(self) -> list[str]:
         """The flows that the engine runs only while no engine has them registered."""
-        return [name for name in self._fallbacks | self.imported if name not in self._runnable]
+        imported = [name for name in self.imported if name not in self.declared_elsewhere]
+        names = dict.fromkeys([*self._fallbacks, *imported])
+        return [name for name in names if name not in self._runnable]
 
     def check_child(self, flow: AnyFlow) -> None:
         """Raise `ConfigError` if a child job of `flow` would run another flow of the same name."""
@@ -233,6 +258,7 @@ class Registry:
         name = self.registered_name(as_flow)
         if name is None:
             self._check_name(as_flow)
+            warn_of_unnamed_variant(as_flow)
         return name
 
     def flow_of(self, head: Head, peers: Peers) -> AnyFlow | None:
@@ -253,7 +279,9 @@ class Registry:
 
     def _fallback_for(self, name: str, version: bytes) -> AnyFlow | None:
         """Return the fallback or imported flow with this version, or else any with this name."""
-        versions = self.imported.get(name, {}) | self._fallbacks.get(name, {})
+        versions = self._fallbacks.get(name, {})
+        if name not in self.declared_elsewhere:
+            versions = self.imported.get(name, {}) | versions
         for candidate, flow in versions.items():
             if keys.version(candidate, is_any=False) == version:
                 return flow

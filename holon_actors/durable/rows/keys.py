@@ -27,6 +27,7 @@ first byte shows what a row is for:
     g STEP NUMBER                     the slots of `global_concurrency`
     v d LIMIT SIZE | v r STEP         demands for global limits, and the state of `global_rate`
     v s FLOW | v p FLOW               the flows that take secrets, and those that are suspended
+    v f FLOW                          the flows of engines that have stopped, see `declarations`
     i TIME ... | v b | v t            calls from applications' transactions, see `staged_rows`
     c NAME                            the schedules that engines declare
     r NAME | y ...                    stored schedules, see `schedule_rows`
@@ -49,6 +50,7 @@ from holon_actors.storage.store import Range
 
 BACKLOGS = b"b"
 CHANGED = b"p"
+DECLARED_FLOWS = b"vf"
 EXPIRIES = b"x"
 IN_PROGRESS = b"f"
 KEY_QUEUES = b"k"

@@ -21,6 +21,7 @@ class Peers:
     # The names of entries in `Lease.capabilities`. An engine of 0.3.0 has none of them.
     RETENTION = "retention"  # The engine's retention, in seconds.
     FALLBACKS = "fallbacks"  # The flows that the engine runs while no engine has them registered.
+    LEFT_TO_OTHERS = "left"  # The flows that it imports, but leaves to engines that have stopped.
     FULL = "full"  # The engine had no free slot at its last renewal.
     DRAINING = "draining"  # The engine is shutting down, and takes no further job.
 
@@ -126,4 +127,11 @@ class Peers:
                 if name == head.flow:
                     missing_labels = ", ".join(labels)
                     return f"no running engine with flow {name!r} has the labels {missing_labels}"
-        return f"flow {head.flow!r} is not registered on any running engine"
+        reason = f"flow {head.flow!r} is not registered on any running engine"
+        for lease in self.leases:
+            if head.flow in lease.capabilities.get(self.LEFT_TO_OTHERS, ()):
+                return (
+                    f"{reason}, and waits for the worker that has declared it before: a worker that"
+                    " only imports it runs it if its file lists it in `holon_jobs`"
+                )
+        return reason

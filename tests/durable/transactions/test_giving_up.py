@@ -161,7 +161,7 @@ async def test_the_step_of_a_terminated_job_is_rolled_back(entries, postgres_url
 
 async def test_the_loser_of_a_race_is_rolled_back(entries, postgres_url, address):
     credit = Credit(postgres_url)
-    race = flows.race(credit.step, flows.wait_for_event("stop")).with_meta(name="either")
+    race = flows.race([credit.step, flows.wait_for_event("stop")]).with_meta(name="either")
     async with DurableEngine(address, [race]) as engine:
         job = await engine.submit(race)
         await until(credit.has_inserted.is_set)

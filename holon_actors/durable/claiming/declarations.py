@@ -1,0 +1,86 @@
+"""Remembers which flows engines have declared, so that other workers leave their jobs alone.
+
+An engine *declares* the flows that it was given. A worker also knows the flows that its modules
+merely import, often only to submit them. It runs those if no engine has declared them, so that one
+worker serves an application of many files. But it must not take them while their own worker
+restarts, because it may lack that worker's settings and secrets.
+
+While an engine lives, its *lease*, the row that shows that it is alive, lists its flows. The write
+that deletes the lease leaves a row for each of them, with the time until which it counts.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import Lease, Peers, keys, pack, unpack
+from holon_actors.storage.store import ABSENT, Write
+
+# The rows are read again after this time, as an engine may come and go between two polls.
+_READ_INTERVAL_S = 10.0
+_DEFAULT_RETENTION_S = 7 * 86_400.0  # A lease of 0.3.0 does not name its engine's retention.
+
+
+def declaration_rows(lease: Lease, now: float) -> list[tuple[bytes, bytes]]:
+    """Return the keys and values that take the place of a lease which is deleted."""
+    until = _declared_until(lease, now)
+    return [(_key_of(name), pack(name, until)) for name in _flows_of(lease)]
+
+
+class Declarations:
+    """Keeps `Registry.declared_elsewhere` up to date."""
+
+    def __init__(self, connection: StoreConnection, registry: Registry) -> None:
+        self._connection = connection
+        self._registry = registry
+        self._until: dict[str, float] = {}  # When each flow's declaration ends.
+        self._read_at = -math.inf
+
+    async def update(self, departed: Sequence[Lease], now: float) -> bool:
+        """Decide which imported flows are left to others, and return whether that has changed.
+        `departed` are the leases of the engines that have stopped or died since the last call.
+        """
+        registry = self._registry
+        if departed or now - self._read_at >= _READ_INTERVAL_S:
+            await self._read_and_complete(departed, now)
+        declared = {name for name in registry.imported if self._until.get(name, 0.0) > now}
+        has_changed = declared != registry.declared_elsewhere
+        registry.declared_elsewhere = declared
+        return has_changed
+
+    async def _read_and_complete(self, departed: Sequence[Lease], now: float) -> None:
+        """Read the rows, and write the missing ones: an engine before 0.5.0 leaves none."""
+        connection = self._connection
+        (rows,) = (await connection.read([keys.under(keys.DECLARED_FLOWS)])).rows
+        stamps = {row.key: row.stamp for row in rows}
+        self._until = {}
+        for row in rows:
+            name, until, *_ = unpack(row.value)
+            self._until[name] = until
+
+        for lease in departed:
+            until = _declared_until(lease, now)
+            for name in _flows_of(lease):
+                if name in self._registry.imported and self._until.get(name, 0.0) <= now:
+                    self._until[name] = until
+                    key = _key_of(name)
+                    expected = stamps.get(key, ABSENT)
+                    stamp = connection.new_row_version()
+                    await connection.write(Write(key, expected, stamp, pack(name, until)))
+        self._read_at = now
+
+
+def _declared_until(lease: Lease, now: float) -> float:
+    retention_s: float = lease.capabilities.get(Peers.RETENTION, _DEFAULT_RETENTION_S)
+    return min(lease.until, now) + retention_s
+
+
+def _flows_of(lease: Lease) -> list[str]:
+    return sorted({name for name, _version in lease.flows})
+
+
+def _key_of(flow: str) -> bytes:
+    return keys.DECLARED_FLOWS + keys.text(flow)
