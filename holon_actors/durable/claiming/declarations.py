@@ -39,6 +39,12 @@ class Declarations:
         self._until: dict[str, float] = {}  # When each flow's declaration ends.
         self._read_at = -math.inf
 
+    @property
+    def next_end(self) -> float:
+        """When the first imported flow becomes free, by the store's clock."""
+        ends = (self._until.get(name, math.inf) for name in self._registry.declared_elsewhere)
+        return min(ends, default=math.inf)
+
     async def update(self, departed: Sequence[Lease], now: float) -> bool:
         """Decide which imported flows are left to others, and return whether that has changed.
         `departed` are the leases of the engines that have stopped or died since the last call.

@@ -95,7 +95,7 @@ class Leases:
         # The names of the steps that have finished since the last renewal, for the warning.
         self.finished_steps: set[str] = set()
         self._registry = registry
-        self._declarations = Declarations(connection, registry)
+        self.declarations = Declarations(connection, registry)
         self._on_acquired = on_acquired
         self._on_expired = on_expired
         self._running_steps = running_steps
@@ -411,7 +411,7 @@ class Leases:
     async def _update_declarations(self, dead: list[Lease], now: float) -> None:
         present = {lease.engine for lease in self._decoded.values()}
         stopped = [lease for lease in self.peers.leases if lease.engine not in present]
-        if await self._declarations.update([*dead, *stopped], now):
+        if await self.declarations.update([*dead, *stopped], now):
             self.renew_soon()
 
     def _has_exited(self, lease: Lease) -> bool:

@@ -566,6 +566,8 @@ class Poller:
             return min(delay_s, self._leases.rotation.wait_s(self._connection.now()))
         # The demands of other engines expire without a write, so the poll has to look again.
         max_idle_s = DEMAND_S if self._next_jobs.limited.ranges() else math.inf
+        # So do the declarations of flows.
+        max_idle_s = min(max_idle_s, self._leases.declarations.next_end - self._connection.now())
         return Idle(delay_s, max_idle_s, timers=timer_prefixes, watches_leases=True)
 
     def _outlook_ranges(self) -> list[Range]:
