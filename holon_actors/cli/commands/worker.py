@@ -40,6 +40,7 @@ from holon_actors.cli.options.processes import (
     watchdog_s_of,
 )
 from holon_actors.cli.options.workers import uvloop_option, worker_options
+from holon_actors.cli.servers.celery_worker import CELERY_DRAIN_S, load_with_tasks, store_of_app
 from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.served_file import rejections_of_node
 from holon_actors.cli.servers.served_flows import flows_of_worker, warn_without_store
@@ -55,7 +56,7 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.served_process import ServedProcess
 
 
-_STORE_OPTIONS = ("exclusive", "processes", "watchdog_timeout", "reload")
+_STORE_OPTIONS = ("exclusive", "processes", "watchdog_timeout", "reload", "celery")
 
 _EPILOG = """
 With --store, the worker runs the jobs of all flows of the file except generators, and takes no
@@ -66,6 +67,10 @@ the newer one last.
 
 With --import, FILE is loaded first and needs no flows, and --reload also watches the current
 directory.
+
+With --celery, the store is by default that of `use_holon`. --concurrency is the number of processes
+for tasks, by default `worker_concurrency` or the number of CPU cores, and --drain-timeout is one
+day.
 
 JSON of `worker`: once it has started, `address`, `worker` (its name), `flows`. With a store, it
 adds `store`, `schedules` and `entities`, and with --processes their `pids`.
@@ -91,6 +96,19 @@ adds `store`, `schedules` and `entities`, and with --processes their `pids`.
     multiple=True,
     metavar="PACKAGE",
     help="Also run the flows of this package and its modules, except tests (repeatable).",
+)
+@option(
+    "--celery",
+    metavar="MODULE:APP",
+    help="Also run the tasks and the beat_schedule of this Celery application.",
+)
+@option(
+    "--queue",
+    "queues",
+    multiple=True,
+    metavar="NAME",
+    help="With --celery, run the tasks of this queue (repeatable, or comma-separated).  [default: "
+    "the application's queues]",
 )
 @option(
     "--concurrency",
@@ -131,7 +149,7 @@ def command(
     on other workers. With --store, it also runs the flows that these import, the schedules of FILE
     and its entities.
     """
-    store = settings_of(options, coordinator="join")
+    store = _store_of(options)
     dashboard = dashboard_of(options)
     options["dashboard"] = None if dashboard is None else dashboard.with_store(store)
     if store is None:
@@ -141,7 +159,7 @@ def command(
             "specify --bind to listen for coordinators, or --join to connect, or --store for "
             "durable jobs"
         )
-    if target is None and not packages:
+    if target is None and not packages and not options["celery"]:
         raise click.UsageError("no flows to run: specify FILE or --import PACKAGE")
     if isinstance(sys.stdout, io.TextIOWrapper):  # what tasks print must not wait in a buffer
         sys.stdout.reconfigure(line_buffering=True)
@@ -187,6 +205,18 @@ def command(
         launch.repeat(workers[0].hand_over(health))
 
 
+def _store_of(options: dict[str, Any]) -> StoreSettings | None:
+    """Return the settings of the store, after putting the defaults of `--celery` into `options`."""
+    if options["celery"] is None:
+        reject(["queues"], "requires --celery")
+    else:
+        options["store_address"] = options["store_address"] or store_of_app(options["celery"])
+        source = click.get_current_context().get_parameter_source
+        if source("drain_timeout") is ParameterSource.DEFAULT:
+            options["drain_timeout"] = CELERY_DRAIN_S
+    return settings_of(options, coordinator="join")
+
+
 def _reject_options_of_store(options: dict[str, Any]) -> None:
     """Raise UsageError for an option that needs a store.
 
@@ -218,16 +248,23 @@ def _run_jobs(
         raise click.UsageError("--processes does not work with --bind: start several workers")
     if options["exclusive"] and not options["labels"]:
         raise click.UsageError("--exclusive requires --label")
+
+    def load() -> DurableFile:
+        if options["celery"] is None:
+            return load_durable(target, packages)
+        return load_with_tasks(target, packages, store["store"], options)
+
     process = ServedProcess.of_environment()
     # With `--reload`, a process is started only to check that the changed code can be loaded.
     if is_load_check():
-        load_durable(target, packages)
+        load()
     elif process is None and options["reload"]:
-        run_reloading(target, packages, sys.argv[1:], options["dashboard"])
+        modules = [*packages, options["celery"]] if options["celery"] else packages
+        run_reloading(target, modules, sys.argv[1:], options["dashboard"])
     elif process is None and processes is not None:
         _supervise(processes, watchdog_s, store, ServingOptions.of(options))
     else:
-        _run_engine(load_durable(target, packages), store, process, options)
+        _run_engine(load(), store, process, options)
 
 
 def _supervise(

@@ -2,7 +2,8 @@
 
 `holon worker` usually looks for flows in that file. This module has none of its own, and loads
 those of the Django project instead. Each further process that the worker starts imports it too.
-`HOLON_DJANGO_QUEUES` has the queues to serve as a JSON list, or null for all.
+`HOLON_DJANGO_QUEUES` has the queues to serve as a JSON list, or null for all. `HOLON_DJANGO_CELERY`
+is set if the worker also runs the tasks of a Celery application.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ def holon_durable_file(packages: Sequence[str]) -> DurableFile:
         with suppress(Exception):  # The system checks of the first process have reported any error.
             import_module(settings.ROOT_URLCONF)  # Views may define tasks.
     project = load_project(json.loads(os.environ["HOLON_DJANGO_QUEUES"]), packages)
-    if not (project.flows or project.imported or project.schedules or project.entities):
+    has_work = project.flows or project.imported or project.schedules or project.entities
+    if not has_work and not os.environ.get("HOLON_DJANGO_CELERY"):
         raise ConfigError(
             "nothing to run: no installed app has a tasks.py with a flow, an entity, or a @task and"
             " Holon's backend in the setting TASKS"

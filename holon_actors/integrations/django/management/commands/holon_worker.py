@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from argparse import ArgumentParser
+from argparse import SUPPRESS, ArgumentParser
 from typing import Any
 
 from holon_actors.integrations.django.management.passing import PassingCommand
@@ -28,13 +28,24 @@ class Command(PassingCommand):
             action="append",
             metavar="NAME",
             help="Run the tasks of this queue (repeatable). By default it is 'default', to which"
-            " flows, schedules and entities belong.",
+            " flows, schedules and entities belong. With --celery, it names a queue of Celery,"
+            " and the worker also runs all that belongs to 'default'.",
         )
+        parser.add_argument("--celery", help=SUPPRESS)  # `holon worker` describes this option.
 
     def handle(self, *arguments: str, **options: Any) -> None:
         """See `BaseCommand`."""
         if {"-h", "--help"} & set(arguments):
             self.print_help("manage.py", "holon_worker")
             self.stdout.write()
-        queues = json.dumps(sorted(set(options["queue"] or [DEFAULT_QUEUE])))
-        self.run_holon(["worker", _FILE, *arguments], options, HOLON_DJANGO_QUEUES=queues)
+        command = ["worker", _FILE, *arguments]
+        queues = sorted(set(options["queue"] or ()))
+        if options["celery"]:
+            command += ["--celery", options["celery"], *(f"--queue={queue}" for queue in queues)]
+            queues = []
+        self.run_holon(
+            command,
+            options,
+            HOLON_DJANGO_QUEUES=json.dumps(queues or [DEFAULT_QUEUE]),
+            HOLON_DJANGO_CELERY=options["celery"] or "",
+        )

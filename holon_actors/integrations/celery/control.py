@@ -1,0 +1,57 @@
+"""`app.control`: it revokes tasks, and rejects the commands that are for Celery's workers.
+
+A revocation is a value in the store, for which a worker looks before each attempt. So it also
+stops a task that is published later, and the task's signal and chord still learn of it.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NoReturn
+
+from celery import states
+from celery.app import control
+from celery.utils.functional import maybe_list
+
+from holon_actors.errors import ConfigError
+from holon_actors.integrations.celery.task_store import REVOKED, STATE, TaskStore, tag_of
+
+# A revocation is kept this long after its task was due.
+_KEEP_S = 30 * 86_400.0
+
+
+class Control(control.Control):
+    """Celery's remote control, for an application that uses Holon."""
+
+    def revoke(
+        self, task_id: Any, destination: Any = None, terminate: bool = False, *_: Any, **__: Any
+    ) -> None:
+        """Keep a task, or a list of tasks, from starting. `terminate` also stops a running one."""
+        store = TaskStore.of(self.app)
+        task_ids = list(map(str, maybe_list(task_id)))
+        for revoked_id in task_ids:
+            ((state, job),) = store.values.get_with_jobs(STATE, [revoked_id])
+            due_in_s = job.wake_at - state.read_at if job and job.wake_at else 0.0
+            store.values.put(REVOKED + revoked_id, True, max(due_in_s, 0.0) + _KEEP_S)
+        for revoked_id in task_ids:
+            running_jobs = _running_jobs_of(store, revoked_id)
+            if terminate:
+                for job_id in running_jobs:
+                    store.jobs.cancel(job_id)
+            is_finished = self.app.backend.get_state(revoked_id) in states.READY_STATES
+            if not running_jobs and not is_finished:
+                self.app.backend.mark_as_revoked(revoked_id, "revoked")
+
+    def broadcast(self, command: str, *_: Any, **__: Any) -> NoReturn:
+        """Raise `ConfigError`. All other commands, and those of `inspect`, call this method."""
+        raise ConfigError(
+            f"Holon's workers do not take Celery's command {command!r}: use `holon jobs` or the"
+            " dashboard for tasks, and the worker's option --health for health checks"
+        )
+
+
+def _running_jobs_of(store: TaskStore, task_id: str) -> list[str]:
+    job_ids = [job.id for job in store.jobs.jobs(status="running", tag=tag_of(task_id))]
+    ((_, first_job),) = store.values.get_with_jobs(STATE, [task_id])
+    if first_job is not None and first_job.status == "running":
+        job_ids.append(task_id)
+    return job_ids

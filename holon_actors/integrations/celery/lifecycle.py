@@ -1,0 +1,86 @@
+"""Sets up a Celery application in each process of a worker, and sends the worker's signals.
+
+Celery forks the processes of its tasks, so they inherit what `worker_init` has set up. Holon starts
+them afresh, and therefore sends that signal in each of them too.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from celery import signals
+from celery.app.trace import setup_worker_optimizations
+from celery.app.utils import find_app
+from celery.result import denied_join_result
+
+from holon_actors.integrations.celery.task_store import TaskStore
+
+
+@dataclass(frozen=True, kw_only=True)
+class WorkerSettings:
+    """What each process needs to set itself up."""
+
+    app_path: str  # As for `celery --app`.
+    store_address: str = field(repr=False)
+    concurrency: int
+    has_processes: bool  # False if tasks run in threads.
+
+
+class Worker:
+    """The worker as one of its processes sees it, and the `sender` of its signals."""
+
+    def __init__(self, settings: WorkerSettings) -> None:
+        self.settings = settings
+        # Receivers of signals know these four attributes from Celery's worker.
+        self.app = find_app(settings.app_path)
+        self.hostname = f"celery@{socket.gethostname()}"
+        self.concurrency = settings.concurrency
+        self.pool_cls = "prefork" if settings.has_processes else "threads"
+
+        store = TaskStore.of(self.app)
+        self.app.loader.init_worker()  # This sets up Django, and imports the tasks.
+        # The name of the store that the application would use, if that is not the worker's.
+        self.other_store = store.use_in_worker(settings.store_address)
+        setup_worker_optimizations(self.app, self.hostname)
+        self._send_init_signals()
+        self.channel: Any = self.app.connection_for_read().channel()
+
+    def _send_init_signals(self) -> None:
+        app = self.app
+        signals.celeryd_init.send(sender=self.hostname, instance=self, conf=app.conf, options={})
+        signals.setup_logging.send(
+            sender=None,
+            loglevel=logging.root.level,
+            logfile=None,
+            format=app.conf.worker_log_format,
+            colorize=False,
+        )
+        signals.worker_init.send(sender=self)
+        signals.celeryd_after_setup.send(sender=self.hostname, instance=self, conf=app.conf)
+
+
+def main_process(worker: Worker) -> Iterator[Worker]:
+    """The resource of the worker's main process."""
+    signals.worker_ready.send(sender=worker)
+    try:
+        yield worker
+    finally:
+        signals.worker_shutdown.send(sender=worker)
+
+
+def task_process(settings: WorkerSettings) -> Iterator[Worker]:
+    """The resource of a process that runs tasks."""
+    worker = Worker(settings)
+    worker.app.loader.init_worker_process()
+    signals.worker_process_init.send(sender=worker.hostname)
+    try:
+        # As in Celery, `get()` within a task raises an error instead of risking a deadlock.
+        with denied_join_result():
+            yield worker
+    finally:
+        signals.worker_process_shutdown.send(sender=worker.hostname, pid=os.getpid(), exitcode=0)

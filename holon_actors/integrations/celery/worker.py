@@ -1,0 +1,129 @@
+"""What `holon worker --celery` runs: a flow for each task and queue, with shared processes."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from celery import signals
+from celery.utils.time import rate
+
+from holon_actors import flows
+from holon_actors.flows import flow, needs, resource
+from holon_actors.integrations.celery import attempts, lifecycle
+from holon_actors.integrations.celery.application import DEFAULT_SCHEDULER
+from holon_actors.integrations.celery.lifecycle import Worker, WorkerSettings
+from holon_actors.integrations.celery.messages import Attempt, Interruption, Outcome, flow_name
+from holon_actors.integrations.celery.task_flows import AnyFlow, task_flow
+from holon_actors.util.cgroups import available_cores
+
+IS_POSIX = os.name == "posix"
+
+_GREEN_POOLS = ("gevent", "eventlet")
+# What to use in place of each setting of Celery's worker that has no effect.
+_REPLACED_SETTINGS = {
+    "worker_send_task_events": "use Holon's dashboard and metrics",
+    "task_send_sent_event": "use Holon's dashboard and metrics",
+    "worker_max_tasks_per_child": "use --max-tasks",
+    "worker_max_memory_per_child": "use --max-tasks",
+}
+# What to use in place of each signal that is not sent.
+_REPLACED_SIGNALS = {
+    "after_setup_logger": "use setup_logging, or --log-level and --log-format",
+    "after_setup_task_logger": "use setup_logging, or --log-level and --log-format",
+    "heartbeat_sent": "use --health",
+    "worker_shutting_down": "use worker_shutdown",
+    "worker_before_create_process": "use worker_process_init",
+    "task_unknown": "such a task stays queued, as `holon jobs list` shows",
+    "task_rejected": "the job of such a message fails",
+}
+
+
+def start_worker(app: Any, app_path: str, store: str, concurrency: int | None) -> Worker:
+    """Set up the main process of a worker, which imports the application's tasks."""
+    pool = app.conf.worker_pool
+    default_concurrency = app.conf.worker_concurrency or math.ceil(available_cores())
+    if pool == "solo":
+        default_concurrency = 1
+    settings = WorkerSettings(
+        app_path=app_path,
+        store_address=store,
+        concurrency=concurrency or int(default_concurrency),
+        has_processes=IS_POSIX and pool not in ("threads", *_GREEN_POOLS),
+    )
+    return Worker(settings)
+
+
+def flows_of(worker: Worker, queues: Sequence[str]) -> list[AnyFlow]:
+    """Return the flows of all tasks in these queues, by default in those of the application."""
+    app = worker.app
+    run_attempt, handle_interruption = _steps_of(worker)
+    task_flows = []
+    for task_name, task in app.tasks.items():
+        step = run_attempt
+        starts_per_s = rate(task.rate_limit)
+        if starts_per_s and not app.conf.worker_disable_rate_limits:
+            step = flows.throttle(run_attempt, 1 / starts_per_s)
+        for queue in queues or app.amqp.queues.consume_from:
+            name = flow_name(task_name, str.__str__(queue))
+            task_flows.append(task_flow(name, step, handle_interruption))
+    return task_flows
+
+
+def _steps_of(main_worker: Worker) -> tuple[AnyFlow, AnyFlow]:
+    """Return the two steps. All tasks share them, and thereby their limit and their processes."""
+    settings = main_worker.settings
+
+    @resource
+    def celery_worker() -> Iterator[Worker]:
+        yield from lifecycle.main_process(main_worker)
+
+    @resource
+    def celery_process() -> Iterator[Worker]:
+        yield from lifecycle.task_process(settings)
+
+    place = celery_process if settings.has_processes else celery_worker
+
+    @flow(
+        name="celery.attempt",
+        isolation="process" if settings.has_processes else "thread",
+        max_concurrency=settings.concurrency,
+        idempotent=False,
+    )
+    def run_attempt(attempt: Attempt, worker: Worker = needs(place)) -> Outcome:
+        return attempts.run_attempt(worker, attempt)
+
+    @flow(name="celery.interruption", isolation="thread")
+    def handle(interruption: Interruption, worker: Worker = needs(celery_worker)) -> Outcome:
+        return attempts.handle_interruption(worker, interruption)
+
+    return run_attempt, handle
+
+
+def warnings_of(worker: Worker) -> Iterator[str]:
+    """Yield a sentence for each part of the application that has no effect on Holon's worker."""
+    app = worker.app
+    if worker.other_store is not None:
+        yield f"the application publishes to {worker.other_store}, which is not this worker's store"
+    for name, advice in _REPLACED_SETTINGS.items():
+        if app.conf.get(name):
+            yield f"Celery's setting {name} has no effect: {advice}"
+    for name, advice in _REPLACED_SIGNALS.items():
+        if getattr(signals, name).receivers:
+            yield f"Celery's signal {name} is not sent: {advice}"
+    if any(app.steps.values()):
+        yield "Celery's bootsteps do not run: use the signals worker_init and worker_shutdown"
+    if app.conf.worker_pool in _GREEN_POOLS:
+        yield f"tasks run in threads, and not on {app.conf.worker_pool}"
+    if app.conf.beat_schedule and app.conf.beat_scheduler != DEFAULT_SCHEDULER:
+        yield "beat_scheduler is set, so beat_schedule is left to `celery beat`"
+    if not worker.settings.has_processes and _has_time_limits(app):
+        yield "time limits have no effect on tasks that run in threads"
+
+
+def _has_time_limits(app: Any) -> bool:
+    if app.conf.task_time_limit or app.conf.task_soft_time_limit:
+        return True
+    return any(task.time_limit or task.soft_time_limit for task in app.tasks.values())
