@@ -8,6 +8,7 @@ a *store*, which is their database.
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -33,12 +34,15 @@ if TYPE_CHECKING:
 HOST = "127.0.0.1"
 _LAST_S = 1.0  # The time that requests in flight get when the dashboard stops.
 
+_log = logging.getLogger("holon_actors")
+
 
 class Dashboard(Lifecycle):
     """Serves a live web page for an actor system, from `start` to `stop`, or within `async with
     Dashboard(system)`.
 
-    The dashboard listens only on loopback, and costs nothing while no page is open.
+    The dashboard listens only on loopback, and costs nothing while no page is open. On Linux it
+    responds only to its own user and root. Elsewhere it needs a token, and logs a link with one.
 
     - `system`: an `ActorSystem` of this process, or several by name. The page adds up their calls,
       and shows the actors of one at a time.
@@ -115,6 +119,7 @@ class Dashboard(Lifecycle):
             with suppress(HolonError):  # the system may be unreachable just now
                 await source.ask(GetSystemLog())  # the system keeps log lines from this request on
         self._server = PageServer(Shown(sources, self._store), self._tokens)
+        admission = self._server.admission
         application = self._server.application()
         self._runner = web.AppRunner(
             application, handler_cancellation=True, access_log=None, shutdown_timeout=_LAST_S
@@ -129,6 +134,10 @@ class Dashboard(Lifecycle):
             reason = os.strerror(error.errno) if error.errno else str(error)
             raise EndpointInUse(self.address, reason) from error
         self.port = self._runner.addresses[0][1]
+        admission.note_address(HOST, self.port)
+        if not admission.knows_users:
+            link = f"{self.address}/?token={admission.access_token}"
+            _log.warning("on this system the dashboard needs a token: open %s", link)
 
     async def _check_store(self) -> None:
         if self._own_store is None:

@@ -2,8 +2,8 @@
 
 The dashboard listens on loopback only. It serves two users: the one that runs it, and root. The
 local socket of an actor system has the same rule. Linux reports which user owns a connection, in
-the *tables* `/proc/net/tcp` and `/proc/net/tcp6`. On other platforms all users of the machine are
-served.
+the *tables* `/proc/net/tcp` and `/proc/net/tcp6`. Other systems do not, and there a request needs a
+token: see `admission`.
 
 A foreign web page can still send requests to the dashboard from the user's browser. That page
 cannot read the responses, unless it has made its own host name point to loopback (DNS rebinding).
@@ -32,6 +32,9 @@ HEADERS = {
     "X-Content-Type-Options": "nosniff",
 }
 
+# `--reload` gives all its servers one access token in this variable, so that a page stays open.
+ACCESS_VARIABLE = "HOLON_DASHBOARD_ACCESS"
+
 _READS_MAX = 5  # how often the tables are read in search of a connection
 _USER_COLUMN = 6  # the user id's column in a table, counted from that of the local address
 _LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
@@ -55,18 +58,22 @@ def is_of(
     server: tuple[str, int],
     tables: Callable[[], Iterable[str]],
 ) -> bool:
-    """Return whether a connection is of one of `users`, or the machine lists no connections.
+    """Return whether a connection is of one of `users`.
 
     Linux writes a table in parts and may leave out a line meanwhile, so `tables` is asked again.
     """
-    lists_any = False
     for _ in range(_READS_MAX):
         for table in tables():
             owner = owner_of(client, server, table)
             if owner is not None:
                 return owner in users
-            lists_any = lists_any or f" {_hexadecimal(server)} " in table
-    return not lists_any
+    return False
+
+
+def is_listed(server: tuple[str, int], tables: Callable[[], Iterable[str]]) -> bool:
+    """Return whether the tables have a listening server. Some sandboxes leave them empty."""
+    address = f" {_hexadecimal(server)} "
+    return any(address in table for _ in range(_READS_MAX) for table in tables())
 
 
 def owner_of(client: tuple[str, int], server: tuple[str, int], table: str) -> int | None:

@@ -1,7 +1,7 @@
 """Serves a dashboard over HTTP, with aiohttp.
 
 It serves the page's files, the JSON routes of the views, and a stream of *news*: the changes of
-actors, events and log lines. `feed` decides what that stream has, and `guards` who may ask.
+actors, events and log lines. `feed` decides what that stream has, and `admission` who may ask.
 
 A *page* is a browser tab that shows the dashboard, and a *view* is one of its screens. A `Source`
 is the connection to the actor system of one process. A `Look` is what that system has replied at
@@ -15,15 +15,12 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import re
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from itertools import chain
-from pathlib import Path
 from typing import Any
-from weakref import WeakSet
 
 from aiohttp import web
 
@@ -36,9 +33,10 @@ from holon_actors.actors.admin import (
 )
 from holon_actors.errors import HolonError
 from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.viz.dashboard.admission import Admission
 from holon_actors.viz.dashboard.control import request_of
 from holon_actors.viz.dashboard.feed import Cursor, Feed, Look
-from holon_actors.viz.dashboard.guards import HEADERS, is_of, may_control, names_loopback
+from holon_actors.viz.dashboard.guards import HEADERS, may_control
 from holon_actors.viz.dashboard.page_files import page_files
 from holon_actors.viz.dashboard.parts import PartsReader
 from holon_actors.viz.dashboard.routes import (
@@ -60,7 +58,6 @@ _UNREAD_MAX = 20  # the most messages of an actor's mailbox that are shown
 # Matches the classes of Holon's own actors outside of `holon_actors.actors`. Their messages contain
 # the inputs of flows and entities.
 _WITH_INPUTS = re.compile(r"holon_actors\.(?!actors\.)")
-_CONNECTIONS = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 # The headers of an event stream. Without `X-Accel-Buffering`, nginx holds the events back until its
 # buffer is full.
 _OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no", **HEADERS}
@@ -126,15 +123,17 @@ class PageServer:
         self._apis = apis_of(shown)
         self.facts = Facts(shown, self._apis)
         self._tokens = tokens
+        self._files = page_files()
+        self.admission = Admission(self._files, tokens)
         self._watchers: dict[str, Watcher] = {}
         self._ended = asyncio.Event()
         self.open_pages = 0
 
     def application(self) -> web.Application:
         """Return the application to serve."""
-        files = page_files()
-        application = web.Application(middlewares=[_guarded(files)], client_max_size=_BODY_MAX)
-        for path, (data, kind) in files.items():
+        guard = _guarded(self.admission)
+        application = web.Application(middlewares=[guard], client_max_size=_BODY_MAX)
+        for path, (data, kind) in self._files.items():
             application.router.add_get(path, _file(data, kind))
         application.router.add_get("/news", self._news)
         application.router.add_get("/actor", self._actor)
@@ -272,51 +271,15 @@ class PageServer:
         return asdict(answer)
 
 
-class _Guard:
-    """Rejects a request that names another host, or comes from another user than ours or root."""
-
-    def __init__(self, files: Collection[str]) -> None:
-        self._files = files  # The page's own files hold no data, so any user may read them.
-        # The connections whose user has been checked.
-        self._ours: WeakSet[asyncio.BaseTransport] = WeakSet()
-
-    async def refusal(self, request: web.Request) -> str:
-        """Return why a request is rejected, or ""."""
-        if not names_loopback(request.headers.get("Host", "")):
-            return "open the dashboard as http://127.0.0.1"
-        if request.path not in self._files and not await self._is_ours(request.transport):
-            return "the dashboard responds only to the user who runs it"
-        return ""
-
-    async def _is_ours(self, transport: asyncio.Transport | None) -> bool:
-        """Return whether the client of a connection is this process's user or root."""
-        if transport is None:  # the client has gone
-            return False
-        if transport not in self._ours:
-            client, server = (transport.get_extra_info(name) for name in ("peername", "sockname"))
-            users = 0, os.getuid()
-            # Linux takes some milliseconds to write a table of connections, hence the thread.
-            if not await asyncio.to_thread(is_of, users, client[:2], server[:2], _connections):
-                return False
-            self._ours.add(transport)
-        return True
-
-
-def _connections() -> Iterator[str]:
-    for table in _CONNECTIONS:
-        with suppress(OSError):  # it is not Linux, or has no IPv6
-            yield table.read_text()
-
-
-def _guarded(files: Collection[str]) -> Any:
-    """Return a middleware that rejects what `_Guard` does, and adds the response headers."""
-    guard = _Guard(files)
+def _guarded(admission: Admission) -> Any:
+    """Return a middleware that passes on only admitted requests, and adds the response headers."""
 
     @web.middleware
     async def answer(request: web.Request, handler: _Handler) -> web.StreamResponse:
-        rejection = await guard.refusal(request)
-        if rejection:
-            return web.Response(status=403, text=rejection, headers=HEADERS)
+        interception = await admission.intercept(request)
+        if interception is not None:
+            interception.headers.update(HEADERS)
+            return interception
         try:
             response = await handler(request)
         except web.HTTPException as refused:

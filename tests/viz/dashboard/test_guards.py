@@ -68,7 +68,7 @@ def test_a_connection_that_the_table_leaves_out_is_looked_for_again_and_then_ref
     assert is_of([1000], ours, server, iter([[without], [TABLE]]).__next__)
     assert not is_of([1000], theirs, server, iter([[without], [TABLE]]).__next__)
     assert not is_of([1000], ours, server, lambda: [without])
-    assert is_of([1000], theirs, server, list)  # as on a machine without such tables
+    assert not is_of([1000], theirs, server, list)  # as on a machine without such tables
 
 
 def test_nobody_may_control_without_a_token() -> None:
