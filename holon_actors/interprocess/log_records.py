@@ -17,12 +17,14 @@ A *request* is one call that the main process has sent to the child. A long mess
 
 from __future__ import annotations
 
+import errno
 import itertools
 import logging
 import os
 import pickle
 import socket
 import struct
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -46,6 +48,7 @@ _HEAD = struct.Struct("<QII")  # the message's number, the part's index, the cou
 _PART_BYTES = 1 << 15
 _READ_BYTES = 1 << 16
 _BUFFER_BYTES = 1 << 18
+_FULL_WAIT_S = 0.001
 # A message that announces more parts is dropped: it is too long, or it is garbage.
 _PARTS_MAX = 1 << 12
 # The most messages with missing parts that are kept. Their senders may have died.
@@ -150,9 +153,21 @@ class LogSender(logging.Handler):
         try:
             for index, begin in enumerate(parts):
                 head = _HEAD.pack(number, index, len(parts))
-                self._link.send(head + data[begin : begin + _PART_BYTES])
+                self._send_part(head + data[begin : begin + _PART_BYTES])
         except OSError:
             pass  # the main process has ended, or the program has closed all files
+
+    def _send_part(self, datagram: bytes) -> None:
+        """Send a datagram, and wait while the socket is full. Only Linux waits by itself."""
+        while True:
+            try:
+                self._link.send(datagram)
+            except OSError as error:
+                if error.errno != errno.ENOBUFS:
+                    raise
+                time.sleep(_FULL_WAIT_S)
+            else:
+                return
 
     def _written(self, record: logging.LogRecord) -> list[str]:
         """Return the loggers whose handlers in this process have had the record."""
@@ -273,6 +288,8 @@ class LogReceiver:
         self._loop = loop
         self._link, self.other_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.other_end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _BUFFER_BYTES)
+        # On macOS a datagram has to fit the receiver's buffer, which has only 4 KB by default.
+        self._link.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
         self._link.setblocking(False)
         # For each message that still lacks parts, by its number: the parts so far, by their index.
         self._incomplete: dict[int, dict[int, bytes]] = {}
