@@ -28,6 +28,7 @@ from holon_actors.actors.kernel.cells.thread_cell import ThreadCell
 from holon_actors.actors.kernel.dispatcher import Dispatcher, LoopWatchdog
 from holon_actors.actors.kernel.inspection.log import KernelLog
 from holon_actors.errors import ConfigError
+from holon_actors.typed_values.setting_checks import require_posix
 from holon_actors.util.forks import new_rng
 from holon_actors.util.loops.eager_tasks import HandlerTasks, TaskStarter
 
@@ -125,6 +126,7 @@ class RealPlatform:
             return kind
         if dispatcher != "process":
             raise ConfigError(f'dispatcher={dispatcher!r}: must be "loop", "thread" or "process"')
+        require_posix('an actor with dispatcher="process"')
         # Imported here, as most systems have no actors in processes.
         from holon_actors.actors.process.cell import ProcessCell  # noqa: PLC0415
 

@@ -19,6 +19,7 @@ from importlib import import_module, metadata
 from typing import Literal
 
 from holon_actors import __version__
+from holon_actors.util.posix import IS_POSIX, needs_posix
 
 Status = Literal["ok", "absent", "broken"]
 
@@ -123,8 +124,12 @@ def run_checks() -> Iterator[Finding]:
     for extra, modules in EXTRAS.items():
         yield _extra(extra, modules)
     yield _dot()
-    yield _guarded("process isolation", _process_isolation, required=True)
-    yield _guarded("process actors", _process_actors, required=False)
+    if IS_POSIX:
+        yield _guarded("process isolation", _process_isolation, required=True)
+        yield _guarded("process actors", _process_actors, required=False)
+    else:
+        for name in ("process isolation", "process actors"):
+            yield Finding(name=name, status="absent", detail=needs_posix("this"))
     yield _guarded("memory limits", _memory_limits, required=False)
     yield _guarded("cores", _cores, required=False)
     yield _guarded("memory", _memory, required=False)

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.flows.errors import ResourceError
 from holon_actors.flows.stages import Limit
 from holon_actors.runtime.processes.process_stage import Stage
+from holon_actors.typed_values.setting_checks import require_posix
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
@@ -30,6 +31,8 @@ _log = logging.getLogger("holon_actors.resources")
 
 async def prepare(state: EngineState, name: str, placement: Placement) -> None:
     """Open the resources of a flow in the processes that will run it."""
+    if placement.in_processes:
+        require_posix(f"the process isolation of flow {name!r}")
     await state.workload.resources.open_all_async(placement.resources, name)
     for stage, limit in placement.in_processes:
         error = await _prepare_processes(state, stage, limit)

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import fcntl
 import os
 from collections import deque
 from collections.abc import Callable
@@ -22,6 +21,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from holon_actors.storage._background import run_in_thread
+from holon_actors.util.posix import IS_POSIX
+
+if IS_POSIX:  # Elsewhere no `OsDisk` can be made.
+    import fcntl
 
 if TYPE_CHECKING:
     from caio.abstract import AbstractOperation

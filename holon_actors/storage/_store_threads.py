@@ -34,6 +34,7 @@ from holon_actors.storage.store import (
     Write,
     locked_stores,
 )
+from holon_actors.util.forks import register_at_fork
 from holon_actors.util.loops.green_threads import (
     call_in_native_thread,
     halt_if_forked,
@@ -478,7 +479,7 @@ class _Process:
 
 _process = _Process()
 atexit.register(_process.at_exit)
-os.register_at_fork(
+register_at_fork(
     before=_process.before_fork,
     after_in_parent=_process.after_fork_in_parent,
     after_in_child=_process.after_fork_in_child,

@@ -71,6 +71,8 @@ def _path_of(address: str) -> str:
         address = address.removeprefix(_SQLITE)
         if "?" in address:
             raise ConfigError(f'the address of a store takes no options after "{_SQLITE}PATH"')
+    elif Path(address).drive:
+        pass  # On Windows, the start of `C:/jobs.db` only looks like a scheme.
     elif scheme := _SCHEME.match(address):
         raise ConfigError(f"the address of the store starts with {scheme[0]!r}: {_EXPECTED}")
     elif _CREDENTIALS.search(address):

@@ -8,7 +8,6 @@ A `Listener` reads the channel in a thread, and calls its callbacks.
 from __future__ import annotations
 
 import os
-import select
 import socket
 import threading
 import time
@@ -17,6 +16,7 @@ from contextlib import closing, suppress
 from typing import Protocol, TypeGuard
 
 from holon_actors.errors import HolonError
+from holon_actors.storage._socket_polls import READABLE, new_poll
 from holon_actors.util.loops.green_threads import halt_if_forked
 
 # The signal that a listener gets when it has connected or lost its connection, and so may have
@@ -170,9 +170,9 @@ class Listener:
             return self._stopper is stopper
 
     def _wait(self, timeout_s: float, *sources: Channel | socket.socket) -> None:
-        poll = select.poll()
+        poll = new_poll()
         for source in sources:
-            poll.register(source.fileno(), select.POLLIN)
+            poll.register(source.fileno(), READABLE)
         poll.poll(timeout_s * 1000)
         halt_if_forked(self.pid)
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import fcntl
 import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -34,6 +33,12 @@ from holon_actors.storage.errors import (
     SyncFailed,
     storage_error,
 )
+from holon_actors.typed_values.setting_checks import require_posix
+from holon_actors.util.forks import register_at_fork
+from holon_actors.util.posix import IS_POSIX
+
+if IS_POSIX:  # Elsewhere no `OsDisk` can be made.
+    import fcntl
 
 # The bytes of one write to the device. Syncs of other files have to wait for such a write.
 PIECE = 1 << 20
@@ -185,7 +190,7 @@ def _leave_all() -> None:
         lock.leave()
 
 
-os.register_at_fork(after_in_child=_leave_all)
+register_at_fork(after_in_child=_leave_all)
 
 
 def make_directory(folder: Path) -> list[Path]:
@@ -247,6 +252,7 @@ class OsDisk:
     """
 
     def __init__(self, folder: str | Path, *, lock: bool = False) -> None:
+        require_posix("Raft's disk")
         with _storage_errors(str(folder), "open"):  # the current directory may have been removed
             self.folder = Path(folder).absolute()  # the program may go to another directory
         self._closed = False

@@ -15,7 +15,6 @@ from __future__ import annotations
 import math
 import os
 import re
-import select
 import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -32,6 +31,7 @@ from psycopg.pq.abc import PGresult
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage import _postgres_schema as schema
 from holon_actors.storage._postgres_setup import KnownServer, Setup
+from holon_actors.storage._socket_polls import READABLE, WRITABLE, new_poll
 from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore
 from holon_actors.storage.app_connections import Address, AppConnection, address_of
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
@@ -250,8 +250,8 @@ class _Connection:
             raise self._error(failed)
         self._libpq = self._owner.pgconn
         self._socket = self._libpq.socket
-        self._poll = select.poll()
-        self._poll.register(self._libpq.socket, select.POLLIN)
+        self._poll = new_poll()
+        self._poll.register(self._libpq.socket, READABLE)
         try:
             self._open()
             if self._is_direct():
@@ -525,13 +525,13 @@ class _Connection:
         """Send the rest of the statement, and return its last result. Raises `_Failed`."""
         libpq = self._libpq
         while libpq.flush():
-            self._wait(select.POLLIN | select.POLLOUT, TIMEOUT_S)
+            self._wait(READABLE | WRITABLE, TIMEOUT_S)
         results: list[PGresult] = []
         try:
             # Read to the end, because the transaction is committed only after its last result.
             while True:
                 while libpq.is_busy():
-                    self._wait(select.POLLIN, timeout_s)
+                    self._wait(READABLE, timeout_s)
                 result = libpq.get_result()
                 if result is None:
                     if not (self._is_strict and libpq.pipeline_status):
@@ -551,8 +551,8 @@ class _Connection:
         for _ in range(round(timeout_s * 1000 / _POLL_MS)):
             is_ready = self._poll.poll(_POLL_MS)
             self._libpq.consume_input()  # TLS may hold bytes that the socket no longer shows
-            if is_ready or (events == select.POLLIN and not self._libpq.is_busy()):
-                self._poll.modify(self._libpq.socket, select.POLLIN)
+            if is_ready or (events == READABLE and not self._libpq.is_busy()):
+                self._poll.modify(self._libpq.socket, READABLE)
                 return
             if self._is_closing():
                 raise _Failed("", "it was closed before the server responded")

@@ -16,7 +16,6 @@ write has a *guard*: a row that must have an expected *stamp*, or version (see `
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import sqlite3
 import sys
@@ -30,6 +29,7 @@ from pathlib import Path
 from typing import Any
 
 from holon_actors.errors import ConfigError, HolonError
+from holon_actors.storage._file_locks import FileLock
 from holon_actors.storage._store_threads import FORMAT_SINCE, TIMEOUT_S, ThreadedStore, check_format
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailure, Write
@@ -37,6 +37,7 @@ from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailur
 _SIGNALS = range(8)
 # The bytes of the lock file for each signal.
 _WIDTH = 4
+_HAS_INOTIFY = sys.platform == "linux"  # Without it, engines only poll.
 # Two events of inotify.
 _IN_MODIFY = 0x2
 _IN_ATTRIB = 0x4  # includes the deletion of the file
@@ -136,6 +137,8 @@ _PERMANENT_ERRNO = (errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno
 
 def notify_through(path: str, signals: int) -> None:
     """Send a notification, if this user may write to the file."""
+    if not _HAS_INOTIFY:
+        return
     with suppress(OSError):
         file = os.open(path, os.O_WRONLY | os.O_NOFOLLOW)
         try:
@@ -149,7 +152,7 @@ def notify_through(path: str, signals: int) -> None:
 def open_file_channel(path: str) -> FileChannel | None:
     """Return a channel, or None on a system without inotify. Raises `OSError`."""
     with suppress(ImportError):
-        return FileChannel(path) if sys.platform == "linux" else None
+        return FileChannel(path) if _HAS_INOTIFY else None
     return None
 
 
@@ -229,7 +232,7 @@ class _Connection:
         self._name = str(path)
         self._is_copy_target = is_copy_target
         self._is_closing = is_closing
-        self._lock_fd: int | None = None
+        self._lock: FileLock | None = None
         self._maintain_at: float | None = None  # when `maintain` next has work, by `time.monotonic`
         with self._translated():
             self._path = Path(os.path.realpath(path))  # the same lock through every symlink
@@ -329,9 +332,9 @@ class _Connection:
     def close(self) -> None:
         with suppress(sqlite3.Error):
             self._db.close()
-        if self._lock_fd is not None:
-            os.close(self._lock_fd)
-            self._lock_fd = None
+        if self._lock is not None:
+            self._lock.close()
+            self._lock = None
 
     # --- reading ---
 
@@ -435,11 +438,11 @@ class _Connection:
         """
         if self._is_immutable:
             raise ConfigError(f"{self._name} {_READ_ONLY}")
-        if self._lock_fd is None:
+        if self._lock is None:
             # Not the database: closing any descriptor of that file would release SQLite's locks.
-            self._lock_fd = os.open(f"{self._path}-lock", os.O_RDONLY | os.O_CREAT, 0o666)
+            self._lock = FileLock(f"{self._path}-lock")
         started = time.monotonic()
-        while not _try_lock(self._lock_fd):
+        while not self._lock.try_acquire():
             waited_s = time.monotonic() - started
             if waited_s > timeout_s or (waited_s > 0.2 and self._is_closing()):
                 raise StoreFailure(
@@ -449,7 +452,7 @@ class _Connection:
         try:
             yield
         finally:
-            fcntl.flock(self._lock_fd, fcntl.LOCK_UN)
+            self._lock.release()
 
     # --- copying ---
 
@@ -554,11 +557,3 @@ class _Connection:
 
 def _limit(limit: int | None) -> int:
     return -1 if limit is None else limit
-
-
-def _try_lock(fd: int) -> bool:
-    try:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True

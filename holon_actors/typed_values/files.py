@@ -21,6 +21,7 @@ from typing import IO, Any
 from zlib import crc32
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.file_reads import read_at
 
 BINARY = "application/octet-stream"
 SPOOL_BYTES = 1_000_000
@@ -141,7 +142,8 @@ class FileResponse:
 
     Raises `ConfigError` if a value is invalid.
 
-    A missing file is a 500. Under an idempotency key, the whole content is stored.
+    A missing file is a 500. Under an idempotency key, the whole content is stored. Windows cannot
+    delete the file while this object exists, so there pass the bytes of a temporary file.
     """
 
     # Set only in an unpickled copy. It identifies the file that the original object had open: see
@@ -244,7 +246,7 @@ def _identity_of(file: IO[bytes], size: int) -> tuple[int, ...]:
     """
     length = min(size, 1 << 16)
     descriptor = file.fileno()
-    checksums = (crc32(os.pread(descriptor, length, offset)) for offset in (0, size - length))
+    checksums = (crc32(read_at(descriptor, length, offset)) for offset in (0, size - length))
     return size, os.fstat(descriptor).st_ino, *checksums
 
 

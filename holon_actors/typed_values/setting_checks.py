@@ -13,6 +13,7 @@ from sys import float_info
 from typing import Any
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.posix import IS_POSIX, needs_posix
 
 _SHOWN_MAX = 1_000  # An error shows at most this many characters of a value.
 
@@ -84,3 +85,9 @@ def check_encodable(setting: str, text: str) -> None:
 def is_number(value: object) -> bool:
     """Return whether a value is an integer or a float, and not a boolean."""
     return isinstance(value, int | float) and not isinstance(value, bool)
+
+
+def require_posix(feature: str) -> None:
+    """Raise `ConfigError` on Windows, for a feature that works only on Linux and macOS."""
+    if not IS_POSIX:
+        raise ConfigError(needs_posix(feature))

@@ -10,6 +10,7 @@ import os
 import signal
 import threading
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from types import FrameType
 from typing import TYPE_CHECKING
 from weakref import WeakSet
@@ -68,6 +69,11 @@ def _remove_handler() -> None:
     _unblock()
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_block, after_in_parent=_unblock, after_in_child=_remove_handler)
-    os.register_at_fork(after_in_child=_reseed)
+def register_at_fork(**hooks: Callable[[], object]) -> None:
+    """Call `os.register_at_fork`, unless the system has no fork."""
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(**hooks)
+
+
+register_at_fork(before=_block, after_in_parent=_unblock, after_in_child=_remove_handler)
+register_at_fork(after_in_child=_reseed)

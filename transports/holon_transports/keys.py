@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from holon_actors.util.posix import IS_POSIX
 from holon_transports.endpoints import SYSTEM_NAME
 from holon_transports.errors import KeyFileError
 
@@ -104,7 +105,7 @@ class KeyFolder:
                 str(path), "is not a directory: expected one with the peers' .key files"
             )
         # Kubernetes mounts directories read-only, but with the mode of /tmp.
-        if self.path.stat().st_mode & _WRITABLE_BY_OTHERS and not _is_read_only(self.path):
+        if _mode_of(self.path.stat()) & _WRITABLE_BY_OTHERS and not _is_read_only(self.path):
             raise KeyFileError(str(path), f"is writable by all users: chmod o-w {path}")
         self.refresh()
         if self.problems:
@@ -173,6 +174,13 @@ class KeyFolder:
         self._by_key[key] = path.stem
 
 
+def _mode_of(status: os.stat_result) -> int:
+    """Return the permission bits of a file. Windows has access lists instead, and makes up bits
+    that allow everything, so there this returns none.
+    """
+    return status.st_mode & 0o777 if IS_POSIX else 0
+
+
 def _is_read_only(directory: Path) -> bool:
     """Return whether the file system of a directory takes no changes, whatever the modes allow."""
     return bool(os.statvfs(directory).f_flag & os.ST_RDONLY)
@@ -205,7 +213,7 @@ def _read(path: Path) -> tuple[dict[str, bytes], int]:
     """Return the keys in a file, by "public" and "secret", and the file's mode."""
     try:
         with path.open("rb") as file:
-            mode = os.fstat(file.fileno()).st_mode & 0o777
+            mode = _mode_of(os.fstat(file.fileno()))
             lines = file.read(_FILE_BYTES_MAX).decode("utf-8", "replace").splitlines()
     except OSError as error:
         raise KeyFileError(str(path), f"cannot be read: {error.strerror}") from error

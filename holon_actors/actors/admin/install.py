@@ -9,6 +9,7 @@ from holon_actors.actors._platform import RealPlatform
 from holon_actors.actors.admin.actor import Admin
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.errors import ConfigError
+from holon_actors.util.posix import IS_POSIX
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -22,12 +23,12 @@ def install(system: ActorSystem) -> None:
 
     The actor also opens a local socket if the system runs on the real platform (not in a
     simulation) and either listens for other processes or asks for the socket, by `attach=True` or
-    `HOLON_ATTACH=1`.
+    `HOLON_ATTACH=1`. Windows has no such sockets.
     """
     is_real = isinstance(system._platform, RealPlatform)
     is_listening = system.bind is not None and system.bind.startswith(_VISIBLE)
     is_requested = bool(system.attach) or os.environ.get("HOLON_ATTACH") == "1"
-    opens_socket = is_real and (is_listening or is_requested)
+    opens_socket = IS_POSIX and is_real and (is_listening or is_requested)
     system._spawn_own(Admin, opens_socket, name="admin")
 
 

@@ -25,6 +25,7 @@ from itertools import islice
 from pathlib import Path
 
 from holon_actors.actors.admin.errors import RuntimeFolderRefused
+from holon_actors.typed_values.setting_checks import require_posix
 
 _FORMAT = 1
 _ENTRY_MAX = 16_384
@@ -49,7 +50,9 @@ def runtime_folder(*, create: bool = False, short: bool = False) -> Path:
     one in /tmp, for a socket whose path would be too long in the usual one.
 
     Raises `RuntimeFolderRefused` if the directory cannot be made, or other users could write to it.
+    Raises `ConfigError` on Windows, which has none.
     """
+    require_posix("finding a local system or cluster without its tcp:// address")
     runtime = os.environ.get("XDG_RUNTIME_DIR")
     if short:
         directory = Path(f"/tmp/holon-{os.getuid()}")  # noqa: S108  # `_check` verifies it below.

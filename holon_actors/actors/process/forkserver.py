@@ -56,8 +56,6 @@ class ForkServer:
 
     def __init__(self, loop: asyncio.AbstractEventLoop, lost: Callable[[ForkServer], None]) -> None:
         """`lost` is called when the fork server ends unexpectedly. Raises `OSError`."""
-        if os.name != "posix":
-            raise OSError("process actors need a POSIX system")
         ours, theirs = socket.socketpair()
         self._loop = loop
         self._lost = lost

@@ -17,6 +17,7 @@ from holon_actors.cli.options.tokens import tokens_of
 from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
+from holon_actors.util.posix import IS_POSIX
 
 if TYPE_CHECKING:
     from holon_actors.viz.dashboard import Dashboard
@@ -131,7 +132,7 @@ def _has_implicit_system(ctx: click.Context) -> bool:
     from holon_actors.actors.admin import local_systems  # noqa: PLC0415  # keeps startup fast
 
     is_asked = ctx.get_parameter_source("store_address") is click.core.ParameterSource.COMMANDLINE
-    return not is_asked and len(local_systems()) == 1
+    return IS_POSIX and not is_asked and len(local_systems()) == 1
 
 
 def _tokens_of(ctx: click.Context, text: str | None) -> list[str]:

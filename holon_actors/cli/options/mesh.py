@@ -138,7 +138,7 @@ class NodeOptions:
     def of(cls, target: str, options: Mapping[str, Any]) -> NodeOptions:
         """Pick the values out of all options of a command that serves the file of `target`."""
         values = {field.name: options[field.name] for field in fields(cls) if field.name in options}
-        values["name"] = values["name"] or PurePath(target.partition(":")[0]).stem
+        values["name"] = values["name"] or _stem_of(target)
         values["drain_delay"] = values["drain_delay"] or 0.0
         # Of `--port` and `--bind`, only the one from the stronger source counts.
         if "bind" in strongest(click.get_current_context(), "port", "bind"):
@@ -251,3 +251,9 @@ def _ssl_of(ca: str | None, cert: str | None, key: str | None) -> SSLContext | N
             f"--discovery-cert {cert!r}, --discovery-key {key or cert!r}: not a PEM "
             "certificate and its unencrypted key"
         ) from error
+
+
+def _stem_of(target: str) -> str:
+    """Return the stem of the file in `FILE[:FLOW]`. On Windows its drive has a colon too."""
+    file, _, _ = target.removeprefix(PurePath(target).drive).partition(":")
+    return PurePath(file).stem

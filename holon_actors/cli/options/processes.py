@@ -11,6 +11,7 @@ from click.core import ParameterSource
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.durable import StoreSettings
 from holon_actors.cli.options.params import DURATION
+from holon_actors.typed_values.setting_checks import require_posix
 
 if TYPE_CHECKING:
     from holon_actors.cli.options.dashboard import DashboardOptions
@@ -39,8 +40,10 @@ def watchdog_s_of(
     given_s: float | None, processes: int | None, call_timeout_s: float | None = None
 ) -> float:
     """Return for how long a process may be blocked: by default, at least as long as a call may
-    take. Raises UsageError.
+    take. Raises UsageError, and `ConfigError` on a system that cannot watch processes.
     """
+    if processes is not None:
+        require_posix("running with --processes or --max-tasks")
     source = click.get_current_context().get_parameter_source("watchdog_timeout")
     if processes is None and source is ParameterSource.COMMANDLINE:
         raise click.UsageError("--watchdog-timeout needs --processes")

@@ -2,6 +2,7 @@
 
 The signal has two meanings. If the terminal has closed, the server shuts down gracefully. Otherwise
 an operator has probably asked for a reload, and the server says that it cannot do that.
+Windows has no such signal.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from contextlib import contextmanager
 from types import FrameType
 
 from holon_actors.cli.servers.logs import notice
+from holon_actors.util.posix import IS_POSIX
 
 _NOTICE = "SIGHUP: continuing with the same code and options; only `--processes` reloads"
 
@@ -40,7 +42,7 @@ def surviving_hangups() -> Iterator[None]:
     """Handle SIGHUP during the block, unless it is ignored, as under `nohup`. A flow file that sets
     its own handler replaces this one.
     """
-    if threading.current_thread() is not threading.main_thread():
+    if not IS_POSIX or threading.current_thread() is not threading.main_thread():
         yield
         return
     previous_handler = signal.getsignal(signal.SIGHUP)

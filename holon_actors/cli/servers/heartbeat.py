@@ -42,8 +42,12 @@ _BLOCKED_S = 5.0
 # `process_link.VARIABLE`, because a reload may start processes of another version of Holon.
 VARIABLE = "HOLON_WATCHED_PROCESS"
 # The signals that ask for stacks. Applications are more likely to use SIGUSR1 and SIGUSR2.
-LOOP_STACK: int = signal.SIGRTMAX - 2 if hasattr(signal, "SIGRTMAX") else signal.SIGUSR1
-ALL_STACKS: int = signal.SIGRTMAX - 1 if hasattr(signal, "SIGRTMAX") else signal.SIGUSR2
+if hasattr(signal, "SIGRTMAX"):
+    LOOP_STACK: int = signal.SIGRTMAX - 2
+    ALL_STACKS: int = signal.SIGRTMAX - 1
+else:  # Windows has not even these, and no supervisor either.
+    LOOP_STACK = getattr(signal, "SIGUSR1", 0)
+    ALL_STACKS = getattr(signal, "SIGUSR2", 0)
 
 
 # --- the supervisor's side: decisions without I/O, with the time as an argument ---

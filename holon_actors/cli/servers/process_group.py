@@ -18,13 +18,11 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import fcntl
 import logging
 import os
 import signal
 import socket
 import sys
-import termios
 from asyncio.subprocess import DEVNULL, Process
 from collections import deque
 from collections.abc import Coroutine
@@ -50,6 +48,11 @@ from holon_actors.serving.shield import whole
 from holon_actors.storage.addresses import store_at
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loops.asyncio_private import quiet_shield
+from holon_actors.util.posix import IS_POSIX
+
+if IS_POSIX:  # Elsewhere `--processes` is rejected.
+    import fcntl
+    import termios
 
 Address = tuple[str, int]
 

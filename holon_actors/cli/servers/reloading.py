@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import secrets
 import signal
 import sys
 from asyncio.subprocess import DEVNULL
@@ -25,6 +26,7 @@ from holon_actors.cli.options.durable import hide_store
 from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
 from holon_actors.serving.shield import whole
+from holon_actors.typed_values.setting_checks import require_posix
 
 POLL_S = 0.3
 BRIEF_DRAIN_S = 3.0
@@ -48,11 +50,13 @@ def serve_again(
     server gets the port `dashboard`, so that an open page reconnects. `drain_s` is the drain
     timeout, if the user has set one.
     """
+    require_posix("--reload")
     arguments = _without_reload(command, sys.argv[1:])
     # The option is added last, so that it overrides the user's own `--dashboard`.
     if dashboard is not None:
         end = arguments.index("--") if "--" in arguments else len(arguments)
         arguments.insert(end, f"--dashboard={dashboard}")
+        _keep_dashboard_token()
     # With the usual drain timeout, an open stream would delay each restart by half a minute.
     if drain_s is None:
         drain_s = BRIEF_DRAIN_S
@@ -64,6 +68,12 @@ def serve_again(
         run_interruptible(_serve_again(arguments, directories, check, drain_s), "")
     except Interrupted:
         return  # the child has drained
+
+
+def _keep_dashboard_token() -> None:
+    from holon_actors.viz.dashboard.guards import ACCESS_VARIABLE  # noqa: PLC0415  # slow to import
+
+    os.environ[ACCESS_VARIABLE] = secrets.token_urlsafe()
 
 
 def is_load_check() -> bool:

@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import resource
 import sys
 import threading
 import time
@@ -43,6 +42,7 @@ from holon_actors.cli.servers.hangup import surviving_hangups
 from holon_actors.cli.servers.heartbeat import connect_to_watchdog, heartbeats
 from holon_actors.cli.servers.interface import Announcement, Server
 from holon_actors.cli.servers.logs import LOG_OPTIONS, notice, server_logging
+from holon_actors.cli.servers.open_files import raise_open_files_limit
 from holon_actors.cli.settings import Settings
 from holon_actors.interprocess.pinned_sources import keeping_sources
 from holon_actors.interprocess.processes import flush_output
@@ -81,9 +81,6 @@ TRACE_OPTIONS: tuple[Callable[[Any], Any], ...] = (
 
 F = TypeVar("F", bound=Callable[..., Any])
 LAST_GRACE_S = 1.0  # how long cancelled tasks get to end, after the drain
-# The limits for open files to try, in order. macOS rejects the first, although it reports no hard
-# limit.
-_OPEN_FILES = (1_048_576, 10_240)
 
 _logger = logging.getLogger("holon_actors")
 
@@ -291,7 +288,7 @@ def _in_server_process(command: F) -> F:
         # `main` limits the wait for threads at the exit only if there is a deadline, so set one
         # now. A drain later moves it to the end of the drain timeout.
         settings.exit_deadline = time.monotonic()
-        _raise_open_files_limit()
+        raise_open_files_limit()
         connect_to_watchdog()
         with surviving_hangups():
             command(**options)
@@ -301,17 +298,6 @@ def _in_server_process(command: F) -> F:
 
 def _settings() -> Settings:
     return click.get_current_context().ensure_object(Settings)
-
-
-def _raise_open_files_limit() -> None:
-    """Raise the soft limit, as each connection takes a descriptor and 1,024 is the usual limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for target in _OPEN_FILES:
-        limit = target if hard == resource.RLIM_INFINITY else min(target, hard)
-        with suppress(ValueError, OSError):
-            if soft != resource.RLIM_INFINITY and soft < limit:
-                resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
-            return
 
 
 def serve(

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from holon_actors.actors.admin.runtime_folder import runtime_folder
+from holon_actors.util.posix import IS_POSIX
 
 _SUFFIX = ".entities"
 # The path of a socket is limited to about 100 bytes, and the file's name needs the rest.
@@ -26,6 +27,8 @@ def socket_endpoint() -> str:
     """Return a new endpoint that the user's processes on this machine can reach. Raises
     `RuntimeFolderRefused`.
     """
+    if not IS_POSIX:  # Python has no socket files on Windows.
+        return "tcp://127.0.0.1:0"
     directory = runtime_folder(create=True)
     if len(os.fsencode(directory)) > _DIRECTORY_MAX:
         directory = runtime_folder(create=True, short=True)
@@ -42,8 +45,10 @@ def _is_stale(path: Path) -> bool:
     That no process has the id in the file's name is not enough. A host in another container is not
     visible by its id, but its socket still accepts connections.
     """
-    with suppress(ProcessLookupError):
-        os.kill(int(path.name.partition("-")[0]), 0)
+    import psutil  # noqa: PLC0415  # keeps startup fast
+
+    pid, _, _ = path.name.partition("-")
+    if psutil.pid_exists(int(pid)):
         return False
     with socket.socket(socket.AF_UNIX) as probe:
         probe.setblocking(False)

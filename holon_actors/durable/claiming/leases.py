@@ -44,6 +44,7 @@ from holon_actors.durable.rows import HOLON_VERSION, Lease, Peers, keys, pack
 from holon_actors.storage.addresses import address_of
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import ABSENT, Range, Row, Write
+from holon_actors.util.posix import IS_POSIX
 
 _RENEWALS = 4  # A lease is renewed this often within its duration.
 # After its lease has expired, an engine checks at this many renewals whether it still owns its
@@ -154,8 +155,8 @@ class Leases:
 
     @property
     def can_have_keeper(self) -> bool:
-        """True if another process can open the store."""
-        return self._address is not None
+        """True if another process can open the store, and can inherit descriptors."""
+        return IS_POSIX and self._address is not None
 
     async def run_keeper(self) -> None:
         """Have a child process extend the lease whenever `renew` is late, until cancelled."""

@@ -27,6 +27,7 @@ from weakref import WeakValueDictionary, finalize
 
 from holon_actors.flows.read_once.search import position_of
 from holon_actors.flows.read_once.stand_ins import SharedInput, StandIn, stand_in_class
+from holon_actors.util.posix import IS_POSIX
 
 _INNER_FILES = ("_file", "buffer", "raw", "file")  # the attributes in which files wrap others
 _LOCK = struct.Struct("hhqqi4x")  # `struct flock` of Linux, which ends with the process id
@@ -155,7 +156,7 @@ class FileView(StandIn):
         file = self._shared.target
         file.fileno()  # This fails for a file in memory, and moves a spooled file to the disk.
         raw_file = _raw_file(file)
-        if raw_file is None:
+        if raw_file is None or not IS_POSIX:
             return
         path = f"/proc/self/fd/{raw_file.fileno()}"
         flags = os.O_RDWR if raw_file.writable() else os.O_RDONLY

@@ -24,6 +24,7 @@ from holon_actors.integrations.http.problems import problem
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.responses import with_value
+from holon_actors.util.file_reads import read_at
 
 _CHUNK = 1 << 18
 _RANGE = re.compile(r"bytes=(\d{0,19})-(\d{0,19})", re.ASCII)
@@ -132,7 +133,7 @@ class _Pieces:
     async def __aiter__(self) -> AsyncIterator[bytes]:
         while self._position < self._stop:
             size = min(self._stop - self._position, _CHUNK)
-            piece = await asyncio.to_thread(os.pread, self._file.fileno(), size, self._position)
+            piece = await asyncio.to_thread(read_at, self._file.fileno(), size, self._position)
             # The connection has to break, because the headers have promised the length.
             if not piece:
                 raise OSError(f"{self._file.name} became shorter while it was sent")

@@ -33,6 +33,7 @@ from holon_actors.runtime.processes.process_pool import KnownFlows
 from holon_actors.runtime.processes.worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.processes.worker_output import OutputReceiver
 from holon_actors.util.loops.asyncio_private import quiet_shield
+from holon_actors.util.posix import IS_POSIX, needs_posix
 
 _LOOK_S = 0.1  # how often a process is polled if the kernel does not report its exit
 
@@ -165,8 +166,8 @@ class WorkerProcess:
         cls, loop: asyncio.AbstractEventLoop, on_exit: Callable[[int], None]
     ) -> WorkerProcess:
         """Start a process. Raises `WorkerStartError`."""
-        if os.name != "posix":
-            raise WorkerStartError("process isolation needs a POSIX system")
+        if not IS_POSIX:
+            raise WorkerStartError(needs_posix("process isolation"))
         try:
             return cls(loop, on_exit)
         except OSError as error:

@@ -26,6 +26,7 @@ from typing import Any
 import zmq
 
 from holon_transports.transport import Buffer, Frames
+from holon_transports.zeromq._readers import watch
 
 Send = Callable[..., Any]
 
@@ -130,16 +131,15 @@ class Driver:
         self._busy = False  # a wake-up is running
         self._scheduled = False  # `wake_later` has scheduled a wake-up
         self._closed = False
-        self._fd: int = self._events(zmq.FD)
         # The context is copied, as the caller may be running in it and it cannot be entered twice.
-        context.copy().run(loop.add_reader, self._fd, self._wake)
+        self._stop_watching = watch(loop, self._events(zmq.FD), self._wake, context.copy())
         self.wake_later()  # Messages may have come before the descriptor was watched.
 
     def close(self, linger_s: float) -> None:
         """Stop watching the socket and close it."""
         if not self._closed:
             self._closed = True
-            self._loop.remove_reader(self._fd)
+            self._stop_watching()
             self._socket.close(linger=int(linger_s * 1000))
 
     def sent(self) -> None:

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import functools
 import math
-import os
 import socket
 import struct
 import sys
@@ -82,14 +81,14 @@ def duplicate(descriptor: int) -> Iterator[socket.socket | None]:
     thread may close it at any time.
     """
     try:
-        copy = os.dup(descriptor)
+        copy = socket.dup(descriptor)
     except OSError:
         yield None
         return
     try:
         connection = socket.socket(fileno=copy)
     except OSError:  # not a socket
-        os.close(copy)
+        socket.close(copy)
         yield None
         return
     with connection:
