@@ -4,10 +4,10 @@ The first call *takes* the key in the store, renews its *hold* on the key while 
 then stores the response. A call that has not run frees the key again.
 
 A record has a *fingerprint*, a digest of the flow and its input, so that a key which is reused for
-another input is detected. The fingerprint depends on the order of an object's members, and on
-fields that the caller has left out. It cannot change, because servers of earlier versions compare
-it. So the digests of the other *forms* of an input are stored in records of their own, under a
-*second key*.
+another input is detected. The fingerprint depends on the order of an object's members, on fields
+that the caller has left out, and on the flow's version. It cannot change, because servers of
+earlier versions compare it. So the digests of the other *forms* of an input are stored in records
+of their own, under a *second key*.
 """
 
 from __future__ import annotations
@@ -50,6 +50,8 @@ _ORDER_FORMAT = b"1"
 # Forms of an input: with sorted members, and also without the fields that the caller has left out.
 _SORTED = "order/1"
 _AS_SENT = "sent/1"
+# The input as it was sent, without the version of the flow, for a caller that has named none.
+_ANY_VERSION = "any-version/1"
 
 _logger = logging.getLogger("holon_actors")
 
@@ -159,7 +161,7 @@ class StoredAnswers:
         """Return whether the first call had the same input in another form."""
         if stored in digests:
             return True
-        for form in (_SORTED, _AS_SENT):
+        for form in (_SORTED, _AS_SENT, _ANY_VERSION):
             if await self._fingerprint_under(_second_key(form, key, stored)) in digests:
                 return True
         return False
@@ -260,8 +262,8 @@ class StoredAnswers:
     def _fingerprints(self, call: Call, served: ServedFlow) -> tuple[str, dict[str, str]]:
         """Return the digest of a call, and those of its other forms that differ from it."""
 
-        def digest(value: Any) -> str:
-            data = self._encoding.dumps([served.name, served.version, value])
+        def digest(value: Any, version: str | None = served.version) -> str:
+            data = self._encoding.dumps([served.name, version, value])
             return hashlib.blake2b(data, digest_size=16).hexdigest()
 
         if call.json:
@@ -287,6 +289,9 @@ class StoredAnswers:
             other = digest(in_order)
             if other not in (fingerprint, *other_digests.values()):
                 other_digests[form] = other
+        if served.version is not None and (call.version is None or call._takes_any_version):
+            sent = value if call.sent_input is None else call.sent_input
+            other_digests[_ANY_VERSION] = digest(_sorted(sent), version=None)
         return fingerprint, other_digests
 
     def _answer_of(self, key: str, record: Record, served: ServedFlow) -> Answer:
