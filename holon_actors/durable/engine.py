@@ -56,6 +56,8 @@ from holon_actors.runtime.nesting import current_execution, held_permits, inheri
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store
+from holon_actors.telemetry.application_spans import show_span
+from holon_actors.telemetry.tracer import current_tracer
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
 from holon_actors.util.libraries import has_django
@@ -674,6 +676,8 @@ def _clean_context(engine: DurableEngine) -> Context:
     context.run(current_origin.set, NO_ORIGIN)
     context.run(held_permits.set, ())
     context.run(earlier_attempts.set, 0)
+    context.run(current_tracer.set, engine.system._tracer)
+    context.run(show_span, None)
     per_call = (current_execution, inherited_deadline, current_caller, current_trace, current_step)
     for variable in (*per_call, active_probe, running_function):
         context.run(variable.set, None)

@@ -59,6 +59,7 @@ from holon_actors.serving.call import Answer, Call, Code, answer_to_error
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.jobs import JobState, job_id_of
 from holon_actors.storage.store import Row
+from holon_actors.telemetry.application_spans import show_span
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.result_encoder import ResultEncoder
@@ -455,10 +456,14 @@ async def _in_span(
     """Respond to a call within the call's span, which becomes the parent of its job's span."""
     span = call.span = call.span if call.trace is None else tracer.join(call.trace)
     current_trace.set(span)
+    show_span(span)
     if span is None or not span.sampled:
         return await answer()
     if call.on_span is not None:
         call.on_span(span)
+    if call._span_attributes is not None:
+        call._span_attributes["job_id"] = job_id
+        return await answer()
     started_at = tracer.clock()
     error: BaseException | str | None = "cancelled"
     try:

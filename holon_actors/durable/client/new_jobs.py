@@ -52,6 +52,7 @@ from holon_actors.runtime.execution import PriorityLevel, level_of
 from holon_actors.serving.catalog import Catalog, module_of
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range, Write
+from holon_actors.telemetry.application_spans import application_span
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.user_errors import add_note
@@ -381,7 +382,7 @@ def flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None,
 def _of_this_call(head: Head, value: bytes, module: str | None) -> NewJob:
     """Return a job with the context, the trace and the caller of the running code."""
     context = current_context()
-    trace = current_trace.get()
+    trace = application_span(or_shown=True) or current_trace.get()
     head.caller = current_caller.get()
     stored_context = values.dump(dict(context), any_class=True) if context else None
     trace_parts = None if trace is None else trace._parts()
