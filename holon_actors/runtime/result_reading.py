@@ -100,9 +100,12 @@ class EarlyEncoder:
         """See `ResultReader`."""
         if body.qualified_name not in self.functions:
             return result
+        is_large = self._is_large(result)
+        if not is_large and not has_orm():
+            return self.read(body, result)
         await _flush_async(result)
         try:
-            if self._is_large(result):
+            if is_large:
                 await asyncio.to_thread(self._keep_encoded, result)
             else:
                 await _where_django_allows(self._keep_encoded, result)

@@ -18,7 +18,10 @@ from itertools import chain
 from typing import Any
 
 from holon_actors.typed_values.responses import Response, with_value
+from holon_actors.util.values.core_schemas import schemas_in
 
+# The search looks for cycles only from this depth on, which most results do not reach.
+_UNCHECKED_DEPTH = 3
 _QUERY_CLASSES = (
     ("django.db.models", "QuerySet"),
     ("django.db.models", "Manager"),
@@ -75,23 +78,48 @@ def rows_in(result: Any) -> list[Any]:
     The search takes all values of one depth and class at once, so that built-in functions do the
     work for each value. A recursive search would take longer than encoding the result.
     """
+    if not _is_searched(result.__class__):
+        return []
     rows = []
     visited: set[int] = set()
     level = [result]
+    depth = 0
     while level:
         next_level: list[Any] = []
         classes: set[Any] = set(map(type, level))
-        for cls in classes:
+        for cls in filter(_is_searched, classes):
+            values = level
+            if len(classes) > 1:
+                values = [value for value in level if type(value) is cls]
             parts_of = _parts_getter(cls)
-            if _needs_connection(cls):
-                rows += [value for value in level if type(value) is cls]
-            elif parts_of is not None:
-                holders = {id(value): value for value in level if type(value) is cls}
-                unvisited = holders.keys() - visited
-                visited |= unvisited
-                next_level += chain.from_iterable(map(parts_of, map(holders.get, unvisited)))
+            if parts_of is None or _needs_connection(cls):
+                rows += values
+                continue
+            if depth >= _UNCHECKED_DEPTH:
+                unvisited = {id(value): value for value in values if id(value) not in visited}
+                visited.update(unvisited)
+                values = list(unvisited.values())
+            next_level += chain.from_iterable(map(parts_of, values))
         level = next_level
+        depth += 1
     return rows
+
+
+@lru_cache(1024)
+def _is_searched(cls: Any) -> bool:
+    return _needs_connection(cls) or _parts_getter(cls) is not None
+
+
+def _may_hold_rows(model: Any) -> bool:
+    """Return False if the fields of a pydantic model have only types that no row can have."""
+    if not model.__pydantic_complete__:
+        return True
+    for schema in schemas_in(model.__pydantic_core_schema__):
+        if schema["type"] in ("any", "is-instance", "function-plain", "dataclass"):
+            return True
+        if schema["type"] == "model" and schema["cls"] is not model and is_sqlmodel(schema["cls"]):
+            return True
+    return False
 
 
 @lru_cache(1024)
@@ -104,7 +132,7 @@ def _parts_getter(cls: Any) -> Callable[[Any], Any] | None:
     if cls is Response:
         return lambda response: (response.value,)
     if hasattr(cls, "__pydantic_root_model__"):
-        return lambda model: vars(model).values()
+        return (lambda model: vars(model).values()) if _may_hold_rows(cls) else None
     names = _field_names(cls)
     if names:
         return lambda record: [getattr(record, name, None) for name in names]
