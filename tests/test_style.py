@@ -180,6 +180,7 @@ OUTSIDE = {
     "durable/claiming/lease_keeper_main.py",
     "durable/client/transactions.py",  # a real database commits
     "durable/testing/attempts.py",  # a test engine has real steps, which take real time
+    "durable/testing/debug_engine.py",
     "durable/testing/driver.py",
     "durable/testing/engine.py",
     "runtime/threads.py",  # it waits for real threads

@@ -107,7 +107,7 @@ class Effects:
         check_flow_name("submit(flow)", job.head.flow)
         job.head.subscriber = [*self.entity] if notify else None
         if notify and job.head.span is not None and job.given.trace is not None:
-            _, state, baggage = job.given.trace
+            state, baggage = job.given.trace[1:3]
             job.head.span = [*JobSpan.of(job.head.span)._replace(state=state, baggage=baggage)]
         self.jobs.append(job)
         return job_id
