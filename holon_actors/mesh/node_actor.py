@@ -94,6 +94,18 @@ class NodeActor(Actor):
         self._latest_caller: ActorRef[Any] | None = None
         self._unnamed = count(1)  # numbers for work that no caller can cancel
         self._subscribers: dict[ActorRef[Any], None] = {}
+        # The id of the last reply, and its flow. A reply is encoded before the next one is made.
+        self._last_reply = 0, ""
+
+    def started(self) -> None:
+        """Ask to be notified of results that cannot be sent."""
+        if self.system._node is not None:
+            self.system._node.on_unsendable_reply.append(self._count_unsendable)
+
+    def _count_unsendable(self, reply: Any, error: Exception) -> None:
+        reply_id, flow = self._last_reply
+        if id(reply) == reply_id and type(reply) is Answered and reply.code == _OK:
+            self._server._recount(flow, Code.FAILED, unsendable=error)
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         """Take a call, or a subscription."""
@@ -135,6 +147,9 @@ class NodeActor(Actor):
         """Cancel the calls that are left."""
         for task in self._calls.values():
             task.cancel()
+        node = self.system._node
+        if node is not None and self._count_unsendable in node.on_unsendable_reply:
+            node.on_unsendable_reply.remove(self._count_unsendable)
 
     def _publish(self, offers: Offers) -> None:
         for subscriber in self._subscribers:
@@ -202,11 +217,13 @@ class NodeActor(Actor):
 
         def end(answer: Answer) -> None:
             nonlocal immediate_reply
+            answered = _reply_of(answer)
+            self._last_reply = id(answered), message.flow
             if reply is None:
-                immediate_reply = _reply_of(answer)
+                immediate_reply = answered
             else:
                 self._calls.pop(key, None)
-                _reply(reply, _reply_of(answer))
+                _reply(reply, answered)
                 if not self._calls:  # No other reply could share the packet, so send it now.
                     self.system._hurry()
 
@@ -248,6 +265,7 @@ class NodeActor(Actor):
             # The reader learns how many items there were, as some may still be on their way.
             answered = replace(answered, value=stream.count)
             stream.finish()
+        self._last_reply = id(answered), message.flow
         _reply(reply, answered)
 
     async def _reply_to(

@@ -186,11 +186,11 @@ class FlowServer:
 
     def _count_on_dashboard(self, name: str, code: Code) -> None:
         """Count a call for which the flow has not run, and which the engine has thus not seen."""
-        for served in self.catalog._versions(name):
-            name = served.flow.meta.name
         is_failed = code in _SERVER_ERRORS
         is_rejected = not is_failed and code is not Code.OK
-        self.engine._calls.not_run(name, is_failed=is_failed, is_rejected=is_rejected)
+        self.engine._calls.not_run(
+            self._own_name(name), is_failed=is_failed, is_rejected=is_rejected
+        )
 
     def _count_delivery(self, call: Call, code: Code) -> None:
         """Count a call with `_awaits_delivery` whose flow has succeeded, by what its caller gets.
@@ -205,12 +205,29 @@ class FlowServer:
     def _count_unsendable(self, call: Call, error: Exception) -> None:
         """Count a call as failed, because its result cannot be encoded."""
         self._count_delivery(call, Code.FAILED)
-        self.engine._calls.undelivered(_name_on_dashboard(call), error)
+        self.engine._calls.undelivered(self._own_name(call.flow), error)
+
+    def _recount(self, name: str, code: Code, *, unsendable: Exception | None = None) -> None:
+        """Correct a success that was counted in this turn of the event loop, and that no scrape has
+        thus seen. `unsendable` is the error of encoding the result, if that is the reason.
+        """
+        statistics = self._statistics.get(name)
+        if statistics is None or not statistics.calls[Code.OK]:
+            return
+        statistics.calls -= Counter([Code.OK])
+        statistics.calls[code] += 1
+        if unsendable is not None:
+            self.engine._calls.undelivered(self._own_name(name), unsendable)
+
+    def _own_name(self, served_name: str) -> str:
+        """Return a flow's name on the dashboard, given the name under which it is served."""
+        names = (served.flow.meta.name for served in self.catalog._versions(served_name))
+        return next(names, served_name)
 
     def _leave_uncounted(self, call: Call) -> None:
         """Do not count a call with `_awaits_delivery`, as another one continues its request."""
         call._uncounted = None
-        self.engine._calls.take_back_success(_name_on_dashboard(call))
+        self.engine._calls.take_back_success(self._own_name(call.flow))
 
     def _logged(self, call: Call, answer: Answer) -> Answer:
         """Log a failure, unless the call is nested: the calling flow then gets the exception."""
@@ -505,17 +522,15 @@ class FlowServer:
         if self.jobs is not None:
             self.jobs.current.set(self.jobs.durable)
         last = last_functions(served.flow)
-        if last.close_resources or self._has_common_resources():
+        self.engine._check_open()
+        # The engine may open something around each function, as it does for Django.
+        function_calls = self.engine._workload.common_resources.function_calls()
+        if last.close_resources or function_calls is not PLAIN_CALLS:
             result_reader.set(_reader_for(call, last))
         if not call.context:
             return self._submitted(call, served, put, timeout_s)
         with Context(call.context).active():
             return self._submitted(call, served, put, timeout_s)
-
-    def _has_common_resources(self) -> bool:
-        """Return whether the engine opens anything around each function, as it does for Django."""
-        self.engine._check_open()
-        return self.engine._workload.common_resources.function_calls() is not PLAIN_CALLS
 
     def _rejected(self, served: ServedFlow, error: Exception) -> Answer:
         answer = _not_started(error)
@@ -623,11 +638,6 @@ def _reader_for(call: Call, last: LastFunctions) -> ResultReader:
         return RowCopier(last.names)
     call._early_encoder = EarlyEncoder(last.names, call._encode, is_large)
     return call._early_encoder
-
-
-def _name_on_dashboard(call: Call) -> str:
-    """Return the flow's own name, which may differ from the one under which it is served."""
-    return call.flow if call.execution is None else call.execution.flow.meta.name
 
 
 def _rejection() -> Answer:

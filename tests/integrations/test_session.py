@@ -668,3 +668,11 @@ async def test_a_key_does_not_repeat_a_flow_whose_result_cannot_be_converted(out
     async with ScriptedConsumer(broker, charged, output=output, max_attempts=3) as consumer:
         await until(lambda: broker.settled)
     assert (ran, consumer.counts["dead"]) == ([1], int(output is not None))
+
+
+async def test_each_message_counts_by_its_own_outcome() -> None:
+    broker = Broker(b"0", b"1", b"2")
+    pick = flow(lambda index: ["fine", object()][index], name="pick")
+    async with ScriptedConsumer(broker, pick, max_attempts=1) as consumer:
+        await until(lambda: len(broker.settled) == 3)
+        assert consumer.statistics["pick"].calls == {"ok": 1, "failed": 2}

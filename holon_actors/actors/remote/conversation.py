@@ -284,7 +284,7 @@ class Conversation:
         try:
             self.outbound.add((envelopes.ANSWER, ask), value)
         except CodecError as error:
-            self.fail(ask, error)
+            self._fail_unsendable(ask, value, error)
 
     def reply_always(self, ask: int, value: Any) -> None:
         """Send the reply to an ask of Holon's own protocols, also if the link is full."""
@@ -294,7 +294,12 @@ class Conversation:
         try:
             self.outbound.add_own((envelopes.ANSWER, ask), value)
         except CodecError as error:
-            self.fail(ask, error)
+            self._fail_unsendable(ask, value, error)
+
+    def _fail_unsendable(self, ask: int, value: Any, error: CodecError) -> None:
+        self.fail(ask, error)
+        for notify in self.node.on_unsendable_reply:
+            notify(value, error)
 
     def fail(self, ask: int, error: BaseException) -> None:
         """Send the error with which an ask of the peer has ended."""

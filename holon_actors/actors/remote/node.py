@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -78,6 +79,8 @@ class Node:
         self.busy_peers: dict[Conversation, float] = {}
         # Endpoints of nodes that were busy for too long. They get no more time until they respond.
         self._overdue: dict[str, None] = {}
+        # These are called with each reply to an ask that cannot be encoded, and its error.
+        self.on_unsendable_reply: list[Callable[[Any, Exception], None]] = []
         self.address_checks = AddressChecks(self)
         self.endpoint_probes = EndpointProbes(self)
 

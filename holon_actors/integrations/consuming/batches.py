@@ -143,7 +143,9 @@ class Batches:
         ]
         if error is not None:
             failed_message, _ = pairs[ended_count - 1]
-            answers.append((failed_message, answer_to_error(error, self._settings.flow.meta.name)))
+            failure = answer_to_error(error, self._settings.flow.meta.name)
+            self._server._recount(self._settings.name, failure.code)
+            answers.append((failed_message, failure))
         self._on_results(answers)
         self._start_soon(pairs[ended_count:])
 

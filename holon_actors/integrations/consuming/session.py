@@ -43,7 +43,7 @@ from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.intake import Intake
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled, Source
-from holon_actors.serving import Answer, Call, FlowServer, OutcomeUnknown
+from holon_actors.serving import Answer, Call, Code, FlowServer, OutcomeUnknown
 from holon_actors.util.loops.eager_tasks import steps_in
 from holon_actors.util.random_source import RandomSource, UniformSource
 
@@ -607,6 +607,7 @@ class Session:
             try:
                 result = copy_context().run(self._settings.result_of, message, answer.value)
             except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
+                self._server._recount(self._settings.name, Code.FAILED, unsendable=error)
                 disposition = Disposition("dead", f"the result cannot be written: {error}")
         self._dispose(message, disposition, result)
 
