@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from contextlib import ExitStack
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 from typing import Any
 
@@ -30,14 +31,15 @@ from holon_actors.integrations.celery.messages import (
     Attempt,
     Interruption,
     Outcome,
-    TaskFailed,
     TaskMessage,
 )
-from holon_actors.integrations.celery.task_store import REVOKED, TaskStore
+from holon_actors.integrations.celery.task_flows import job_failure
+from holon_actors.integrations.celery.task_store import REVOKED, TERMINATED, TaskStore
 from holon_actors.util.user_errors import error_text
 
 # A task with `acks_late` fails at this many crashes in a row, as it is likely to be their cause.
 _CRASHES_MAX = 5
+_START_BACKOFF = timedelta(seconds=10)
 
 _log = logging.getLogger("holon_actors.celery")
 
@@ -46,11 +48,11 @@ def run_attempt(worker: Worker, attempt: Attempt) -> Outcome:
     """Run a task once. Raises `TaskFailed`."""
     message = attempt.message
     request = _request_of(worker, attempt)
-    if TaskStore.of(worker.app).values.get(REVOKED + message.id).data:
-        revoked.add(request.id)
-    is_revoked = request.revoked()  # This also checks `expires`.
-    revoked.discard(request.id)
-    if is_revoked:
+    revocation = TaskStore.of(worker.app).values.get(REVOKED + message.id).data
+    if revocation is not None:
+        return _revoke(request, is_terminated=revocation == TERMINATED)
+    if request.revoked():  # The task has expired, which Celery has now reported.
+        revoked.discard(request.id)
         return Outcome(states.REVOKED)
     is_further_job = flows.current_call().job_id != message.id
     if is_further_job and attempt.number == 1:
@@ -72,7 +74,7 @@ def run_attempt(worker: Worker, attempt: Attempt) -> Outcome:
         return Outcome(states.SUCCESS)
     if isinstance(error, Ignore):
         return Outcome(states.IGNORED)
-    failure = TaskFailed(_text_of(error))
+    failure = job_failure(_text_of(error))
     failure.add_note(returned.traceback)
     raise failure
 
@@ -82,22 +84,35 @@ def handle_interruption(worker: Worker, interruption: Interruption) -> Outcome:
     attempt = interruption.attempt
     message = attempt.message
     request = _request_of(worker, attempt)
+    meta = worker.app.backend.get_task_meta(message.id, cache=False)
     if interruption.is_cancelled:
-        request.on_failure(_info_of(Terminated("SIGTERM")))
-        return Outcome(states.REVOKED)
+        # A cancellation lets a running attempt finish.
+        if meta["status"] in states.READY_STATES:
+            return Outcome(meta["status"])
+        return _revoke(request, is_terminated=False)
+    if not interruption.has_started:
+        _log.error("task %s waits for a process: %s", request.humaninfo(), interruption.reason)
+        postponed = replace(message, eta=flows.now() + _START_BACKOFF)
+        return Outcome(states.RETRY, _continue_with(worker, attempt, [postponed]))
 
     has_timed_out = _has_timed_out(request, interruption)
     if request.task.acks_late and not has_timed_out and attempt.interruptions + 1 < _CRASHES_MAX:
         _log.warning("task %s runs again: %s", request.humaninfo(), interruption.reason)
         return Outcome(states.RETRY, _redelivered(message))
-
-    meta = worker.app.backend.get_task_meta(message.id, cache=False)
     if meta["status"] == states.SUCCESS:
         # The task had returned, but its chord may not have counted it.
         context = _context_of(request)
         worker.app.backend.mark_as_done(message.id, meta["result"], context, store_result=False)
         return Outcome(states.SUCCESS)
+    return _fail(worker, request, interruption, has_timed_out=has_timed_out)
 
+
+def _fail(
+    worker: Worker, request: Any, interruption: Interruption, *, has_timed_out: bool
+) -> Outcome:
+    """Fail an interrupted task, unless an option such as `reject_on_worker_lost` repeats it."""
+    attempt = interruption.attempt
+    message = attempt.message
     with transport.holding_messages_of(message.id) as published:
 
         def on_reject(_logger: Any, _errors: Any, requeue: bool) -> None:
@@ -118,6 +133,17 @@ def handle_interruption(worker: Worker, interruption: Interruption) -> Outcome:
     return Outcome(states.FAILURE, error=_text_of(error))
 
 
+def _revoke(request: Any, *, is_terminated: bool) -> Outcome:
+    """Have Celery store the state REVOKED, count the task for its chord, and send the signal."""
+    if is_terminated:
+        request.on_failure(_info_of(Terminated("SIGTERM")))
+    else:
+        revoked.add(request.id)
+        request.revoked()
+        revoked.discard(request.id)
+    return Outcome(states.REVOKED)
+
+
 def _request_of(worker: Worker, attempt: Attempt) -> Any:
     """Return Celery's `Request`. Fails the task if its message cannot or may not be decoded."""
     message = attempt.message
@@ -127,7 +153,7 @@ def _request_of(worker: Worker, attempt: Attempt) -> Any:
         reason = _text_of(error)
         _log.error("the message of %s[%s] is rejected: %s", message.task, message.id, reason)
         worker.app.backend.mark_as_failure(message.id, error)
-        raise TaskFailed(reason) from None
+        raise job_failure(reason) from None
 
 
 def _decode(worker: Worker, message: TaskMessage) -> Any:

@@ -85,7 +85,7 @@ class Chord:
             callback.delay(self._results_of(parts, counts))
         except ChordError as error:
             self._backend.chord_error_from_stack(callback, error)
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001  # The callback fails with it.
             _log.exception("the callback of the chord %s cannot be published", request.group)
             self._backend.chord_error_from_stack(callback, ChordError(f"Callback error: {error!r}"))
         self._values.delete(self._name, members)

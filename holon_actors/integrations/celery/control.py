@@ -13,7 +13,15 @@ from celery.app import control
 from celery.utils.functional import maybe_list
 
 from holon_actors.errors import ConfigError
-from holon_actors.integrations.celery.task_store import REVOKED, STATE, TaskStore, tag_of
+from holon_actors.integrations.celery.task_store import (
+    DISCARDED,
+    REVOKED,
+    STATE,
+    TERMINATED,
+    TaskStore,
+    tag_of,
+)
+from holon_actors.integrations.celery.transport import submit_further_job
 
 # A revocation is kept this long after its task was due.
 _KEEP_S = 30 * 86_400.0
@@ -28,18 +36,29 @@ class Control(control.Control):
         """Keep a task, or a list of tasks, from starting. `terminate` also stops a running one."""
         store = TaskStore.of(self.app)
         task_ids = list(map(str, maybe_list(task_id)))
+        # All revocations come first, so that no task starts in the process of a terminated one.
         for revoked_id in task_ids:
             ((state, job),) = store.values.get_with_jobs(STATE, [revoked_id])
             due_in_s = job.wake_at - state.read_at if job and job.wake_at else 0.0
-            store.values.put(REVOKED + revoked_id, True, max(due_in_s, 0.0) + _KEEP_S)
+            store.values.put(REVOKED + revoked_id, DISCARDED, max(due_in_s, 0.0) + _KEEP_S)
         for revoked_id in task_ids:
+            if self.app.backend.get_state(revoked_id) in states.READY_STATES:
+                continue
             running_jobs = _running_jobs_of(store, revoked_id)
-            if terminate:
-                for job_id in running_jobs:
-                    store.jobs.cancel(job_id)
-            is_finished = self.app.backend.get_state(revoked_id) in states.READY_STATES
-            if not running_jobs and not is_finished:
+            if not running_jobs:
                 self.app.backend.mark_as_revoked(revoked_id, "revoked")
+            elif terminate:
+                for job_id in running_jobs:
+                    self._terminate(store, job_id)
+
+    def _terminate(self, store: TaskStore, job_id: str) -> None:
+        message = store.jobs.describe(job_id).input
+        if store.jobs.terminate(job_id).status != "cancelled":
+            return  # The job has finished meanwhile.
+        store.values.put(REVOKED + message.id, TERMINATED, _KEEP_S)
+        self.app.backend.mark_as_revoked(message.id, "terminated")
+        # A terminated job runs no more code, so a further job sends the signal and tells the chord.
+        submit_further_job(store, message)
 
     def broadcast(self, command: str, *_: Any, **__: Any) -> NoReturn:
         """Raise `ConfigError`. All other commands, and those of `inspect`, call this method."""

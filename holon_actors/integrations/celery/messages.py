@@ -60,6 +60,7 @@ class Interruption:
     attempt: Attempt
     due_at: datetime
     is_cancelled: bool = False
+    has_started: bool = True  # False if no process could be set up for the task.
     reason: str = ""
     exit_code: int | None = None
 

@@ -14,7 +14,7 @@ from functools import lru_cache
 from typing import Any
 
 from holon_actors import flows
-from holon_actors.flows import Flow, flow
+from holon_actors.flows import Flow, ResourceError, flow
 from holon_actors.integrations.celery.messages import (
     Attempt,
     Interruption,
@@ -22,6 +22,7 @@ from holon_actors.integrations.celery.messages import (
     TaskFailed,
     TaskMessage,
 )
+from holon_actors.runtime import WorkerStartError
 from holon_actors.runtime.scoped_calls import _REPORTED
 from holon_actors.serving.errors import OutcomeUnknown
 from holon_actors.util.tracebacks import mark_as_logged
@@ -42,8 +43,7 @@ def task_flow(name: str, run_attempt: AnyFlow, handle_interruption: AnyFlow) -> 
                     await flows.sleep(attempt.message.eta)
                     due_at = flows.now()
                 outcome: Outcome = await flows.step(run_attempt, attempt)
-            except TaskFailed as error:
-                _mark_as_reported(error)
+            except TaskFailed:
                 raise
             except asyncio.CancelledError:
                 cancellation = Interruption(attempt=attempt, due_at=due_at, is_cancelled=True)
@@ -53,9 +53,7 @@ def task_flow(name: str, run_attempt: AnyFlow, handle_interruption: AnyFlow) -> 
                 interruptions = attempt.interruptions + 1
                 outcome = await flows.step(handle_interruption, _crash_of(attempt, due_at, error))
                 if outcome.error:
-                    failure = TaskFailed(outcome.error)
-                    _mark_as_reported(failure)
-                    raise failure from error
+                    raise job_failure(outcome.error) from error
             if outcome.next_message is None:
                 return outcome.state
             attempt = Attempt(outcome.next_message, attempt.number + 1, interruptions)
@@ -80,11 +78,21 @@ def _crash_of(attempt: Attempt, due_at: datetime, error: Exception) -> Interrupt
         reason = f"exit code {exit_code}"
     else:
         reason = f"{type(cause).__name__}: {cause}"
-    return Interruption(attempt=attempt, due_at=due_at, reason=reason, exit_code=exit_code)
+    return Interruption(
+        attempt=attempt,
+        due_at=due_at,
+        reason=reason,
+        exit_code=exit_code,
+        has_started=not isinstance(error, ResourceError | WorkerStartError),
+    )
 
 
-def _mark_as_reported(error: TaskFailed) -> None:
-    """Keep Holon from logging a failure, or sending it to Sentry, as Celery has done that."""
+def job_failure(reason: str) -> TaskFailed:
+    """Return the error of the running job. Holon neither logs it nor sends it to Sentry, because
+    Celery has done that with the task's own error, unless the task lists it in `throws`.
+    """
+    failure = TaskFailed(reason)
     job_id = flows.current_call().job_id or ""
-    mark_as_logged(error, job_id)
-    vars(error)[_REPORTED] = job_id
+    mark_as_logged(failure, job_id)
+    vars(failure)[_REPORTED] = job_id
+    return failure

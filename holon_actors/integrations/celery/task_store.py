@@ -26,6 +26,10 @@ REVOKED = "celery revoked "
 GROUP = "celery group "
 CHORD = "celery chord "
 
+# The two values of a revocation.
+DISCARDED = "discarded"
+TERMINATED = "terminated"
+
 _TAG_MAX = 128
 
 T = TypeVar("T")

@@ -8,10 +8,10 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import UTC
-from functools import cache, partial
+from functools import cache
 from typing import Any, NoReturn
 
 import kombu
@@ -53,25 +53,36 @@ def holding_messages_of(task_id: str) -> Iterator[list[TaskMessage]]:
 def submit(app: Any, message: TaskMessage) -> None:
     """Submit the job of a message, or a further job if its task has had one."""
     store = TaskStore.of(app)
-    submit_job = partial(
-        store.jobs.submit,
-        flow_for_submits(message.flow_name),
-        message,
-        priority=message.priority,
-        delay=message.eta or 0,
-    )
-    if store.is_in_transaction():
-        # A submit in a transaction would notice only after the commit that its id is taken.
-        if not store.has_job(message.id):
-            submit_job(id=message.id)
-            return
-    else:
-        with suppress(KeyReused):
-            store.despite_outages(partial(submit_job, id=message.id))
-            return
+    # A submit in a transaction would notice only after the commit that its id is taken.
+    if store.is_in_transaction() and store.has_job(message.id):
+        submit_further_job(store, message)
+        return
+    try:
+        _submit_job(store, message, message.id)
+    except KeyReused:
         app.backend.reset_if_finished(message.id)
-    further_id = f"{message.id}~{secrets.token_hex(6)}"
-    store.despite_outages(partial(submit_job, id=further_id, tags=[tag_of(message.id)]))
+        submit_further_job(store, message)
+
+
+def submit_further_job(store: TaskStore, message: TaskMessage) -> None:
+    """Submit a message whose id another job has."""
+    _submit_job(store, message, f"{message.id}~{secrets.token_hex(6)}", tag_of(message.id))
+
+
+def _submit_job(
+    store: TaskStore, message: TaskMessage, job_id: str, tag: str | None = None
+) -> None:
+    task_flow = flow_for_submits(message.flow_name)
+    store.despite_outages(
+        lambda: store.jobs.submit(
+            task_flow,
+            message,
+            id=job_id,
+            priority=message.priority,
+            delay=message.eta or 0,
+            tags=tag,
+        )
+    )
 
 
 class Channel(virtual.Channel):

@@ -10,8 +10,8 @@ from typing import Any
 from celery import signals
 from celery.utils.time import rate
 
-from holon_actors import flows
-from holon_actors.flows import flow, needs, resource
+from holon_actors import flows, needs
+from holon_actors.flows import flow, resource
 from holon_actors.integrations.celery import attempts, lifecycle
 from holon_actors.integrations.celery.application import DEFAULT_SCHEDULER
 from holon_actors.integrations.celery.lifecycle import Worker, WorkerSettings

@@ -1,0 +1,145 @@
+"""The shop's tasks. They note what happens in the file SHOP_NOTES."""
+
+import os
+import sys
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from celery import Task, signals
+from celery.exceptions import Reject, SoftTimeLimitExceeded
+
+from holon_actors import flow
+from shop.celery import app
+
+received_signals = []
+
+
+@app.task
+def note(text):
+    with Path(os.environ["SHOP_NOTES"]).open("a") as notes:
+        notes.write(f"{text}\n")
+
+
+@signals.worker_init.connect
+@signals.worker_process_init.connect
+@signals.worker_process_shutdown.connect
+@signals.worker_ready.connect
+@signals.worker_shutdown.connect
+def note_signal(signal, **_):
+    received_signals.append(signal.name)
+    note(signal.name)
+
+
+@signals.task_failure.connect
+def note_failure(task_id, exception, **_):
+    note(f"task_failure {task_id} {type(exception).__name__}")
+
+
+@signals.task_revoked.connect
+def note_revocation(request, terminated, expired, **_):
+    note(f"task_revoked {request.id} {terminated=} {expired=}")
+
+
+class Noting(Task):
+    def on_failure(self, error, task_id, *_):
+        note(f"on_failure {task_id} {type(error).__name__}")
+
+
+@app.task
+def errback(request, error, traceback):
+    note(f"errback {request.id} {type(error).__name__}")
+
+
+@app.task
+def add(a, b):
+    return a + b
+
+
+@app.task
+def echo(value):
+    return value
+
+
+@app.task
+def return_object():
+    return object()
+
+
+@app.task(bind=True)
+def surroundings(self):
+    return {
+        "pid": os.getpid(),
+        "signals": received_signals,
+        "headers": self.request.headers,
+        "queue": self.request.delivery_info["routing_key"],
+    }
+
+
+@app.task(throws=(KeyError,))
+def fail(text, is_expected=False):
+    raise KeyError(text) if is_expected else ValueError(text)
+
+
+@app.task(bind=True, max_retries=None)
+def retry(self, times, **options):
+    if self.request.retries < times:
+        raise self.retry(**options)
+    return self.request.retries, self.request.delivery_info["routing_key"]
+
+
+@app.task(bind=True)
+def replace_by_sum(self, a, b):
+    return self.replace(add.s(a, b))
+
+
+@app.task(bind=True, acks_late=True)
+def requeue_once(self):
+    if not self.request.delivery_info["redelivered"]:
+        raise Reject(requeue=True)
+    return "redelivered"
+
+
+@app.task(rate_limit="1/h")
+def hourly():
+    return time.time()
+
+
+def _hang(self):
+    if self.request.delivery_info["redelivered"]:
+        return "redelivered"
+    try:
+        self.update_state(state="HANGING", meta={"pid": os.getpid()})
+        threading.Event().wait()
+    except SoftTimeLimitExceeded:
+        return "soft limit"
+
+
+hang = app.task(_hang, name="shop.tasks.hang", bind=True, base=Noting)
+hang_late = app.task(_hang, name="shop.tasks.hang_late", bind=True, acks_late=True)
+
+
+@app.task(acks_late=True)
+def always_exit():
+    note("exiting")
+    sys.exit(3)
+
+
+@app.task(bind=True)
+def check_out(self):
+    from django.db import transaction
+
+    with suppress(ZeroDivisionError), transaction.atomic():
+        echo.apply_async(["lost"], task_id="rolled-back")
+        raise ZeroDivisionError
+    with transaction.atomic():
+        if not self.request.retries:
+            raise self.retry(countdown=0)
+        note.apply_async(["committed"], task_id="used-before")
+        note.delay_on_commit("after the commit")
+
+
+@flow
+def double(number: int) -> int:
+    return 2 * number

@@ -1,0 +1,149 @@
+"""Publishing, states and schedules, without a worker."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from datetime import UTC, datetime
+
+import pytest
+from celery import exceptions
+from celery.app.task import Context
+from celery.schedules import crontab
+from kombu import Exchange, Queue
+
+from holon_actors.durable.admin import plain_input
+from holon_actors.errors import ConfigError
+from holon_actors.integrations.celery.beat import schedules_of
+from holon_actors.integrations.celery.task_store import TaskStore
+from holon_actors.testing import TestEngine
+from tests.integrations.celery.kit import new_app
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def app_with(tmp_path):
+    with ExitStack() as stack:
+
+        def app_with(**settings):
+            app = stack.enter_context(new_app(tmp_path / "jobs.db", **settings))
+            stack.enter_context(jobs_of(app))
+            return app
+
+        yield app_with
+
+
+def jobs_of(app):
+    return TaskStore.of(app).jobs
+
+
+@pytest.mark.parametrize(("broker", "priority"), [("memory://", 3), ("redis+socket:///none", -3)])
+def test_priorities_keep_the_order_of_the_replaced_broker(app_with, broker, priority):
+    app = app_with(broker_url=broker)
+    result = app.send_task("mail", priority=3)
+    assert jobs_of(app).describe(result.id).info.priority == priority
+
+
+def test_an_exchange_routes_by_the_declared_queues(app_with):
+    app = app_with(task_queues=[Queue("feeds", Exchange("news", "topic"), routing_key="feed.#")])
+    result = app.send_task("fetch", exchange="news", routing_key="feed.rss")
+    assert jobs_of(app).describe(result.id).info.flow == "fetch@feeds"
+    with pytest.raises(ConfigError, match="no queue"):
+        app.send_task("fetch", exchange="news", routing_key="video")
+
+
+def test_operators_see_arguments_only_as_argsrepr_shows_them(app_with):
+    app = app_with()
+    result = app.send_task("pay", ["4111"], argsrepr="(<card>,)")
+    jobs = jobs_of(app)
+
+    async def read_as_dashboard():
+        return await plain_input(jobs._engine._jobs, result.id, "pay")
+
+    shown = jobs._read(read_as_dashboard)
+    assert shown["args"] == "(<card>,)"
+    assert "body" not in str(shown)
+
+
+def test_what_cannot_work_names_what_to_use(app_with):
+    app = app_with()
+    for call in (app.control.inspect().active, app.control.ping, app.control.purge):
+        with pytest.raises(ConfigError, match="holon jobs"):
+            call()
+
+
+def test_a_queued_task_that_an_operator_cancels_is_revoked(app_with):
+    app = app_with()
+    result = app.send_task("mail")
+    jobs_of(app).cancel(result.id)
+    assert result.state == "REVOKED"
+    assert app.send_task("mail", task_id=result.id).state == "PENDING"
+
+
+def test_a_waiting_caller_gets_each_state_once(app_with):
+    app = app_with()
+    app.backend.store_result("import", {"rows": 5}, "PROGRESS")
+    metas = []
+    with pytest.raises(exceptions.TimeoutError):
+        app.AsyncResult("import").get(timeout=0.03, on_message=metas.append)
+    assert [meta["result"] for meta in metas] == [{"rows": 5}]
+
+
+def test_a_chord_counts_each_of_its_concurrent_and_repeated_tasks_once(app_with):
+    app = app_with()
+    app.backend.set_chord_size("sum", 9)
+
+    def finish(index):
+        callback = app.signature("total")
+        request = Context(id=f"part-{index}", group="sum", group_index=index, chord=callback)
+        app.backend.mark_as_done(request.id, index, request)
+
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(finish, [*range(1, 9)] * 2))
+    assert jobs_of(app).jobs() == []
+    finish(0)
+    (job,) = jobs_of(app).jobs()
+    assert str(list(range(9))) in jobs_of(app).describe(job.id).input.args
+
+
+def test_a_result_expires_after_its_last_write(app_with):
+    app = app_with(result_expires=3_600)
+    with TestEngine([abs]) as engine:
+        app.backend.mark_as_started("report")
+        engine.advance("40m")
+        app.backend.mark_as_done("report", 1)
+        engine.advance("40m")
+        assert app.AsyncResult("report").state == "SUCCESS"
+        engine.advance("40m")
+        assert app.AsyncResult("report").state == "PENDING"
+
+
+def test_a_crontab_needs_its_day_and_its_weekday_in_the_time_zone(app_with):
+    first_monday = crontab(minute=30, hour=0, day_of_month="1-7", day_of_week="mon")
+    entry = {"task": "report", "schedule": first_monday}
+    app = app_with(timezone="Europe/Berlin", beat_schedule={"monthly": entry})
+    start = datetime(2026, 1, 1, tzinfo=UTC)
+    with TestEngine([], schedules=schedules_of(app), start=start) as engine:
+        engine.advance("20d")
+        (job,) = engine.jobs(flow="report")
+    assert f"{datetime.fromtimestamp(job.accepted_at, UTC):%d %H:%M}" == "04 23:30"
+
+
+def test_a_schedule_with_its_own_code_is_left_to_celery_beat(app_with):
+    entries = {"odd": {"task": "report", "schedule": crontab(nowfun=datetime.now)}}
+    with pytest.raises(ConfigError, match=r"'odd'.*celery beat"):
+        schedules_of(app_with(beat_schedule=entries))
+    assert not schedules_of(app_with(beat_schedule=entries, beat_scheduler="celery.beat:Scheduler"))
+
+
+def test_only_eager_mode_works_without_a_store(monkeypatch):
+    monkeypatch.delenv("HOLON_STORE", raising=False)
+    with new_app(None, task_always_eager=True) as app:
+
+        @app.task(shared=False)
+        def double(number):
+            return 2 * number
+
+        assert double.delay(2).get() == 4
+        app.conf.task_always_eager = False
+        with pytest.raises(ConfigError, match="has no store"):
+            double.delay(2)

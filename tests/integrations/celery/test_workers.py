@@ -1,0 +1,97 @@
+"""Workers that are killed, stopped and run side by side."""
+
+import subprocess
+
+import pytest
+from celery.exceptions import WorkerLostError
+
+from tests.integrations.celery.kit import WAIT_S, Shop, wait_until
+
+pytestmark = pytest.mark.system
+
+
+@pytest.fixture(params=["plain", "django"])
+def each_shop(request, store_url, tmp_path):
+    with Shop(store_url, tmp_path, has_django=request.param == "django") as shop:
+        yield shop
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with Shop(str(tmp_path / "jobs.db"), tmp_path) as shop:
+        yield shop
+
+
+def test_after_a_kill_only_a_task_with_acks_late_runs_again(each_shop):
+    shop = each_shop
+    worker = shop.start_worker("--concurrency", "2")
+    early = shop.start_hanging()
+    late = shop.start_hanging("hang_late")
+    worker.kill()
+    worker.wait()
+    shop.start_worker()
+
+    assert late.get(WAIT_S) == "redelivered"
+    with pytest.raises(WorkerLostError):
+        early.get(WAIT_S)
+    shop.wait_for_job(early.id, "failed")
+    hooks = ("errback", "task_failure", "on_failure")
+    assert shop.notes(early.id) == [f"{hook} {early.id} WorkerLostError" for hook in hooks]
+
+
+def test_two_workers_fire_a_schedule_once_and_also_run_flows(each_shop):
+    shop = each_shop
+    schedule = {"tick": {"task": "shop.tasks.note", "schedule": 0.2, "args": ["tick"]}}
+    workers = [shop.start_worker(beat_schedule=schedule) for _ in range(2)]
+    wait_until(lambda: shop.log.read_text().count("schedules: tick") == 2)
+    ticks_before = len(shop.notes("tick"))
+    wait_until(lambda: len(shop.notes("tick")) >= ticks_before + 4)
+    assert shop.jobs.execute("double", 4) == 8
+
+    for worker in workers:
+        worker.terminate()
+    assert [worker.wait(WAIT_S) for worker in workers] == [0, 0]
+    assert len(shop.notes("tick")) <= shop.jobs.count(flow="celery.beat.tick")
+    for name in ("worker_ready", "worker_process_shutdown", "worker_shutdown"):
+        assert len(shop.notes(name)) == 2
+
+
+def test_a_rollback_publishes_nothing_but_keeps_a_retry(store_url, tmp_path):
+    with Shop(store_url, tmp_path, has_django=True) as shop:
+        shop.start_worker("--queue", "celery", "--queue", "mail")
+        shop.task("note", "first use").apply_async(task_id="used-before").get(WAIT_S)
+        shop.task("check_out").apply_async(queue="mail").get(WAIT_S)
+        wait_until(lambda: len(shop.notes("commit")) == 2)
+        assert shop.jobs.count(flow="shop.tasks.echo") == 0
+        assert "warning" not in shop.log.read_text()
+
+
+def test_threads_run_a_backlog_by_priority_and_idle_settings_are_reported(shop):
+    for priority in (1, 9, 5):
+        shop.task("note", f"priority {priority}").apply_async(priority=priority)
+    worker = shop.start_worker(worker_pool="threads", worker_send_task_events=True)
+    assert shop.task("surroundings").delay().get(WAIT_S)["pid"] == worker.pid
+    assert shop.notes("priority") == ["priority 9", "priority 5", "priority 1"]
+    assert "worker_send_task_events has no effect" in shop.log.read_text()
+
+
+@pytest.mark.parametrize(
+    ("command", "error"),
+    [
+        ("holon_actors worker --celery shop.missing:app", "No module named 'shop.missing'"),
+        ("holon_actors worker --celery shop.tasks:double", "expected a Celery application"),
+        ("holon_actors worker shop/tasks.py --queue mail", "--queue requires --celery"),
+        ("celery -A shop.celery worker --pool solo", "holon worker --celery"),
+    ],
+)
+def test_a_wrong_command_names_its_fault(shop, command, error):
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    with shop.project().running("-m", *command.split(), **pipes) as process:
+        printed, _ = process.communicate(timeout=WAIT_S)
+    assert process.returncode != 0
+    assert error in printed
+
+
+def test_celery_is_imported_only_when_it_is_used(shop):
+    modules = "holon_actors.cli.commands.worker, holon_actors.integrations.celery"
+    shop.project().run("-c", f"import sys, {modules}; assert 'celery' not in sys.modules")
