@@ -43,6 +43,7 @@ from holon_actors.durable.client.new_jobs import (
 )
 from holon_actors.durable.client.outcomes import FinalState, with_paused_children
 from holon_actors.durable.client.output_pages import Version, version_range
+from holon_actors.durable.client.receipt_rows import fence_receipt
 from holon_actors.durable.client.records import read_job, read_records, records_to_stop
 from holon_actors.durable.client.reports import (
     DurableJobDetails,
@@ -100,6 +101,7 @@ __all__ = [
     "check_tags",
     "child_job",
     "export_job",
+    "fence_receipt",
     "fork_job",
     "history_path",
     "history_text",

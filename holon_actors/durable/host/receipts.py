@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 from typing import Any, NamedTuple, NoReturn
 
-from holon_actors.durable.client.receipt_rows import fence_receipt
+from holon_actors.durable.client import fence_receipt
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.host.step_transaction import StepTransaction

@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from holon_actors.durable.client.receipt_rows import fence_receipt
+from holon_actors.durable.client import fence_receipt
 from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.storage.store import Row
 

@@ -27,6 +27,7 @@ first byte shows what a row is for:
     g STEP NUMBER                     the slots of `global_concurrency`
     v d LIMIT SIZE | v r STEP         demands for global limits, and the state of `global_rate`
     v s FLOW | v p FLOW               the flows that take secrets, and those that are suspended
+    v c NAME ...                      values that belong to no job, see `expiring_values`
     v f FLOW                          the flows of engines that have stopped, see `declarations`
     i TIME ... | v b | v t            calls from applications' transactions, see `staged_rows`
     c NAME                            the schedules that engines declare

@@ -95,8 +95,8 @@ class _Run:
         self.cluster.start(node)
         await asyncio.sleep(1.5)
         await self.cluster.stop(node)
-        # The rows of global limits and of a fleet stay, and their number does not grow.
-        kept = keys.slots("")[:1], b"vd", b"vr", b"ve"
+        # The rows of global limits, of a fleet and of flows stay, and do not grow with the jobs.
+        kept = keys.slots("")[:1], b"vd", b"vr", b"ve", b"vf"
         left = [key for key in self.referee.table.rows if not key.startswith(kept)]
         assert not left, f"rows are left after the retention: {left}"
 
