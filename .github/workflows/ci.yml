@@ -56,3 +56,19 @@ jobs:
         run: .ci/run ${{ matrix.part }}
       - if: matrix.part == 'services hosts' # network namespaces need root
         run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.part }}
+
+  smoke:
+    name: smoke test on ${{ matrix.system }}
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-latest, windows-latest]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.12"
+      - run: python -m pip install ".[http,postgres,django,celery]" pytest pytest-timeout
+      - run: python -m pytest -c tests/platforms/smoke.ini tests/platforms/test_smoke.py

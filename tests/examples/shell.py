@@ -195,10 +195,11 @@ def shell() -> Iterator[Shell]:
     """A shell in a new folder, which does not find other actor systems on this machine."""
     with tempfile.TemporaryDirectory(prefix="page-") as name:
         folder = Path(name).resolve()
+        import_path = [str(folder), str(REPOSITORY), os.environ.get("PYTHONPATH")]
         environment = {
             "COLUMNS": "120",
             "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-            "PYTHONPATH": f"{folder}{os.pathsep}{REPOSITORY}",
+            "PYTHONPATH": os.pathsep.join(filter(None, import_path)),
             "TMPDIR": name,
             "XDG_RUNTIME_DIR": name,
         }

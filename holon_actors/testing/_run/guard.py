@@ -111,6 +111,8 @@ class _Patches:
 
     def _install(self) -> None:
         for owner, name, make in _CHANGES:
+            if not hasattr(owner, name):  # Windows has no `os.fork`, for example.
+                continue
             real = getattr(owner, name)
             self._saved.append((owner, name, real))
             setattr(owner, name, make(real, self.active))
