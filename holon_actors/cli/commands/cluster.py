@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -18,6 +19,8 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster
+from holon_actors.cli.servers.thread_limits import thread_limits
+from holon_actors.util.cgroups import available_cores
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -86,17 +89,29 @@ def up(
 ) -> None:
     """Start a cluster and print its address.
 
-    Starts a coordinator, and workers that run the flows of FILE.
+    Starts a coordinator, and workers that run the flows of FILE. A worker that exits is replaced.
+
+    BLAS and OpenMP get an equal share of the cores in each task, unless you have set
+    OMP_NUM_THREADS or a library's own variable.
     """
     dashboard = dashboard_of(options)
     # Load the file here first, so that an error shows on the terminal and not in a worker's log.
     load_all(target)
     cluster = LocalCluster(name)
-    count = workers or len(os.sched_getaffinity(0))
+    cores = math.ceil(available_cores())
+    count = workers or cores
+    limits = thread_limits(os.environ, cores, slots=count * options["concurrency"])
     coordinator_arguments = _arguments(options, "bind", "wait_for_workers")
     worker_arguments = _arguments(options, "concurrency", "isolation", "max_tasks")
     worker_arguments += [f"--label={label}" for label in options["labels"]]
-    cluster.start(coordinator_arguments, [target, *worker_arguments], count, timeout, dashboard)
+    cluster.start(
+        coordinator_arguments,
+        [target, *worker_arguments],
+        count,
+        timeout,
+        dashboard,
+        variables=limits,
+    )
     if as_json:
         fields = {"name": name, "address": cluster.address, "workers": count}
         click.echo(json_line(fields | _dashboard_field(cluster)))

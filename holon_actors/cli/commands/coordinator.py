@@ -62,6 +62,8 @@ _YOUNG_OBJECTS = 50_000
     show_default=True,
     help="Load balancing strategy for assigning tasks to workers.",
 )
+# `holon cluster up` passes the name of its cluster.
+@click.option("--supervise", hidden=True)
 @wait_for_workers_option(option)
 @uvloop_option
 @cluster.peer_options
@@ -106,6 +108,11 @@ def command(
         address = coordinator.endpoint
         return Announcement(f"accepting jobs at {address}", {"address": address})
 
+    if options["supervise"] is not None:
+        # Local clusters need POSIX, and a coordinator alone does not.
+        from holon_actors.cli.servers.worker_supervisor import supervise_workers  # noqa: PLC0415
+
+        supervise_workers(options["supervise"])
     gc.set_threshold(_YOUNG_OBJECTS)
     with cluster.naming_key_options():
         serve(make, ServingOptions.of(options), describe, uvloop=not options["no_uvloop"])

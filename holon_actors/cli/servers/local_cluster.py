@@ -1,7 +1,8 @@
 """Clusters of this user on this machine: a coordinator and its workers, as background processes.
 
 A cluster has a directory below the runtime directory, with the output of its processes and a file
-that lists them. A worker is *draining* while it finishes its tasks after SIGTERM.
+that lists them. A worker is *draining* while it finishes its tasks after SIGTERM. The coordinator
+replaces any other worker that exits, see `worker_supervisor`.
 
 The operating system reuses process ids, so an id alone does not identify a process of the cluster.
 The process must also have the recorded start time. Setting the system clock changes the reported
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 import fcntl
 import json
+import math
 import os
 import re
 import shutil
@@ -186,15 +188,19 @@ class LocalCluster:
         workers: int,
         timeout_s: float,
         dashboard: DashboardOptions | None = None,
+        *,
+        variables: Mapping[str, str],
     ) -> None:
-        """Start a coordinator and workers, with these arguments for their commands. Raises
-        `ClusterNotStarted`, and the errors of `DashboardOptions.check`.
+        """Start a coordinator and workers, with these arguments for their commands and these
+        additional environment variables. Raises `ClusterNotStarted`, and the errors of
+        `DashboardOptions.check`.
         """
         with self._locked():
             if self._read() and any(member.lives for member in self.members):
                 text = f"cluster {self.name!r} is already running at {self.address}"
                 raise ClusterNotStarted(f"{text}: stop it with holon cluster down")
 
+            coordinator = [*coordinator, f"--supervise={self.name}"]
             coordinator_only: dict[str, str] = {}  # environment variables
             if dashboard is not None:
                 dashboard.check()
@@ -213,6 +219,7 @@ class LocalCluster:
             environment = {
                 key: value for key, value in os.environ.items() if key not in option_variables
             }
+            environment.update(variables)
             if dashboard is not None:
                 environment["HOLON_ATTACH"] = "1"  # lets the dashboard show the workers, too
 
@@ -221,7 +228,7 @@ class LocalCluster:
                 self._spawn(
                     "coordinator", ["coordinator", *coordinator], environment | coordinator_only
                 )
-                announcement = self._wait_for_start(self.members[0], deadline)
+                announcement = self.wait_for_start(self.members[0], deadline)
                 self.address = announcement["address"]
                 self.dashboard = announcement.get("dashboard", "")
                 self._start_workers(environment, deadline)
@@ -233,15 +240,20 @@ class LocalCluster:
         """Add a full set of workers, with numbers that no earlier worker has had."""
         assert self._launch is not None
         old_count = len(self.members)
+        for _ in range(self._launch.workers):
+            self._spawn_worker(self._new_worker_name(), environment)
+        for member in self.members[old_count:]:
+            self.wait_for_start(member, deadline)
+
+    def _new_worker_name(self) -> str:
         logs = self.folder.glob("worker-*[0-9].log")
         numbers = [int(log.stem.removeprefix("worker-")) for log in logs]
-        first = max(numbers, default=0) + 1
-        for number in range(first, first + self._launch.workers):
-            name = f"worker-{number}"
-            to_join = ("--join", self.address, "--name", name)
-            self._spawn(name, ["worker", *self._launch.arguments, *to_join], environment)
-        for member in self.members[old_count:]:
-            self._wait_for_start(member, deadline)
+        return f"worker-{max(numbers, default=0) + 1}"
+
+    def _spawn_worker(self, name: str, environment: Mapping[str, str]) -> None:
+        assert self._launch is not None
+        to_join = ("--join", self.address, "--name", name)
+        self._spawn(name, ["worker", *self._launch.arguments, *to_join], environment)
 
     def _spawn(self, name: str, args: Sequence[str], environment: Mapping[str, str]) -> None:
         assert self._launch is not None
@@ -274,22 +286,26 @@ class LocalCluster:
         self.members.append(ClusterProcess(name, process.pid, began_at, self._log_of(name)))
         self._write()
 
-    def _wait_for_start(self, member: ClusterProcess, deadline: float) -> dict[str, Any]:
+    def wait_for_start(self, member: ClusterProcess, deadline: float = math.inf) -> dict[str, Any]:
         """Return what a process prints once it has started. Raises `ClusterNotStarted`."""
-        output = self.folder / f"{member.name}.out"
         while True:
             # Check this before reading, so that the last output of a process that has ended is not
             # missed.
             was_alive = member.lives
-            match = _ANNOUNCEMENT.search(output.read_text(errors="replace"))
-            if match:
-                announcement: dict[str, Any] = json.loads(match[0])
+            announcement = self._announcement_of(member)
+            if announcement is not None:
                 return announcement
             if not was_alive:
                 raise ClusterNotStarted(f"{member.name} failed to start: {self._why(member)}")
             if time.monotonic() > deadline:
                 raise ClusterNotStarted(f"{member.name} did not start before the timeout")
             time.sleep(_POLL_S)
+
+    def _announcement_of(self, member: ClusterProcess) -> dict[str, Any] | None:
+        """Return what a process has printed at its start, or None if it has not started."""
+        output = (self.folder / f"{member.name}.out").read_text(errors="replace")
+        match = _ANNOUNCEMENT.search(output)
+        return None if match is None else dict(json.loads(match[0]))
 
     def _why(self, member: ClusterProcess) -> str:
         """Return the error that a process has ended with."""
@@ -301,6 +317,25 @@ class LocalCluster:
             return last
 
     # --- restart ---
+
+    def replace_exited_workers(self) -> dict[str, ClusterProcess]:
+        """Launch a worker for each that has exited, and return the new ones by the names of the
+        old ones. Raises `ClusterNotStarted`.
+        """
+        replacements = {}
+        with self._locked():
+            self._read()
+            for worker in self.members[1:]:
+                if worker.is_draining or worker.lives:
+                    continue
+                # A worker that has run keeps its log. Attempts that fail to start share one.
+                has_run = self._announcement_of(worker) is not None
+                name = self._new_worker_name() if has_run else worker.name
+                environment = self._environment()
+                self.members.remove(worker)
+                self._spawn_worker(name, environment)
+                replacements[worker.name] = self.members[-1]
+        return replacements
 
     def restart(self, timeout_s: float) -> list[ClusterProcess]:
         """Start new workers, and only then let the old ones drain. Returns the new ones. Raises
