@@ -15,7 +15,7 @@ from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
     from holon_actors.blocking._loop import BlockedLoop
-    from holon_actors.blocking.coordinator import Coordinator, Job
+    from holon_actors.blocking.coordinator import Coordinator, CoordinatorClient, Job
     from holon_actors.blocking.debugger import Debugger
     from holon_actors.blocking.durable import DurableEngine, DurableJob
     from holon_actors.blocking.engine import Engine, Execution
@@ -32,6 +32,7 @@ __all__ = [
     "BlockedLoop",
     "Cluster",
     "Coordinator",
+    "CoordinatorClient",
     "Debugger",
     "DurableEngine",
     "DurableJob",

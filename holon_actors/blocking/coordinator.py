@@ -1,4 +1,4 @@
-"""A coordinator for code without `await`.
+"""A coordinator and its client, for code without `await`.
 
 Each class wraps the class of the same name in `holon_actors.distributed`, and passes its calls to
 an event loop in a background thread.
@@ -7,7 +7,7 @@ an event loop in a background thread.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from holon_actors import distributed
@@ -54,15 +54,15 @@ class Job:
         return self._loop.run(self._job._cancel_or_report())
 
 
-class Coordinator(EndedByBlock):
-    """A coordinator in its own thread. Takes the arguments of
-    `holon_actors.distributed.Coordinator`, except `system`.
-    """
+class _JobApi(EndedByBlock):
+    """The methods that `Coordinator` and `CoordinatorClient` share."""
 
-    def __init__(self, workers: Sequence[str] = (), **options: Any) -> None:
+    def __init__(
+        self, create: Callable[[], distributed.Coordinator | distributed.CoordinatorClient]
+    ) -> None:
         self._loop = Loop("coordinator")
         try:
-            self._coordinator = self._loop.call(distributed.Coordinator, workers, **options)
+            self._coordinator = self._loop.call(create)
             self._loop.run(self._coordinator.start())
         except BaseException:
             self._loop.close()
@@ -108,12 +108,32 @@ class Coordinator(EndedByBlock):
         return self._loop.run(self._coordinator.cancel(id))
 
     def stop(self) -> None:
-        """Stop the coordinator and its thread. Does nothing if it is called again."""
+        """Close the connections and stop the thread. Does nothing if it is called again."""
         self._loop.run_unless_closed(self._coordinator.stop())
         self._loop.close()
 
     def _end(self, *, failed: bool) -> None:
         self.stop()
+
+
+class Coordinator(_JobApi):
+    """A coordinator in its own thread. Takes the arguments of
+    `holon_actors.distributed.Coordinator`, except `system`.
+    """
+
+    def __init__(self, workers: Sequence[str] = (), **options: Any) -> None:
+        super().__init__(lambda: distributed.Coordinator(workers, **options))
+
+
+class CoordinatorClient(_JobApi):
+    """Runs flows on a cluster that is already running, such as that of `holon cluster up`.
+
+    Takes the arguments of `holon_actors.distributed.CoordinatorClient`, except `system`. The
+    cluster and its submitted jobs keep running when the client stops.
+    """
+
+    def __init__(self, coordinators: Sequence[str], **options: Any) -> None:
+        super().__init__(lambda: distributed.CoordinatorClient(coordinators, **options))
 
 
 async def _wait_for_result(job: distributed.Job, timeout: float | None) -> Any:
