@@ -22,6 +22,7 @@ from functools import cache
 from importlib import import_module
 from itertools import count
 from operator import methodcaller
+from types import CodeType
 from typing import Any, ClassVar
 
 from holon_actors.interprocess.lazy_code import reduce_lazy_code
@@ -97,7 +98,12 @@ def code_pickler() -> Any:
 
     from cloudpickle import Pickler  # noqa: PLC0415  # slow to import
 
-    reducers: dict[type, Any] = {ContextVar: _reduced}
+    def reduce_code(code: CodeType) -> tuple[Any, ...]:
+        # From version 3.1.3 on, cloudpickle drops the file name, which tracebacks need.
+        build, arguments = Pickler.dispatch_table[CodeType](code)
+        return _code_in_file, (code.co_filename, build, arguments)
+
+    reducers: dict[type, Any] = {ContextVar: _reduced, CodeType: reduce_code}
     if sys.version_info < (3, 15):
         # The fields of a dataclass that is pickled by value hold these two markers, which are
         # compared by identity. From 3.15 on they are sentinels, which are pickled by name anyway.
@@ -122,6 +128,10 @@ def code_pickler() -> Any:
             return super().reducer_override(value)
 
     return CodePickler
+
+
+def _code_in_file(file: str, build: type[CodeType], arguments: tuple[Any, ...]) -> CodeType:
+    return build(*arguments).replace(co_filename=file)
 
 
 def _is_arrow_without_columns(value: Any) -> bool:

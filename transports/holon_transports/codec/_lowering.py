@@ -20,6 +20,7 @@ import uuid
 from collections.abc import Callable, Iterator, MappingView
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from holon_actors.util.libraries import is_installed
 from holon_actors.util.values.lazy_items import is_lazy
 from holon_transports.codec import _arrays, _zones, django_values
 from holon_transports.codec._checks import LEAVES
@@ -230,6 +231,11 @@ def _reason_against(cls: type) -> str:
         return f"{reason}: convert it with list()"
     if package in (*sys.stdlib_module_names, *LIBRARIES) or issubclass(cls, BaseException):
         return reason
+    file = getattr(sys.modules.get(cls.__module__), "__file__", None)
+    if file is not None and is_installed(file):  # The user cannot edit the class of a library.
+        return (
+            f"{reason}: convert it to bytes or plain data, or save it to a file and send the path"
+        )
     return (
         f"{reason}: write @message above `class {cls.__name__}`, and its fields as `name: type` "
         "instead of an __init__"
