@@ -112,6 +112,7 @@ async def run_on(
                     each=each,
                     wait_for_workers=target.wait_for_workers,
                     partition=target.partition,
+                    slice_size=target.slice_size,
                     reduce=reduce,
                     timeout=timeout_s,
                     progress=show,

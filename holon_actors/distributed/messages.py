@@ -24,7 +24,8 @@ from holon_actors.distributed.reports import LogLine
 
 # The version of these messages. Release 0.1.0 has version 0. Version 1 adds `RecallBatch`,
 # `BatchLogged`, `SlotsChanged`, `JobWarning`, `HoldJob`, returned tasks, labels and compositions.
-PROTOCOL = 1
+# Version 2 adds `OpenJob.slice_size`.
+PROTOCOL = 2
 
 # A submitted job with `each` also has this as its `reduce`, because an older member of a Raft group
 # stores `reduce` but not `each`.
@@ -176,6 +177,7 @@ class BatchDone:
     waited_s: float = 0.0  # the part of `took_s` in which nothing was done for the batch
     returned: bool = False  # the tasks from `stop` have not started, and are given back
     worker: str = ""  # where it ran, if the sender stands for several workers
+    width: int = 1  # how many tasks of a map can share one call, through `flows.batch`
 
 
 @plain_message(name="holon.work.BatchCrashed")
@@ -245,11 +247,17 @@ class OpenJob:
     input_digests: dict[str, str] | None = None
     # The caller has passed no input. The job still has one item, because older workers need one.
     no_input: bool = False
+    slice_size: int | None = None  # the elements in each slice, if the caller has fixed that
 
     @property
     def gives_list(self) -> bool:
         """Whether the result is a list, with one for each task."""
         return self.each or self.reduce == EACH
+
+    @property
+    def may_pickle(self) -> bool:
+        """Whether the job runs on Dask or Ray, which take pickled values."""
+        return self.code is not None
 
     def overdue(self) -> str:
         """Return the text for `JobTimeout`."""

@@ -2,12 +2,14 @@
 
 A coordinator passes on inputs and results without reading them. So it needs none of the classes in
 them, and a value that cannot be serialized fails where it was made.
+
+Dask and Ray run pickled code anyway. So there, a value that the codec rejects is `Pickled` instead.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
 from pickle import PickleBuffer
 from typing import Any
 
@@ -16,6 +18,7 @@ from holon_transports.codec import Decoder, Encoder
 
 from holon_actors.actors import message
 from holon_actors.actors.remote.large_messages import UNSPLIT_LIMITS, VALUE_LIMITS
+from holon_actors.distributed.backend_pickles import backend_pickler, unpickle
 from holon_actors.distributed.slices import sliced
 
 PART_BYTES = 16 * 2**20
@@ -47,6 +50,20 @@ class Packed:
         return Packed, (self.content, buffers)
 
 
+@dataclass(frozen=True, slots=True)
+class Pickled(Packed):
+    """A value whose content is a pickle. This class is no message, so no node can send one."""
+
+    references: list[Any] = field(default_factory=list)  # see `backend_pickles`
+
+    def __reduce_ex__(self, protocol: Any) -> tuple[Any, ...]:
+        return Pickled, (self.content, None, self.references)
+
+
+# Encodes a value, or raises `CodecError`.
+Pack = Callable[[Any], Packed]
+
+
 def pack(value: Any, *, any_class: bool = False) -> Packed:
     """Encode a value. Raises `CodecError`. Do not change its arrays afterwards, or see
     `detached`. `any_class` is for the input of a flow whose hints only the workers know.
@@ -67,6 +84,19 @@ def pack(value: Any, *, any_class: bool = False) -> Packed:
         encoder.role = "input" if any_class else "value"
         return Packed(encoder.pack((), value), encoder.buffers)
     return packed
+
+
+def pack_or_pickle(value: Any) -> Packed:
+    """Encode a value for Dask or Ray. Raises `CodecError` if pickle rejects it too."""
+    try:
+        return pack(value)
+    except CodecError as codec_error:
+        pickler = backend_pickler()()
+        try:
+            return Pickled(pickler.dumps(value), None, pickler.references)
+        except Exception as error:  # Pickling may run the user's code, which can raise anything.
+            reason = f"{codec_error}; pickling failed too: {type(error).__name__}: {error}"
+            raise CodecError(reason) from error
 
 
 def detached(packed: Packed) -> Packed:
@@ -96,7 +126,7 @@ def _writable(buffer: Any) -> Any:
     return underlying.cast("B")
 
 
-def pack_parts(items: Any, *, any_class: bool = False) -> Iterator[tuple[Packed, int]]:
+def pack_parts(items: Any, encode: Pack = pack) -> Iterator[tuple[Packed, int]]:
     """Encode a list or a slice in parts, and yield each part with the number of its items.
 
     A part has at most `PART_BYTES`, unless it is a single item. If an item cannot be encoded, the
@@ -105,7 +135,7 @@ def pack_parts(items: Any, *, any_class: bool = False) -> Iterator[tuple[Packed,
     count = len(items)  # An array has no truth value, so its length is tested.
     if count <= 1:
         if count:
-            yield pack(items, any_class=any_class), 1
+            yield encode(items), 1
         return
 
     # A size of 0 stands for unknown. Encoding copies strings, so their size is estimated first.
@@ -114,7 +144,7 @@ def pack_parts(items: Any, *, any_class: bool = False) -> Iterator[tuple[Packed,
         size = len(items[0]) * count
     if size <= PART_BYTES:
         try:
-            packed = pack(items, any_class=any_class)
+            packed = encode(items)
         except CodecError:
             size = 0
         else:
@@ -129,7 +159,7 @@ def pack_parts(items: Any, *, any_class: bool = False) -> Iterator[tuple[Packed,
     step = count * PART_BYTES // size * 15 // 16 if size else count // 2
     step = min(max(1, step), (count + 1) // 2)
     for first in range(0, count, step):
-        yield from pack_parts(sliced(items, first, min(first + step, count)), any_class=any_class)
+        yield from pack_parts(sliced(items, first, min(first + step, count)), encode)
 
 
 def unpack(packed: Packed, *, at_worker: bool = False) -> Any:
@@ -138,6 +168,8 @@ def unpack(packed: Packed, *, at_worker: bool = False) -> Any:
     A result may contain the classes of inputs that this process has sent. With `at_worker` the
     value is an input, not a result, so those classes are not allowed.
     """
+    if type(packed) is Pickled:
+        return _unpickled(packed)
     try:
         decoder = _decoders.pop()
     except IndexError:
@@ -149,6 +181,13 @@ def unpack(packed: Packed, *, at_worker: bool = False) -> Any:
     if not decoder.classes:
         _decoders.append(decoder)
     return value
+
+
+def _unpickled(pickled: Pickled) -> Any:
+    try:
+        return unpickle(pickled.content, pickled.references)
+    except Exception as error:  # Unpickling may run the user's code, which can raise anything.
+        raise CodecError(f"a value cannot be unpickled: {type(error).__name__}: {error}") from error
 
 
 def size_of(packed: Packed) -> int:

@@ -9,10 +9,13 @@ from __future__ import annotations
 import sys
 from array import array
 from collections import deque
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from io import BytesIO
 from itertools import chain
 from typing import Any
+
+from holon_transports.codec.adapters import LIBRARIES
+from holon_transports.codec.registry import REGISTRY
 
 from holon_actors.distributed import table_slices
 from holon_actors.distributed.errors import NotPartitionable
@@ -50,6 +53,24 @@ def sliced(data: Any, start: int, stop: int) -> Any:
         return table_slices.sliced_table(data, start, stop)
     piece = data[start:stop]
     return list(piece) if isinstance(piece, range) else piece
+
+
+def is_joinable(part: Any) -> bool:
+    """Return whether `join` knows how to concatenate values like this one.
+
+    A length is not enough: joining tensors or fitted forests would give a list of their elements.
+    """
+    is_named_tuple = isinstance(part, tuple) and hasattr(part, "_fields")
+    if (
+        is_named_tuple
+        or not hasattr(part, "__len__")
+        or isinstance(part, Mapping | set | frozenset)
+    ):
+        return False
+    if isinstance(part, Sequence) or table_slices.library_of(part) is not None:
+        return True
+    package, _, _ = type(part).__module__.partition(".")
+    return package in LIBRARIES or REGISTRY.name_of(type(part)) is not None
 
 
 def join(parts: Sequence[Any]) -> Any:
@@ -127,8 +148,8 @@ def join_neighbours(parts: Sequence[Any]) -> list[Any]:
     """Join consecutive small slices, and leave large ones as they are. Lists become one, as their
     elements are not copied.
     """
-    if len(parts) == 1:
-        return [parts[0]]
+    if len(parts) == 1 or not is_joinable(parts[0]):
+        return list(parts)
     groups: list[list[Any]] = []
     group_size = JOIN_BYTES
     for part in parts:

@@ -19,6 +19,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import ContextVar
 from typing import Any
 
 from holon_actors.runtime.execution import Execution, begin, perform
@@ -28,6 +29,10 @@ from holon_actors.util.loops.green_threads import threads_are_green
 AnyLease = SlotLease[Execution[Any]]
 
 _EXIT_S = 2.0  # how long a shutdown waits for idle threads to end
+
+# A thread calls this function before it runs a flow or a stage that was submitted in this context.
+# A task of Dask uses it to pass on its thread-local state.
+thread_setup: ContextVar[Callable[[], None] | None] = ContextVar("holon_thread_setup", default=None)
 
 
 class ExitingThreads:
@@ -170,7 +175,7 @@ class WorkerThread:
             try:
                 # A withdrawn execution is skipped, but still reported, as the loop may have seen
                 # it as started.
-                result = perform(execution) if begin(execution, lease, now) else None
+                result = _perform_here(execution) if begin(execution, lease, now) else None
             except BaseException as error:  # noqa: BLE001  # handed to the caller of the execution
                 post(execution, lease, False, error)
             else:
@@ -183,3 +188,10 @@ class WorkerThread:
                 execution.placement.pace.note(now - started)
         lease.worked_s = now - start
         return ended
+
+
+def _perform_here(execution: Execution[Any]) -> Any:
+    set_up_thread = execution.context.get(thread_setup)
+    if set_up_thread is not None:
+        set_up_thread()
+    return perform(execution)

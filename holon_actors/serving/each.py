@@ -132,9 +132,15 @@ def each(served: Flow[Any, Any], placement: Placement, *, external: bool) -> Flo
     if not served.is_async:
         run = _each_sync(served, apply, external)
     else:
-        width = 1 if served.meta.at_most_once else _largest_batch(served)
-        run = _each_async(served, apply, external, width)
+        run = _each_async(served, apply, external, width_of(served))
     return note_item_flow(flow(internal(run), name=served.meta.name), served)
+
+
+def width_of(served: Flow[Any, Any]) -> int:
+    """Return how many inputs of a `Batch` run at once."""
+    if not served.is_async or served.meta.at_most_once:
+        return 1
+    return _largest_batch(served)
 
 
 def _largest_batch(served: Flow[Any, Any]) -> int:

@@ -53,7 +53,7 @@ def _(name, ending):
     return CANNOT if streams(CALLS[name].flow) else None
 
 
-@row("Subclasses need a hint", *_NODES, "Dask and Ray")
+@row("Subclasses need a hint", *_NODES)
 def _(name, ending):
     if Gift in (type(CALLS[name].input), type(ending.result)):
         return Ending(failure=Failure("FAILED", "CodecError", Including("Gift")))

@@ -10,7 +10,7 @@ import sys
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pydantic
 
@@ -71,12 +71,45 @@ def hang(path: str) -> None:
         time.sleep(0.01)
 
 
+RATE = 1
+
+
+class Model:
+    def predict(self) -> int:
+        return RATE
+
+
+async def check_plain_class(coordinator: Coordinator) -> None:
+    global RATE
+    model = await coordinator.execute(lambda model: model, Model())
+    assert type(model) is Model
+    RATE = 2
+    assert model.predict() == 2
+
+
+async def check_references(coordinator: Coordinator) -> None:
+    import ray
+
+    def reader_of(reference: Any) -> Any:
+        return lambda _: ray.get(reference)
+
+    for value in (1, 2):
+        assert await coordinator.execute(reader_of(ray.put(value)), 0) == value
+    returned = await coordinator.execute(lambda given: ray.put(ray.get(given) + 1), ray.put(3))
+    assert ray.get(returned) == 4
+    actor: Any = ray.remote(num_cpus=0)(Model).remote()
+    assert await coordinator.execute(lambda _: ray.get(actor.predict.remote()), 0) == RATE
+
+
 async def main(url: str) -> None:
     order = Order([Item(5), Item(10, Size.SMALL)], Customer())
     async with Coordinator(backend=url) as coordinator:
         async with Coordinator(backend=url) as other:
             assert await other.execute(bill, order) == Bill(total=24, to="Ada")
         assert await coordinator.execute(length, bytes(2**21), hash_key="ada") == 2**21
+        await check_plain_class(coordinator)
+        if url.startswith("ray://"):
+            await check_references(coordinator)
         end = Path(__file__).with_name("end")
         job = await coordinator.submit(hang, str(end))
         while not (await coordinator.describe(job.id)).log:  # noqa: ASYNC110  # it has no event

@@ -6,18 +6,24 @@ Dask and Ray are tried if they are installed.
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import subprocess
 import sys
+import threading
+import traceback
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from pathlib import Path
+from statistics import NormalDist
 from typing import Any
 
 import numpy as np
+import pandas as pd
 import pytest
+from holon_transports import CodecError
 
-from holon_actors import FlowInputError, OutcomeUnknown
+from holon_actors import FlowInputError, OutcomeUnknown, flow
 from holon_actors.distributed import Coordinator, JobCancelled, NoWorkers
 from tests.distributed.backend_clusters import CLUSTERS, Foreign, Own, Pool
 from tests.distributed.backend_flows import (
@@ -34,6 +40,8 @@ from tests.distributed.backend_flows import (
     talk_and_wait,
     wait_for,
 )
+from tests.examples.pages import blocks
+from tests.examples.shell import commands
 from tests.mesh.processes import REPOSITORY
 from tests.support.waiting import until
 
@@ -42,6 +50,16 @@ pytestmark = [
     pytest.mark.timeout(300),
     pytest.mark.filterwarnings("ignore"),  # of Dask and Ray
 ]
+
+PAGES = ("docs/dask-and-ray.md", "docs/how-to/score-a-table.md")
+MANUAL = [block for block in blocks() if block.page in PAGES]
+SHOWN = [
+    command
+    for block in MANUAL
+    if block.source.startswith("run by ")
+    for command in commands(block.text)
+]
+COMMANDS = [command.line for command in SHOWN]
 
 
 @pytest.fixture(scope="module", params=CLUSTERS)
@@ -220,9 +238,13 @@ async def test_a_coordinator_that_stops_leaves_the_others_connected(
             assert ray.is_initialized()
 
 
-async def test_a_script_brings_its_classes_and_modules(foreign: Foreign, tmp_path: Path) -> None:
-    """On Ray it connects through Ray Client."""
-    url = foreign.url if foreign.kind == "dask" else f"ray://{foreign.client_address[0]}"
+@pytest.mark.parametrize("through_ray_client", [False, True])
+async def test_a_script_brings_its_classes_and_modules(
+    foreign: Foreign, tmp_path: Path, through_ray_client: bool
+) -> None:
+    if through_ray_client and foreign.kind != "ray":
+        pytest.skip("only for Ray")
+    url = f"ray://{foreign.client_address[0]}" if through_ray_client else foreign.url
     script = tmp_path / "script.py"
     script.write_text(Path(__file__).with_name("backend_script.py").read_text())
     (tmp_path / "tax_rates.py").write_text("PERCENT = 20\n")
@@ -243,3 +265,89 @@ async def test_workers_share_no_random_state_identity_or_jitter(coordinator: Coo
         drawn += [each async for each in coordinator.map(draws, range(8))]
     for values in list(zip(*drawn, strict=True))[1:]:
         assert len(set(values)) == len(drawn)
+
+
+@pytest.mark.usefixtures("foreign")
+async def test_values_that_the_codec_rejects_are_pickled(coordinator: Coordinator) -> None:
+    items = [1, NormalDist(1), [2], {"model": NormalDist(2)}] * 20
+    assert await coordinator.execute(lambda item: item, items, each=True) == items
+    assert await (await coordinator.submit(lambda item: item, items)) == items
+
+    def shift(rows: Any, by: NormalDist) -> Any:
+        return rows.assign(model=[model + by.mean for model in rows["model"]])
+
+    arguments = {"rows": pd.DataFrame({"model": [NormalDist(1)] * 5}), "by": NormalDist(2)}
+    shifted = await coordinator.execute(shift, arguments, partition="rows")
+    assert list(shifted["model"]) == [NormalDist(3)] * 5
+    with pytest.raises(CodecError, match="pickling failed too"):
+        await coordinator.execute(lambda _: threading.Lock(), 0)
+
+
+@pytest.mark.usefixtures("foreign")
+async def test_a_failed_job_has_its_source_line_and_its_info_records(
+    coordinator: Coordinator,
+) -> None:
+    def invert(x: int) -> float:
+        logging.getLogger("app").info("inverting")
+        return 1 / x
+
+    job = await coordinator.submit(invert, 0)
+    with pytest.raises(ZeroDivisionError) as caught:
+        await job
+    assert "return 1 / x" in "".join(traceback.format_exception(caught.value))
+    assert "inverting" in [line.text for line in (await coordinator.describe(job.id)).log]
+
+
+async def test_a_flow_frees_its_slot_for_the_tasks_that_it_waits_for(
+    foreign: Foreign, coordinator: Coordinator
+) -> None:
+    """Each inner task needs the very slot of its flow."""
+
+    def with_get(x: int) -> Any:
+        import ray
+
+        return ray.get(ray.remote(num_cpus=2)(lambda: -x).remote())
+
+    def with_wait(x: int) -> Any:
+        import ray
+
+        ready, _ = ray.wait([ray.remote(num_cpus=2)(lambda: -x).remote()])
+        return ray.get(ready[0])
+
+    def with_worker_client(x: int) -> Any:
+        from distributed import get_worker, worker_client
+
+        with worker_client() as client:
+            return client.submit(lambda: -x, workers=get_worker().address, pure=False).result()
+
+    def with_secede(x: int) -> Any:
+        from distributed import get_client, get_worker, secede
+
+        future = get_client().submit(lambda: -x, workers=get_worker().address, pure=False)
+        secede()
+        return future.result()
+
+    functions = {"ray": [with_get, with_wait], "dask": [with_worker_client, with_secede]}
+    for function in functions[foreign.kind]:
+        for served in (flow(function), flow(function).timeout(120)):
+            assert await coordinator.execute(served, [1, 2], each=True, timeout=120) == [-1, -2]
+
+
+@pytest.mark.parametrize("shown", SHOWN, ids=COMMANDS)
+def test_a_command_of_the_manual_prints_what_it_shows(
+    foreign: Foreign, tmp_path: Path, shown: Any
+) -> None:
+    if "$CLUSTER" not in shown.line and foreign.kind != "ray":
+        pytest.skip("only for Ray")
+    for block in MANUAL:
+        if block.saved_as:
+            (tmp_path / block.saved_as).write_text(block.text)
+    program, *arguments = shown.line.replace("$CLUSTER", foreign.url).split()
+    if program == "holon":
+        arguments = ["-m", "holon_actors", *arguments]
+    paths = {"PYTHONPATH": f"{REPOSITORY}:{REPOSITORY / 'transports'}"}
+    environment = os.environ | foreign.environment | paths
+    printed = subprocess.check_output(
+        [sys.executable, *arguments], cwd=tmp_path, env=environment, text=True
+    )
+    assert shown.output.strip() in printed

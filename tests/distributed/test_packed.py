@@ -5,12 +5,21 @@ from __future__ import annotations
 from itertools import chain
 from typing import Any
 
+import click
 import numpy as np
 import pytest
 from holon_transports import CodecError
+from holon_transports.codec import dumps
 
 from holon_actors.distributed import packed as module
-from holon_actors.distributed.packed import detached, pack, pack_parts, size_of, unpack
+from holon_actors.distributed.packed import (
+    detached,
+    pack,
+    pack_or_pickle,
+    pack_parts,
+    size_of,
+    unpack,
+)
 from tests.actors.remote.kit import Add, Total
 
 
@@ -67,3 +76,14 @@ def test_the_items_before_one_that_cannot_travel_are_there() -> None:
     with pytest.raises(CodecError):
         done.extend(unpack(packed) for packed, _ in pack_parts([1, 2, 3, object(), 5]))
     assert list(chain.from_iterable(done)) == [1, 2, 3]
+
+
+def test_an_object_of_a_library_is_rejected_with_advice_that_a_user_can_follow() -> None:
+    with pytest.raises(CodecError, match="save it to a file and send the path"):
+        pack(click.Choice(["a"]))
+
+
+def test_a_pickled_value_cannot_be_sent_to_a_node() -> None:
+    pickled = pack_or_pickle(click.Choice(["a"]))
+    with pytest.raises(CodecError, match="Pickled is not a message"):
+        dumps(pickled)

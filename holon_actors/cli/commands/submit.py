@@ -17,7 +17,13 @@ from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options import params
-from holon_actors.cli.options.cluster import check_each, each_options, job_options, on_option
+from holon_actors.cli.options.cluster import (
+    check_each,
+    check_slice_size,
+    each_options,
+    job_options,
+    on_option,
+)
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.durable import (
     KEY_OPTIONS,
@@ -46,6 +52,7 @@ _COORDINATOR_OPTIONS = (
     "each",
     "keep_going",
     "partition",
+    "slice_size",
     "reduce",
     "wait_for_workers",
     *KEY_OPTIONS,
@@ -54,8 +61,9 @@ _COORDINATOR_OPTIONS = (
 _EPILOG = """
 With a store, a word without `.py`, `/` or `:` is the name of a flow, as in `holon submit order
 --input 250`. That needs none of your code, and the worker validates the input as for `holon call`.
-A coordinator always needs the file. A store takes no --security, --partition, --reduce, --each,
---keep-going or --wait-for-workers. A coordinator takes no --delay, --key, --tag or --if-queued.
+A coordinator always needs the file. A store takes no --security, --partition, --slice-size,
+--reduce, --each, --keep-going or --wait-for-workers. A coordinator takes no --delay, --key, --tag
+or --if-queued.
 
 A missing store is created. A job has at most 16 tags. With --wait, --timeout limits the wait.
 
@@ -148,6 +156,7 @@ def _flow_and_items(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any
     each = options["each"]
     keep_going = options["keep_going"]
     check_each(each, keep_going, partition=options["partition"], reduce=options["reduce"])
+    check_slice_size(options["slice_size"], options["partition"])
     flow = flow_to_call(target)
     input_options = options["sources"], options["max_input"], options["input_format"]
     value = input_of(flow, *input_options, as_json=options["as_json"], each=each)
@@ -179,7 +188,7 @@ def _flow_and_input(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any
 async def _submit_to_coordinator(
     where: str, flow: Flow[Any, Any], value: Any, access: Access, options: dict[str, Any]
 ) -> None:
-    names = ("partition", "priority", "each", "wait_for_workers")
+    names = ("partition", "slice_size", "priority", "each", "wait_for_workers")
     settings = {name: options[name] for name in names}
     settings["reduce"] = reducer(options["reduce"])
     async with cluster_at(where, access) as cluster:

@@ -75,6 +75,7 @@ class JobTarget:
     where: str  # the addresses of coordinators, or that of a Dask or Ray cluster
     access: Access
     partition: str | None = None
+    slice_size: int | None = None
     reduce: str | None = None
     wait_for_workers: float | None = None
 
@@ -114,9 +115,15 @@ def check_each(each: bool, keep_going: bool, **excluded: object) -> None:
             raise click.UsageError(f"--each and --{name} are mutually exclusive")
 
 
+def check_slice_size(slice_size: int | None, partition: str | None) -> None:
+    """Raise UsageError if `--slice-size` has nothing to apply to."""
+    if slice_size is not None and partition is None:
+        raise click.UsageError("--slice-size requires --partition")
+
+
 def job_options(function: F) -> F:
-    """Add `--partition` and `--reduce`, for a flow that runs on slices of its input, and
-    `--wait-for-workers`.
+    """Add `--partition`, `--slice-size` and `--reduce`, for a flow that runs on slices of its
+    input, and `--wait-for-workers`.
     """
     function = click.option(
         "--wait-for-workers",
@@ -128,6 +135,13 @@ def job_options(function: F) -> F:
         metavar="NAME",
         help="Function that combines the results of the partitions, such as sum, max, "
         "math.fsum or operator.or_. By default, lists are concatenated in order.",
+    )(function)
+    function = click.option(
+        "--slice-size",
+        type=click.IntRange(min=1),
+        metavar="N",
+        help="With --partition, the number of elements or rows that each call gets.  "
+        "[default: adapted to the duration of the calls]",
     )(function)
     return click.option(
         "--partition",
@@ -147,6 +161,7 @@ def elsewhere_options(function: F) -> F:
         *,
         where: str | None,
         partition: str | None,
+        slice_size: int | None,
         reduce: str | None,
         wait_for_workers: float | None,
         key: str | None,
@@ -154,6 +169,7 @@ def elsewhere_options(function: F) -> F:
         insecure: bool,
         **other_options: Any,
     ) -> Any:
+        check_slice_size(slice_size, partition)
         if where is None:
             if wait_for_workers is not None:
                 raise click.UsageError("--wait-for-workers requires --on ADDRESS")
@@ -169,6 +185,7 @@ def elsewhere_options(function: F) -> F:
             where=where,
             access=access,
             partition=partition,
+            slice_size=slice_size,
             reduce=reduce,
             wait_for_workers=wait_for_workers,
         )

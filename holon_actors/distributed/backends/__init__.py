@@ -7,6 +7,8 @@ the same as with Holon's own workers. Each batch becomes one task, which the clu
   `capacity`. They use a `Cluster`: `dask_cluster` or `ray_cluster`.
 - In the cluster: `dask_task` or `ray_task` call `batch_task`. `dask_plugin` is in Dask's scheduler.
 - Code: `flow_code` and `own_modules` collect it, and `installed_modules` makes it importable.
+- Resources: `resource_tokens` identifies them, and `resource_versions` decides which to close.
+- A flow that waits for the cluster's own tasks: `ray_waits` and `dask_private` free its slot.
 """
 
 from holon_actors.distributed.backends.backend_actor import BackendActor

@@ -14,6 +14,8 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import gc
+import logging
 import math
 import sys
 import time
@@ -22,14 +24,20 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, replace
 from functools import cache
-from threading import Lock, Thread
+from threading import Event, Lock, Thread
 
 from holon_actors.distributed.backends.cluster import Outcome, Status
 from holon_actors.distributed.backends.flow_code import LoadedFlow, load_flow, sources_in
 from holon_actors.distributed.backends.installed_modules import InstalledModules
+from holon_actors.distributed.backends.resource_tokens import is_sent_by_value
+from holon_actors.distributed.backends.resource_versions import (
+    ResourceVersions,
+    Version,
+    with_dependencies,
+)
 from holon_actors.distributed.backends.spare_processes import SpareProcesses
 from holon_actors.distributed.messages import BatchDone, RunBatch, TasksReturned
-from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.packed import Packed, Pickled
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.worker.batch_runner import BatchReply, BatchRunner
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
@@ -53,17 +61,31 @@ _REPLACED_S = 30.0
 # Keeps two threads from each creating a `_Host`.
 _starting = Lock()
 
+_log = logging.getLogger("holon_actors.resources")
+
 
 def run_batch(
-    batch: RunBatch, code: Packed, others: Packed, *values: Packed, watch: Watch = lambda _: True
+    batch: RunBatch,
+    code: Packed,
+    others: Packed,
+    *values: Packed,
+    watch: Watch = lambda _: True,
+    wake: Event | None = None,
 ) -> Outcome:
-    """Run a batch, whose values come separately. Blocks until it is done."""
+    """Run a batch, whose values come separately. Blocks until it is done.
+
+    Another thread can set `wake` to have `watch` called at once.
+    """
     pieces = [replace(piece, value=value) for piece, value in zip(batch.input, values, strict=True)]
     other_arguments = None if batch.others is None else others
     batch = replace(batch, input=pieces, others=other_arguments, version=None)
+    # Ray's references are useless in a spare process.
+    has_references = any(
+        isinstance(value, Pickled) and value.references for value in (code, others, *values)
+    )
     with _starting:
         host = _host()
-    outcome = host.run(batch, code, watch)
+    outcome = host.run(batch, code, watch, wake or Event(), must_load=has_references)
     if outcome is None:
         return host.spares.run(batch, code, watch)
     return outcome
@@ -71,7 +93,7 @@ def run_batch(
 
 def run_here(batch: RunBatch, code: Packed, watch: Watch) -> Outcome:
     """Run a batch in a process that runs no other one."""
-    outcome = _host().run(batch, code, watch, is_alone=True)
+    outcome = _host().run(batch, code, watch, Event(), must_load=True)
     assert outcome is not None
     return outcome
 
@@ -85,6 +107,7 @@ def _host() -> _Host:
 class _Served:
     loaded: LoadedFlow
     server: FlowServer
+    resources: frozenset[Version]
 
 
 class _Host:
@@ -99,10 +122,14 @@ class _Host:
         atexit.register(self._close)
         self._capture = LogCapture()
         self._capture.install()
+        if not logging.root.handlers and logging.root.level == logging.WARNING:
+            # Nothing has configured logging, so a job's log gets INFO, as with `holon worker`.
+            logging.root.setLevel(logging.INFO)
         self._lock = Lock()
         self._modules = InstalledModules()
         self._flows: OrderedDict[bytes, _Served] = OrderedDict()  # The key is the flow's code.
-        self._running: set[object] = set()  # Holds a token for each running batch.
+        self._running: dict[object, _Served] = {}  # The flow of each running batch, by a token.
+        self._versions = ResourceVersions()
         self._replaced: set[bytes] = set()  # The keys of the flows that were unloaded last.
         self._replaced_at = -math.inf
 
@@ -112,27 +139,33 @@ class _Host:
         self._unload()
 
     def run(
-        self, batch: RunBatch, code: Packed, watch: Watch, *, is_alone: bool = False
+        self, batch: RunBatch, code: Packed, watch: Watch, wake: Event, *, must_load: bool = False
     ) -> Outcome | None:
         """Run a batch. Returns None if this process cannot load its code now."""
         token = object()
         try:
             with self._lock:
-                served = self._load(batch.flow, code, is_alone=is_alone)
+                served = self._load(batch.flow, code, must_load=must_load)
                 if served is None:
                     return None
-                self._running.add(token)
-            return _Run(served, batch, self._loop, self._capture).outcome(watch)
+                self._close_replaced_resources(served)
+                if not self._engines:  # Closing the resources has stopped the flow's engine too.
+                    served = self._serve(_key_of(code), batch.flow, served.loaded)
+                self._running[token] = served
+            return _Run(served, batch, self._loop, self._capture).outcome(watch, wake)
         finally:
-            self._running.discard(token)
+            with self._lock:
+                ended = self._running.pop(token, None)
+                if ended is not None:
+                    self._versions.note_used(ended.resources, time.monotonic())
 
-    def _load(self, name: str, code: Packed, *, is_alone: bool) -> _Served | None:
+    def _load(self, name: str, code: Packed, *, must_load: bool) -> _Served | None:
         """Return the flow, and load it first if necessary.
 
         Returns None if the flow needs other versions of modules, and the loaded versions have to
-        stay. With `is_alone`, the loaded versions are always replaced.
+        stay. With `must_load`, they stay only if a batch is using them.
         """
-        key = b"".join((code.content, *(code.buffers or ())))
+        key = _key_of(code)
         if key in self._flows and not self._modules.is_outdated():
             self._flows.move_to_end(key)
             return self._flows[key]
@@ -142,23 +175,51 @@ class _Host:
             was_just_replaced = (
                 key in self._replaced and time.monotonic() < self._replaced_at + _REPLACED_S
             )
-            modules_must_stay = bool(self._running) or was_just_replaced
-            if modules_must_stay and not is_alone:
+            if self._running or (was_just_replaced and not must_load):
                 return None
             self._replaced = set(self._flows)
             self._replaced_at = time.monotonic()
             self._unload()
             self._modules.clear(sources)
             self._modules.add(sources)
-        loaded = load_flow(code)
+        return self._serve(key, name, load_flow(code))
+
+    def _serve(self, key: bytes, name: str, loaded: LoadedFlow) -> _Served:
         engine = self._engine()
         catalog = Catalog({name: loaded.flow})
         server = flow_server(catalog, engine, self._loop, keeps_keys=False, timeout=math.inf)
-        served = _Served(loaded, server)
+        served = _Served(loaded, server, _resources_of(loaded, engine))
         self._flows[key] = served
         if len(self._flows) > _FLOWS_MAX:
             self._flows.popitem(last=False)
         return served
+
+    def _close_replaced_resources(self, served: _Served) -> None:
+        """Close the idle resources of which a flow has other versions."""
+        busy: set[Version] = set()
+        for running in self._running.values():
+            busy |= running.resources
+        replaced = self._versions.replaced_by(served.resources, busy, time.monotonic())
+        in_this_process = {version for version in replaced if version.stage is None}
+        if replaced != in_this_process and not self._running:
+            # A child process closes its resources only when its engine stops.
+            self._versions.note_closed(replaced)
+            self._unload()
+        elif in_this_process:
+            self._versions.note_closed(in_this_process)
+            self._close_resources(in_this_process)
+
+    def _close_resources(self, versions: set[Version]) -> None:
+        """Close resources, and drop their flows, whose code may hold large values too."""
+        for key, served in list(self._flows.items()):
+            if served.resources & versions:
+                del self._flows[key]
+        resources = {version.resource for version in versions}
+        for engine in self._engines:
+            assert engine._engine_state is not None
+            for error in engine._engine_state.workload.resources.close_only(resources):
+                _log.error("%s", error, exc_info=error)
+        gc.collect()  # A model with reference cycles must be gone before the next one loads.
 
     def _engine(self) -> Engine:
         """Return an engine whose processes find the modules that were sent."""
@@ -173,10 +234,27 @@ class _Host:
     def _unload(self) -> None:
         """Drop the flows, with their resources and the processes of their stages."""
         self._flows.clear()
+        self._versions.note_all_closed()
         shutdowns = [engine.shutdown(0.0) for engine in self._engines]
         self._engines.clear()
         futures = [asyncio.run_coroutine_threadsafe(shutdown, self._loop) for shutdown in shutdowns]
         wait(futures, _CLOSE_S)
+
+
+def _key_of(code: Packed) -> bytes:
+    return b"".join((code.content, *(code.buffers or ())))
+
+
+def _resources_of(loaded: LoadedFlow, engine: Engine) -> frozenset[Version]:
+    """Return the resources that a flow may open, in this process and in those of its stages."""
+    versions = {Version(resource) for resource in with_dependencies(loaded.resources)}
+    placement = engine._isolations.placement_of(loaded.flow, None)
+    for stage, pool in placement.in_processes:
+        for resource in with_dependencies(stage.resources):
+            versions.add(Version(resource, stage.meta.name, pool))
+    # A resource that was imported is left out. It lasts as long as its module, whose flows may use
+    # it without declaring that.
+    return frozenset(version for version in versions if is_sent_by_value(version.resource))
 
 
 async def _started_engine() -> Engine:
@@ -194,7 +272,9 @@ class _Run:
         self._loaded = served.loaded
         self._loop = loop
         self._log = TaskLog(capture)
-        self._runner = BatchRunner(served.server, batch, loop.time, self._collect, self._log)
+        self._runner = BatchRunner(
+            served.server, batch, loop.time, self._collect, self._log, may_pickle=True
+        )
         self._replies: list[BatchReply] = []
         self._done: Future[None] = Future()
         self._lines_lock = Lock()
@@ -203,11 +283,16 @@ class _Run:
         self._logged = 0
         self._returned: TasksReturned | None = None
 
-    def outcome(self, watch: Watch) -> Outcome:
+    def outcome(self, watch: Watch, wake: Event) -> Outcome:
         """Run the batch until it is done or cancelled."""
+        self._done.add_done_callback(lambda _: wake.set())
         self._loop.call_soon_threadsafe(self._start)
         try:
-            while not wait([self._done], WATCH_S).done:
+            while True:
+                wake.wait(WATCH_S)
+                wake.clear()
+                if self._done.done():
+                    break
                 if not watch(self._status(self._log.take(live=True))):
                     return Outcome([])
                 self._loop.call_soon_threadsafe(self._give_back)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import pickle
 from contextlib import suppress
 from dataclasses import replace
+from threading import Event
 from typing import Any
 
 from distributed import get_worker, secede
@@ -16,8 +17,10 @@ from distributed.utils import sync
 
 from holon_actors.distributed.backends.batch_task import run_batch
 from holon_actors.distributed.backends.cluster import Outcome, Status
+from holon_actors.distributed.backends.dask_private import setup_like_this_thread
 from holon_actors.distributed.messages import RunBatch
 from holon_actors.distributed.packed import Packed
+from holon_actors.runtime.threads import thread_setup
 
 
 def run_claimed(
@@ -31,7 +34,11 @@ def run_claimed(
         return None
     shared_values = iter(shared)
     all_values = [value or next(shared_values) for value in values]
-    outcome = run_batch(batch, *all_values, watch=task.watch)
+    token = thread_setup.set(setup_like_this_thread(task.ask_to_secede))
+    try:
+        outcome = run_batch(batch, *all_values, watch=task.watch, wake=task.wake)
+    finally:
+        thread_setup.reset(token)
     return replace(outcome, worker=task.worker.address)
 
 
@@ -43,7 +50,14 @@ class _DaskTask:
         self._client = client
         self._key = key
         self._posted = Status()
+        self.wake = Event()
+        self._is_asked_to_secede = False
         self._has_seceded = False
+
+    def ask_to_secede(self) -> None:
+        """Have the task's thread give up its slot. A thread of the flow calls this."""
+        self._is_asked_to_secede = True
+        self.wake.set()
 
     def claim(self) -> bool:
         try:
@@ -53,7 +67,8 @@ class _DaskTask:
 
     def watch(self, status: Status) -> bool:
         """Post a status that has changed. Returns False if the task was cancelled."""
-        if status.is_waiting and not self._has_seceded:
+        needs_no_slot = status.is_waiting or self._is_asked_to_secede
+        if needs_no_slot and not self._has_seceded:
             self._has_seceded = True
             secede()  # Dask gives this thread's slot to another task.
         if status != self._posted:

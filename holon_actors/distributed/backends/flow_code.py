@@ -1,8 +1,9 @@
 """Sends the code of a flow to a cluster that has only Holon and the flow's libraries.
 
-In the program, `FlowCode.of` packs three things: the identity of the sending process, the source of
-the program's own modules (see `own_modules`), and the pickled flow. In the cluster, `sources_in`
-returns the modules, which have to be made importable before `load_flow` unpickles the flow.
+In the program, `FlowCode.of` packs the identity of the sending process, the source of the program's
+own modules (see `own_modules`), and the pickled flow with its references (see `backend_pickles`).
+In the cluster, `sources_in` returns the modules, which have to be made importable before
+`load_flow` unpickles the flow.
 
 A *wire name* is the name by which other processes and stored data know a class.
 """
@@ -10,7 +11,6 @@ A *wire name* is the name by which other processes and stored data know a class.
 from __future__ import annotations
 
 import dis
-import io
 import pickle
 import pickletools
 import sys
@@ -23,13 +23,14 @@ from typing import Any
 from holon_transports.codec import register_message
 from holon_transports.codec.registry import REGISTRY
 
+from holon_actors.distributed.backend_pickles import backend_pickler, unpickle
 from holon_actors.distributed.backends.own_modules import Source, sources_of
-from holon_actors.distributed.packed import Packed, pack, unpack
+from holon_actors.distributed.backends.resource_tokens import reduce_resource
+from holon_actors.distributed.packed import Packed, pack_or_pickle, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
 from holon_actors.flows.combinators.failure import ResultBody
-from holon_actors.interprocess import module_places
-from holon_actors.interprocess.context_parts import code_pickler
+from holon_actors.flows.resources import Resource
 from holon_actors.runtime import UnpicklableFlow
 from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.util.forks import this_process
@@ -57,8 +58,11 @@ class FlowCode:
             body = replace(sent_flow.body, takes_invalid_input=True)
             sent_flow = type(sent_flow)(body, sent_flow.given_meta, sent_flow.settings)
         try:
-            code, module_names = _pickled((_script_classes(), sent_flow))
-            return cls(pack([this_process(), _compressed(sources_of(module_names)), code]))
+            pickler = _pickler()()
+            # The list of resources comes last, because pickling the flow fills it.
+            code = pickler.dumps((_script_classes(), sent_flow, pickler.resources))
+            sources = _compressed(sources_of(_modules_named_in(code) | pickler.imports))
+            return cls(pack_or_pickle([this_process(), sources, code, pickler.references]))
         except Exception as error:  # Pickling may run the user's code, which can raise anything.
             reason = f"{type(error).__name__}: {error}"
             raise UnpicklableFlow(sent_flow.meta.name, type(sent_flow).__name__, reason) from error
@@ -70,6 +74,7 @@ class LoadedFlow:
 
     flow: Flow[Any, Any]
     classes: list[tuple[str, type]]  # The main script's message classes, with their wire names.
+    resources: list[Resource[Any]]  # All that were pickled, also those of the flows that it calls.
 
     def register_classes(self) -> None:
         """Let values be decoded as these classes. Another script may have used the same names."""
@@ -82,7 +87,7 @@ def sources_in(packed: Packed) -> tuple[Source, ...]:
     """Return the modules that must be importable before `load_flow`. The process that has sent the
     code needs none.
     """
-    sender, compressed, _ = unpack(packed)
+    sender, compressed, _, _ = unpack(packed)
     if sender == this_process():
         return ()
     # The pickle comes from the coordinator's program, which may run any code here anyway.
@@ -92,10 +97,10 @@ def sources_in(packed: Packed) -> tuple[Source, ...]:
 
 def load_flow(packed: Packed) -> LoadedFlow:
     """Return the flow. Raises any error of importing its modules."""
-    _, _, code = unpack(packed)
+    _, _, code, references = unpack(packed)
     # The pickle comes from the coordinator's program, which may run any code here anyway.
-    classes, sent_flow = pickle.loads(code)  # noqa: S301
-    loaded = LoadedFlow(sent_flow, classes)
+    classes, sent_flow, resources = unpickle(code, references)
+    loaded = LoadedFlow(sent_flow, classes, resources)
     loaded.register_classes()
     return loaded
 
@@ -115,29 +120,26 @@ def _compressed(sources: tuple[Source, ...]) -> bytes:
     return zlib.compress(pickle.dumps(sources))
 
 
-def _pickled(value: Any) -> tuple[bytes, set[str]]:
-    """Return a pickle, and the names of the modules that it may need."""
-    file = io.BytesIO()
-    pickler = _pickler()(file, protocol=pickle.HIGHEST_PROTOCOL)
-    pickler.imports = set()
-    pickler.dump(value)
-    code = file.getvalue()
-    # Any string in the pickle that names a loaded module may be a reference to that module.
+def _modules_named_in(code: bytes) -> set[str]:
+    """Return the loaded modules that a pickle may refer to: any whose name is a string in it."""
     strings = {argument for _, argument, _ in pickletools.genops(code) if isinstance(argument, str)}
-    return code, (strings & sys.modules.keys()) | pickler.imports
+    return strings & sys.modules.keys()
 
 
 @cache
 def _pickler() -> Any:
-    class FlowPickler(code_pickler()):  # type: ignore[misc]  # cloudpickle has no types
-        imports: set[str]  # What the functions that are pickled by value import.
+    class FlowPickler(backend_pickler()):  # type: ignore[misc]  # cloudpickle has no types
+        def __init__(self) -> None:
+            super().__init__()
+            self.imports: set[str] = set()  # What the functions that are pickled by value import.
+            self.resources: list[Resource[Any]] = []
 
         def reducer_override(self, value: Any) -> Any:
+            if isinstance(value, Resource):
+                self.resources.append(value)
+                return reduce_resource(value)
             if isinstance(value, CodeType):
                 self.imports.update(_imports_of(value))
-            elif isinstance(value, str) and type(value).__module__ == module_places.__name__:
-                # Send the plain name: in the cluster, the module may be in another place.
-                return str, (str(value),)
             return super().reducer_override(value)
 
     return FlowPickler

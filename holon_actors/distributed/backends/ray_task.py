@@ -13,9 +13,10 @@ from typing import Any
 
 import ray
 
-from holon_actors.distributed.backends.batch_task import run_batch
+from holon_actors.distributed.backends.batch_task import WATCH_S, run_batch
 from holon_actors.distributed.backends.cluster import Outcome, Status
 from holon_actors.distributed.backends.ray_private import kv_delete, kv_get, kv_list, kv_put
+from holon_actors.distributed.backends.ray_waits import FlowWaits, flow_waits
 from holon_actors.distributed.messages import RunBatch
 from holon_actors.distributed.packed import Packed
 
@@ -30,7 +31,7 @@ IN_FLIGHT: dict[str, Any] = {}
 
 def run_task(key: str, batch: RunBatch, *values: Packed) -> Outcome:
     """Run a batch. Ray interrupts this to cancel it."""
-    return _RayTask(key).run(batch, *values)
+    return _RayTask(key, flow_waits()).run(batch, *values)
 
 
 def placeholder() -> None:
@@ -48,7 +49,8 @@ class KeyedWorker:
         try:
             if key in self._cancelled:
                 return Outcome([])
-            return _RayTask(key, self._cancelled).run(batch, *values)
+            # The actor has no CPU to free, so its waits are not recorded.
+            return _RayTask(key, FlowWaits(), self._cancelled).run(batch, *values)
         finally:
             self._cancelled.discard(key)
 
@@ -58,14 +60,15 @@ class KeyedWorker:
 
 
 class _RayTask:
-    def __init__(self, key: str, cancelled: set[str] | None = None) -> None:
+    def __init__(self, key: str, waits: FlowWaits, cancelled: set[str] | None = None) -> None:
         self._key = key
+        self._waits = waits
         self._cancelled = set() if cancelled is None else cancelled
         self._posted = Status()
 
     def run(self, batch: RunBatch, *values: Packed) -> Outcome:
         try:
-            outcome = run_batch(batch, *values, watch=self._watch)
+            outcome = run_batch(batch, *values, watch=self._watch, wake=self._waits.started)
         finally:
             if self._posted != Status():
                 drop_status(self._key)
@@ -81,6 +84,7 @@ class _RayTask:
             if nested_batches:
                 # While a task blocks in `ray.wait`, Ray lets other tasks use its CPU.
                 ray.wait(nested_batches, timeout=_BLOCK_S)
+        self._waits.join(WATCH_S)
         return self._key not in self._cancelled
 
 

@@ -27,6 +27,7 @@ from holon_actors.distributed.client.input_check import (
     InputCheck,
     check_opening,
     check_reduce,
+    check_slice_size,
     check_wait,
 )
 from holon_actors.distributed.client.input_digests import check_not_reused, digests_of
@@ -170,6 +171,7 @@ class JobApi:
         data: Any = NO_INPUT,
         *,
         partition: str | None = None,
+        slice_size: int | None = None,
         reduce: Reduce | None = None,
         timeout: float | None = None,
         priority: int = 0,
@@ -182,11 +184,15 @@ class JobApi:
         whenever results arrive. With `each`, the flow runs on each item of `data`, and the result
         is a list.
 
+        With `partition`, the flow runs on slices of that parameter. Their size adapts to the
+        duration of the calls. With `slice_size`, each slice but the last has that many elements.
+
         `wait_for_workers` is how many seconds the job waits while no worker can run it.
         """
         check_reduce(reduce, partition, each=each)
+        slice_size = check_slice_size(slice_size, partition)
         options = timeout, priority, hash_key, wait_for_workers
-        job, check = self._job_of(served, *options, each=bool(each))
+        job, check = self._job_of(served, *options, each=bool(each), slice_size=slice_size)
         job.reduce = reduce
 
         def report_progress() -> None:
@@ -206,6 +212,7 @@ class JobApi:
         *,
         id: str | None = None,  # noqa: A002  # Users expect this name.
         partition: str | None = None,
+        slice_size: int | None = None,
         reduce: Reduce | None = None,
         timeout: float | None = None,
         priority: int = 0,
@@ -223,10 +230,17 @@ class JobApi:
             KeyReused: the id belongs to a job that is known to have another flow or input.
         """
         check_reduce(reduce, partition, each=each)
+        slice_size = check_slice_size(slice_size, partition)
         options = timeout, priority, hash_key, wait_for_workers
         reduce_name = EACH if each else name_of(reduce)
         new_job, check = self._job_of(
-            served, *options, job_id=id, each=bool(each), durable=True, reduce=reduce_name
+            served,
+            *options,
+            job_id=id,
+            each=bool(each),
+            slice_size=slice_size,
+            durable=True,
+            reduce=reduce_name,
         )
         if id:
             # The client validates only a sample of a partition, so a job with a partition gets no

@@ -232,7 +232,7 @@ class Contact:
         would ignore one of its options.
         """
         if self.protocol < messages.PROTOCOL:
-            error = _unknown_option(job.opened)
+            error = _unknown_option(job.opened, self.protocol)
             if error is not None:
                 raise error
         self.jobs[job.opened.id] = job
@@ -263,14 +263,16 @@ class Contact:
             self.send(messages.CancelJob(job.opened.id, withdrawn=True))
 
 
-def _unknown_option(opened: messages.OpenJob) -> JobError | None:
+def _unknown_option(opened: messages.OpenJob, protocol: int) -> JobError | None:
     """Return the error of a job that a coordinator of an older release would run wrongly."""
-    options = {
-        "compositions": opened.composition is not None,
-        "requires=": bool(opened.requires),
-        "each=": opened.each and opened.durable,
-        "wait_for_workers=": opened.wait_for_workers_s is not None,
-    }
+    options = {"slice_size=": opened.slice_size is not None}
+    if protocol == 0:
+        options |= {
+            "compositions": opened.composition is not None,
+            "requires=": bool(opened.requires),
+            "each=": opened.each and opened.durable,
+            "wait_for_workers=": opened.wait_for_workers_s is not None,
+        }
     unknown = ", ".join(name for name, is_used in options.items() if is_used)
     text = f"flow {opened.flow!r}: the coordinator runs an older release of Holon without {unknown}"
     return JobError(text) if unknown else None

@@ -13,6 +13,7 @@ argument that `partition=` names.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator
+from functools import partial
 from math import ceil
 from typing import Any
 
@@ -24,7 +25,7 @@ from holon_actors.distributed.client.input_check import InputCheck
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.sources import Source
 from holon_actors.distributed.messages import HoldJob
-from holon_actors.distributed.packed import Packed, pack, pack_parts, size_of
+from holon_actors.distributed.packed import Pack, Packed, pack, pack_or_pickle, pack_parts, size_of
 from holon_actors.distributed.slices import sliced
 from holon_actors.distributed.table_slices import library_of
 from holon_actors.util.user_errors import add_note
@@ -44,13 +45,18 @@ _MAP_PIECE_BYTES = 2**20
 _RESULT_BYTES_MIN = 200  # Even a tiny result takes this much memory.
 
 
-def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
+def slice_size(
+    data: Any, count: int, flow: str = "", *, may_pickle: bool = False
+) -> tuple[int, int]:
     """Return how many elements make a piece, and the approximate size of an element in bytes.
     Raises `CodecError` for a table with a column that cannot be sent.
     """
+    encode: Pack = pack_or_pickle if may_pickle else partial(pack, any_class=True)
     if library_of(data) is not None:
         try:
-            return _table_slice_size(data, count)
+            if not may_pickle:
+                check_table(data)
+            return _table_slice_size(data, count, encode)
         except CodecError as error:
             add_note(error, f"input of the tasks of flow {flow!r}")
             raise
@@ -58,7 +64,7 @@ def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
     if size is None:
         sample = sliced(data, 0, _SAMPLE)
         try:
-            size = size_of(pack(sample, any_class=True)) * count // max(1, len(sample))
+            size = size_of(encode(sample)) * count // max(1, len(sample))
         except CodecError:
             size = 0  # Sending the data raises the error again, and names the element.
     element_bytes = size // max(1, count)
@@ -66,12 +72,11 @@ def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
     return max(1, min(elements_max, ceil(count / _PIECES))), element_bytes
 
 
-def _table_slice_size(table: Any, count: int) -> tuple[int, int]:
+def _table_slice_size(table: Any, count: int, encode: Pack) -> tuple[int, int]:
     """Return how many rows make a piece, and the approximate size of a row in bytes."""
-    check_table(table)
     sample_rows = min(count, _TABLE_SAMPLE_ROWS)
-    one_row_table_bytes = size_of(pack(sliced(table, 0, 1)))
-    sample_bytes = size_of(pack(sliced(table, 0, sample_rows)))
+    one_row_table_bytes = size_of(encode(sliced(table, 0, 1)))
+    sample_bytes = size_of(encode(sliced(table, 0, sample_rows)))
     if sample_rows > 1:
         row_bytes = max(1, (sample_bytes - one_row_table_bytes) // (sample_rows - 1))
     else:
@@ -84,25 +89,30 @@ def _table_slice_size(table: Any, count: int) -> tuple[int, int]:
 
 
 def packed_items(
-    items: Any, first: int, flow: str, *, any_class: bool = False
+    items: Any, first: int, job: OpenedJob, *, any_class: bool = False
 ) -> Iterator[tuple[Packed, int]]:
     """Yield the items of a map or a slice, encoded, in as many pieces as their size asks for.
     Raises `CodecError`, which names the task.
     """
+    encode = partial(job.pack_input, any_class=any_class)
     try:
-        for packed, count in pack_parts(items, any_class=any_class):
+        if job.opened.slice_size is not None:  # A further cut could fall within a slice.
+            yield encode(items), len(items)
+            return
+        for packed, count in pack_parts(items, encode):
             yield packed, count
             first += count
     except CodecError as error:
-        add_note(error, f"input of task {first} of flow {flow!r}")
+        add_note(error, f"input of task {first} of flow {job.opened.flow!r}")
         raise
 
 
-def packed_others(parameters: dict[str, Any], flow: str, *, any_class: bool = False) -> Packed:
+def packed_others(parameters: dict[str, Any], job: OpenedJob, *, any_class: bool = False) -> Packed:
     """Encode the parameters that go with each slice. Raises `CodecError`."""
     try:
-        return pack(parameters, any_class=any_class)
+        return job.pack_input(parameters, any_class=any_class)
     except CodecError as error:
+        flow = job.opened.flow
         add_note(
             error, f"parameters of flow {flow!r} other than the partition: {', '.join(parameters)}"
         )
@@ -210,9 +220,7 @@ class Feeder:
         job = self._job
         invalid = None if self._check is None else self._check.first_invalid(items, job.sent)
         valid = items if invalid is None else items[: invalid.position]
-        for value, count in packed_items(
-            valid, job.sent, job.opened.flow, any_class=self._check is None
-        ):
+        for value, count in packed_items(valid, job.sent, job, any_class=self._check is None):
             self._contact.send_input(job, value, count)
         if invalid is not None:
             raise invalid.error

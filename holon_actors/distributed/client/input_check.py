@@ -11,6 +11,7 @@ from __future__ import annotations
 import math
 import sys
 from functools import cached_property
+from numbers import Integral
 from typing import Any, NamedTuple
 
 from holon_transports import CodecError
@@ -81,6 +82,17 @@ def check_reduce(reduce: Any, partition: str | None, *, each: bool = False) -> N
         raise ConfigError(f"reduce={reduce!r}: expected a function, such as sum")
     if partition is None:
         raise ConfigError("reduce= combines the results of slices, so it needs partition=")
+
+
+def check_slice_size(size: Any, partition: str | None) -> int | None:
+    """Return the number of elements in a slice, if the caller has set it. Raises `ConfigError`."""
+    if size is None:
+        return None
+    is_integer = isinstance(size, Integral) and not isinstance(size, bool)
+    require("slice_size", size, is_integer and size > 0, "a positive integer or None")
+    if partition is None:
+        raise ConfigError("slice_size= sets the size of slices, so it needs partition=")
+    return min(int(size), sys.maxsize)
 
 
 class InvalidItem(NamedTuple):

@@ -18,7 +18,7 @@ from typing import Any
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.distributed.client.reducers import Reduce
 from holon_actors.distributed.messages import AddInput, JobEnded, OpenJob, Results
-from holon_actors.distributed.packed import Packed, pack, size_of, unpack
+from holon_actors.distributed.packed import Packed, pack, pack_or_pickle, size_of, unpack
 from holon_actors.distributed.scheduling import Spans
 from holon_actors.distributed.slices import sliced
 from holon_actors.jobs import JobCancelled
@@ -71,6 +71,12 @@ class OpenedJob:
         # A map sets this, to be called with the start, stop and bytes of each new part.
         self.on_part: Callable[[int, int, int], None] | None = None
 
+    def pack_input(self, value: Any, *, any_class: bool) -> Packed:
+        """Encode input for this job's workers. Raises `CodecError`. For `any_class`, see `pack`."""
+        if self.opened.may_pickle:
+            return pack_or_pickle(value)
+        return pack(value, any_class=any_class)
+
     def input_of(self, value: Packed | None, count: int, *, complete: bool) -> AddInput:
         """Return the message with the input of the next tasks."""
         start = self.sent
@@ -101,7 +107,8 @@ class OpenedJob:
         remainders = []
         for start, stop in missing:
             inputs = sliced(data, start - piece.start, stop - piece.start)
-            remainders.append(AddInput(piece.job, start, stop, pack(inputs, any_class=True)))
+            value = self.pack_input(inputs, any_class=True)
+            remainders.append(AddInput(piece.job, start, stop, value))
         if piece.complete:
             remainders.append(AddInput(piece.job, piece.stop, piece.stop, complete=True))
         return remainders

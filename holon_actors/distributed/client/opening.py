@@ -45,7 +45,7 @@ async def send_job(
         job.opened = replace(job.opened, no_input=True)
         # An older worker fails on `Args`, which is better than silently passing None for a default.
         data = Args() if check is not None and check.needs_defaults else None
-    ((value, _),) = packed_items([data], 0, job.opened.flow, any_class=check is None)
+    ((value, _),) = packed_items([data], 0, job, any_class=check is None)
     job_with_id = await _open(contact, job)
     if job_with_id is job:
         contact.send_input(job, _safe_from_changes(job, value), 1, complete=True)
@@ -88,7 +88,7 @@ async def _send_items(
     items = data if type(data) is list else list(map(snapshot, data))
     if check is not None:
         check.items(items, 0)
-    piece_length, _ = slice_size(items, len(items), job.opened.flow) if items else (1, 0)
+    piece_length, _ = _piece_size(job, items, len(items))
     return await _send_pieces(
         contact, job, items, len(items), piece_length, any_class=check is None
     )
@@ -112,13 +112,25 @@ async def _send_slices(
     if not count and job.reduce is None and library_of(data) is not None:
         # The flow runs once on an empty table, so that the result has its columns.
         return await send_job(contact, job, whole_input, None, check)
-    piece_length, task_bytes = slice_size(data, count, job.opened.flow) if count else (1, 0)
+    piece_length, task_bytes = _piece_size(job, data, count)
     packed = None
     if other_arguments:
-        packed = packed_others(other_arguments, job.opened.flow, any_class=check is None)
+        packed = packed_others(other_arguments, job, any_class=check is None)
         packed = _safe_from_changes(job, packed)
     job.opened = replace(job.opened, slice_of=partition, others=packed, task_bytes=task_bytes)
     return await _send_pieces(contact, job, data, count, piece_length, any_class=check is None)
+
+
+def _piece_size(job: OpenedJob, data: Any, count: int) -> tuple[int, int]:
+    """Return how many elements make a piece, and the approximate size of an element in bytes."""
+    if not count:
+        return 1, 0
+    opened = job.opened
+    length, element_bytes = slice_size(data, count, opened.flow, may_pickle=opened.may_pickle)
+    if opened.slice_size is not None:
+        # A piece holds whole slices, so that no slice starts before all its elements have arrived.
+        length = min(count, max(1, length // opened.slice_size) * opened.slice_size)
+    return length, element_bytes
 
 
 async def _send_pieces(
@@ -137,7 +149,7 @@ async def _send_pieces(
         if not contact.may_send:
             await contact.wait_to_send(job)
         for value, length in packed_items(
-            sliced(data, start, start + piece_length), start, job.opened.flow, any_class=any_class
+            sliced(data, start, start + piece_length), start, job, any_class=any_class
         ):
             contact.send_input(job, _safe_from_changes(job, value), length)
     contact.send(job.input_of(None, 0, complete=True))

@@ -7,9 +7,11 @@ here once the job has ended. If such a part was lost, the job runs again and the
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections import Counter
+from collections.abc import Callable
 from itertools import chain
 from math import inf
+from numbers import Number
 from typing import Any
 
 from holon_actors.distributed.client.client_actor import Contact
@@ -17,7 +19,7 @@ from holon_actors.distributed.client.open_job import AtWorker, OpenedJob
 from holon_actors.distributed.client.reducers import applied, known_by_name
 from holon_actors.distributed.kept import ReadKept
 from holon_actors.distributed.packed import unpack
-from holon_actors.distributed.slices import joining
+from holon_actors.distributed.slices import is_joinable, joining
 from holon_actors.jobs import JobError
 
 
@@ -79,15 +81,10 @@ async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
 async def joined(parts: list[Any], flow: str) -> Any:
     """Return the results of all slices in order, as one. Raises `JobError` if they are no lists."""
     for part in parts:
-        is_named_tuple = isinstance(part, tuple) and hasattr(part, "_fields")
-        if (
-            not hasattr(part, "__len__")
-            or isinstance(part, Mapping | set | frozenset)
-            or is_named_tuple
-        ):
+        if not is_joinable(part):
             raise JobError(
                 f"flow {flow!r} returns a {type(part).__name__} for each slice: specify how to"
-                " combine the results, for example with reduce=sum"
+                f" combine the results, for example with reduce={_suitable_reduce(part)}"
             )
     steps = joining(parts or [[]])
     while True:
@@ -96,3 +93,14 @@ async def joined(parts: list[Any], flow: str) -> Any:
         except StopIteration as end:
             return end.value
         await asyncio.sleep(0)  # Copying a gigabyte without yielding would let the links time out.
+
+
+def _suitable_reduce(part: Any) -> str:
+    """Return the name of a function that can combine results like this one."""
+    if isinstance(part, Number):
+        return "sum"
+    if isinstance(part, Counter):
+        return "operator.add"
+    if isinstance(part, set | frozenset):
+        return "operator.or_"
+    return "list"

@@ -90,6 +90,23 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
       has its own value.
     - `advertise`, `security`, `insecure`, `heartbeat`, `name`: as for `ActorSystem`.
     - `system`: an existing actor system to use. By default the coordinator creates its own.
+
+    These limits apply with a `backend`:
+
+    - Pass flows or functions, not names. Modules whose names are computed are not sent.
+    - A worker closes all resources when it gets another version of a module. If two versions are in
+      use at once, one runs in a child process, which cannot use the functions of Dask or Ray.
+    - If jobs keep taking turns with two versions of a resource, a worker keeps both open.
+    - An error may name a share of the slots, such as `dask://HOST:8786#2`, in place of a worker.
+    - On Dask, a batch that waits at a busy worker moves to an idle one after a second.
+    - Dask gives up a worker whose task holds the GIL for longer than
+      `distributed.scheduler.worker-ttl`, which is five minutes by default.
+    - On Ray, tasks with a `hash_key` run in an actor that reserves no CPU. If their flow has
+      `requires=`, they share only a node.
+    - An `ObjectRef` that is passed as input arrives as a reference. Read it with `ray.get`.
+    - A process has one connection to Ray, so a coordinator for a second address raises `NoWorkers`.
+      Within a task, use `ray://auto`.
+    - With `ray://auto`, Ray also terminates the program after a minute without a head.
     """
 
     def __init__(

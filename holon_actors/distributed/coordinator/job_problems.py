@@ -62,6 +62,7 @@ def error_of_lost(lost: Lost, flow: str) -> list[Any]:
     """Return the error of a task that died with its worker and is not retried."""
     if not lost.is_poison:
         return described(OutcomeUnknown(flow))
-    task, _ = lost.span
-    text = f"task {task} of flow {flow!r} has ended several workers, the last: {lost.worker}"
+    start, stop = lost.span
+    culprit = f"task {start}" if stop - start == 1 else f"one of the tasks {start} to {stop - 1}"
+    text = f"{culprit} of flow {flow!r} has ended several workers, the last: {lost.worker}"
     return described(PoisonTask(text))

@@ -477,6 +477,7 @@ class JobRunner:
         # The time that the batch waited at a busy worker is left out. It does not depend on the
         # size of the batch, and would make tasks seem so slow that batches never grow.
         took_s = None if done.took_s is None else max(0.0, done.took_s - done.waited_s)
+        lease.job.width = done.width
         if done.returned:
             scheduler.on_returned(done.lease, done.stop, took_s or 0.0)
         self._note_times(job, lease, done)

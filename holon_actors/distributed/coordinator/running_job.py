@@ -177,6 +177,7 @@ class RunningJob:
             id=opened.id,
             flow=(opened.flow, opened.version),
             partition=opened.slice_of is not None,
+            slice_size=opened.slice_size,
             repeatable=opened.repeatable,
             priority=opened.priority,
             hash_key=opened.hash_key,

@@ -265,8 +265,8 @@ def _newest_first(jobs: dict[str, T]) -> Iterator[tuple[str, T]]:
 
 
 def _is_plain(results: StoredResults) -> bool:
-    """Return whether results are stored here, as one bytes object without separate buffers."""
-    return results.results is not None and not results.results.buffers
+    """Return whether results are stored here, as bytes of the codec without separate buffers."""
+    return type(results.results) is Packed and not results.results.buffers
 
 
 def _encoded(job: StoredJob) -> bytes:

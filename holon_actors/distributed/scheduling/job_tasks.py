@@ -2,7 +2,8 @@
 
 Tasks are numbered from 0, and go to a worker in *batches* of consecutive ones. In a map, a task is
 one call of the flow. In a partition, a task is one element of the data, and a batch is the slice
-that one call gets. The *pace* is the time that one task takes.
+that one call gets. The *pace* is the time that one task takes. If tasks share a call, that
+call may also have a *fixed cost*, see `call_times`.
 
 If a worker dies, nobody knows which of its tasks has killed it, so a *death* is counted for each.
 A task that is one death short of the limit is a *suspect*, and runs alone. At the limit it is
@@ -20,6 +21,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import TYPE_CHECKING
 
+from holon_actors.distributed.scheduling.call_times import CallTimes
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
 from holon_actors.distributed.scheduling.worker import FlowKey, Lease
@@ -37,6 +39,8 @@ _SUSPECT_SHARE = 16
 _LAST_SHARE = 8
 # The weight of the last batch in the moving average of the pace.
 _PACE_WEIGHT = 0.3
+# A call grows until it takes this many times its fixed cost.
+_FIXED_COSTS_PER_CALL = 4
 
 
 @dataclass(kw_only=True, slots=True)  # A frozen class would be slower to construct.
@@ -47,6 +51,7 @@ class JobPlan:
     flow: FlowKey
     count: int | None = None  # the number of tasks, or None if more input may come
     partition: bool = False
+    slice_size: int | None = None  # the tasks in each slice, if the caller has fixed that
     repeatable: bool = True  # If this is False, no task may run twice.
     priority: int = 0  # Jobs with a higher priority go first.
     hash_key: str | None = None
@@ -72,6 +77,7 @@ class JobTasks:
     """
 
     __slots__ = (
+        "call_times",
         "code",
         "deaths",
         "done",
@@ -87,6 +93,7 @@ class JobTasks:
         "suspects",
         "task_bytes",
         "waiting",
+        "width",
         "work",
     )
 
@@ -105,6 +112,8 @@ class JobTasks:
         self.is_queued = False  # The job is in a line of its `FlowWork`.
         self.leases: dict[int, Lease] = {}
         self.pace_s: float | None = None
+        self.width = 1  # In a map, this many tasks can share one call.
+        self.call_times: CallTimes | None = None  # Only a job whose tasks share calls has these.
         self.retried = 0  # how many tasks were at a worker that died
         self.deaths = Deaths()
 
@@ -118,10 +127,21 @@ class JobTasks:
         """Whether all tasks that wait have to wait for the job's reader."""
         return self.held_from is not None and not self.waiting.common(0, self.held_from)
 
+    @property
+    def fixed_s(self) -> float:
+        """The time that a batch takes however small it is, as far as that is known."""
+        return 0.0 if self.call_times is None else self.call_times.fixed_s
+
+    def take_suspect(self) -> Span:
+        """Remove one task from the suspects, or one slice if its size is fixed."""
+        return self.suspects.take(self.plan.slice_size or 1)
+
     def take(self, slots: int, settings: SchedulingSettings) -> Span:
         """Remove a batch from those that wait. `slots` is the number of calls that all workers
         together run at a time.
         """
+        if self.plan.slice_size is not None:
+            return self.waiting.take(self.plan.slice_size)
         if self.waiting.count == 1:
             return self.waiting.take(1)
         start, stop = self.waiting.take(self._size(max(1, slots), settings))
@@ -152,16 +172,25 @@ class JobTasks:
         batches = slots if self.is_growing else 2 * slots
         share = ceil(waiting / batches)
         usual = self.usual_size(settings)
+        if usual == 1 and self.call_times is not None and not self.call_times.has_measured(2):
+            # Only a call with two tasks can show whether a call with one is any shorter.
+            return self._within_bytes(min(2, share), settings)
         # A batch has at least one piece of input, unless that would take longer than a usual batch.
         return min(max(share, usual // _LAST_SHARE, self.piece), usual)
 
     def usual_size(self, settings: SchedulingSettings) -> int:
         """Return how many tasks make a batch, if there are enough."""
+        if self.plan.slice_size is not None:
+            return self.plan.slice_size
         if self.pace_s is None:
             return 1
-        seconds = settings.slice if self.plan.partition else settings.batch
-        size = int(seconds / max(self.pace_s, 1e-9))
-        if not self.plan.partition:
+        pace_s = max(self.pace_s, 1e-9)
+        # With fewer tasks than this, the fixed cost would take too much of a call's time.
+        efficient_size = int(_FIXED_COSTS_PER_CALL * self.fixed_s / pace_s)
+        if self.plan.partition:
+            size = max(int(settings.slice / pace_s), efficient_size)
+        else:
+            size = max(int(settings.batch / pace_s), min(efficient_size, self.width))
             size = min(size, settings.batch_max)
         return self._within_bytes(size, settings)
 
@@ -173,6 +202,10 @@ class JobTasks:
 
     def note_pace(self, tasks: int, took_s: float) -> None:
         """Learn how long a task takes. It is measured where it ran."""
+        if self.plan.partition or self.width > 1:
+            if self.call_times is None:
+                self.call_times = CallTimes()
+            self.call_times.note(tasks, took_s)
         pace_s = took_s / tasks
         if self.pace_s is None:
             self.pace_s = pace_s

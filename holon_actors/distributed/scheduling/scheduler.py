@@ -410,7 +410,7 @@ class Scheduler:
             for worker in candidates:
                 is_free = worker.running() <= 0 and worker.slots > 0
                 if job.suspects.count and is_free:
-                    yield self._lease(job, worker, job.suspects.take(1), now, alone=True)
+                    yield self._lease(job, worker, job.take_suspect(), now, alone=True)
 
             # No suspects are left either if the caller has failed the job while sending a task.
             if not job.suspects.count:
@@ -565,7 +565,7 @@ class Scheduler:
             return float("inf")
         # The usual time is doubled, as the batch may have waited for another one at its worker.
         start, stop = lease.span
-        usual_s = 2 * pace_s * (stop - start)
+        usual_s = 2 * max(pace_s * (stop - start), lease.job.fixed_s)
         return max(settings.straggler_min, settings.straggler_factor * usual_s)
 
 

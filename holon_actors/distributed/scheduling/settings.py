@@ -17,7 +17,8 @@ class SchedulingSettings:
 
     # The work in one batch. Longer batches cost less, but are spread less evenly.
     batch: float = 0.05
-    # The work in one slice of a partition. It is longer, as slices cost time to join.
+    # The work in one slice of a partition. It is longer, as slices cost time to join. A slice
+    # takes longer than this if most of the time of a smaller one would be a fixed cost.
     slice: float = 0.25
     # The most tasks in one batch.
     batch_max: int = 10_000

@@ -22,7 +22,14 @@ from typing import Any, NamedTuple
 from holon_transports import CodecError
 from holon_transports.codec.lists import ListEncoder
 
-from holon_actors.distributed.packed import FEW_BUFFERS, PART_BYTES, Packed, pack_parts
+from holon_actors.distributed.packed import (
+    FEW_BUFFERS,
+    PART_BYTES,
+    Packed,
+    pack,
+    pack_or_pickle,
+    pack_parts,
+)
 from holon_actors.flows import Err
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.util.values.item_copies import IMMUTABLE, is_flat
@@ -37,7 +44,7 @@ class _EncodedResult(NamedTuple):
     """One result of a batch. Those with the same `part` are sent in one message."""
 
     part: ListEncoder
-    data: bytes | CodecError
+    data: bytes | Packed | CodecError  # A pickled result is `Packed`, and is sent alone.
     failure: str | None  # the text of the error, if the result stands for one
 
 
@@ -47,12 +54,14 @@ class BatchResults:
     Args:
         flow_kind: The kind of the flow's outermost combinator, if the worker has composed it.
         is_plain: Whether the caller has none of the flow's classes.
+        may_pickle: Whether a result that the codec rejects is pickled, as on Dask and Ray.
     """
 
-    def __init__(self, flow_kind: str | None, *, is_plain: bool) -> None:
+    def __init__(self, flow_kind: str | None, *, is_plain: bool, may_pickle: bool = False) -> None:
         self._flow_kind = flow_kind
         self._returns_errors = flow_kind in ("keep_going", "result")
         self._is_plain = is_plain
+        self._may_pickle = may_pickle and not is_plain
 
     def new_keeper(self) -> Callable[[Any], Any]:
         """Return a function that turns each result into what stands for it until it is sent.
@@ -81,10 +90,22 @@ class BatchResults:
         if self._is_plain:
             result = without_classes(result)
         try:
-            return _EncodedResult(part, part.encode(result), failure)
+            return _EncodedResult(part, self._data_of(result, part), failure)
         except CodecError as error:
             # The flow has not failed, so this error must not cause a retry. `packed` raises it.
             return _EncodedResult(part, error, failure)
+
+    def _data_of(self, result: Any, part: ListEncoder) -> bytes | Packed:
+        try:
+            return part.encode(result)
+        except CodecError:
+            if not self._may_pickle:
+                raise
+        return pack_or_pickle([result])
+
+    def pack(self, value: Any) -> Packed:
+        """Encode a list of results, or the result of a slice. Raises `CodecError`."""
+        return pack_or_pickle(value) if self._may_pickle else pack(value)
 
     def failures(self, results: list[Any]) -> Iterator[tuple[int, str]]:
         """Yield the position and the text of each error that a job gets as a result."""
@@ -121,7 +142,7 @@ class BatchResults:
         if self._is_plain:
             # What a serializer sets in the context must not stay in the worker.
             results = copy_context().run(without_classes, results)
-        return pack_parts(results)
+        return pack_parts(results, self.pack)
 
 
 def _part_of(result: Any) -> ListEncoder | None:
@@ -130,14 +151,20 @@ def _part_of(result: Any) -> ListEncoder | None:
 
 def _joined(part: ListEncoder, results: Iterator[_EncodedResult]) -> Iterator[tuple[Packed, int]]:
     """Yield the results up to the first that could not be encoded, and then raise its error."""
-    elements = []
-    error = None
+    elements: list[bytes] = []
     for result in results:
+        if isinstance(result.data, bytes):
+            elements.append(result.data)
+            continue
+        if elements:
+            yield _as_list(part, elements)
+            elements = []
         if isinstance(result.data, CodecError):
-            error = result.data
-            break
-        elements.append(result.data)
+            raise result.data
+        yield result.data, 1
     if elements:
-        yield Packed(part.join(elements), list(part.buffers) or None), len(elements)
-    if error is not None:
-        raise error
+        yield _as_list(part, elements)
+
+
+def _as_list(part: ListEncoder, elements: list[bytes]) -> tuple[Packed, int]:
+    return Packed(part.join(elements), list(part.buffers) or None), len(elements)

@@ -11,6 +11,7 @@ back* tasks is to return them unstarted to the coordinator.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from contextvars import copy_context
 from itertools import chain
 from typing import Any
@@ -20,7 +21,7 @@ from holon_transports import CodecError
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.distributed import messages
 from holon_actors.distributed.nested_jobs import Nesting, current_nesting
-from holon_actors.distributed.packed import Packed, pack, unpack
+from holon_actors.distributed.packed import Packed, unpack
 from holon_actors.distributed.slices import input_of_slice, join_neighbours, sliced
 from holon_actors.distributed.worker.batch_results import BatchResults
 from holon_actors.distributed.worker.task_log import TaskLog
@@ -31,6 +32,7 @@ from holon_actors.mesh.plain_results import without_classes
 from holon_actors.runtime import CpuTimeExceeded, Execution, MemoryLimitExceeded, WorkerCrashed
 from holon_actors.serving import Answer, Batch, Call, Code, FlowNotServed, FlowServer, Part
 from holon_actors.serving.catalog import ServedFlow
+from holon_actors.serving.each import width_of
 from holon_actors.trace_context import TraceContext
 
 # These limits apply to a whole execution. Several tasks may exceed one together that none exceeds
@@ -58,8 +60,12 @@ class BatchRunner:
         send: Callable[[BatchReply], None],
         log: TaskLog,
         served: ServedFlow | None = None,
+        *,
+        may_pickle: bool = False,
     ) -> None:
-        """`served` runs in place of the flow that the message names."""
+        """`served` runs in place of the flow that the message names. With `may_pickle`, results
+        that the codec rejects are pickled.
+        """
         self.nesting = Nesting(message.depth, message.priority)
         self._served = served
         self._stop = message.stop  # the end of the tasks that were not given back
@@ -77,9 +83,10 @@ class BatchRunner:
         self._waited_s = 0.0  # the time spent waiting for a slot, a thread or the event loop
         # Whether each task gets a call of its own.
         self._one_by_one = server.retries
+        self._width = 1  # see `BatchDone.width`
         self._batch: Batch | None = None
         flow_kind = None if served is None else served.flow.body.kind
-        self._results = BatchResults(flow_kind, is_plain=message.plain)
+        self._results = BatchResults(flow_kind, is_plain=message.plain, may_pickle=may_pickle)
         self._execution: Execution[Any] | None = None
 
     def start(self) -> None:
@@ -238,7 +245,7 @@ class BatchRunner:
         if self._message.plain:
             result = copy_context().run(without_classes, result)
         try:
-            self._done(self._slice_stop, pack(result), None)
+            self._done(self._slice_stop, self._results.pack(result), None)
         except CodecError as error:
             self._done(self._next, None, error)
             return
@@ -253,6 +260,8 @@ class BatchRunner:
         left = len(part.results)
         if part.seconds is not None and not self._one_by_one:
             self._waited_s += max(0.0, self._clock() - self._called_at - part.seconds)
+            with suppress(FlowNotServed):  # The worker may have reloaded its flows meanwhile.
+                self._width = width_of(self._flow())
         is_slow = bool(self._message.protocol) and self._clock() - self._started_at > _SLOW_S
         is_partly_done = 0 < left < self._stop - self._next
         returned = is_slow and error is None and is_partly_done
@@ -295,6 +304,7 @@ class BatchRunner:
             log=self._log.take(),
             waited_s=self._waited_s,
             returned=returned and is_last,
+            width=self._width,
         )
         self._send(done)
 

@@ -14,7 +14,7 @@ flow without an engine.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Coroutine, Hashable, Iterable, Iterator
+from collections.abc import Callable, Collection, Coroutine, Hashable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
@@ -210,6 +210,20 @@ class ResourceSet:
                 keeper.stop()
             raise
         self._finish(keepers)
+
+    def close_only(self, resources: Collection[Resource[Any]]) -> list[BaseException]:
+        """Close these resources, which no call may be using, and return the errors of closing.
+
+        It blocks, so do not call it on the event loop. A later call opens a resource again.
+        """
+        with self._lock:
+            keys = [key for key in reversed(self._keepers) if key in resources]
+            keepers = [self._keepers.pop(key) for key in keys]
+        for keeper in keepers:
+            keeper.stop()
+            with suppress(TimeoutError):
+                keeper.closed.result(None if keeper.opened.done() else _OPENING_S)
+        return [keeper.close_error for keeper in keepers if keeper.close_error is not None]
 
     def _last_user_leaves(self) -> list[_Keeper]:
         """Return what to close, in order: nothing while there are other users."""

@@ -40,6 +40,7 @@ from holon_actors.runtime.isolation.offload_threads import (
 from holon_actors.runtime.nesting import current_execution, held_permits
 from holon_actors.runtime.planner import Permit
 from holon_actors.runtime.processes.process_stage import ProcessCall, Stage
+from holon_actors.runtime.threads import thread_setup
 from holon_actors.util.interrupts import is_from_user
 from holon_actors.util.loops.asyncio_private import quiet_shield
 from holon_actors.util.user_errors import attempt
@@ -400,6 +401,9 @@ def _run_in_scope(scope: CancelScope, work: Call, value: Any) -> Any:
     """
     thread_stops = [Stop(stop.is_due, in_thread=True) for stop in stops.get() if stop.thread]
     stops.set((Stop(lambda: scope.is_cancelled, in_thread=True), *thread_stops))
+    set_up_thread = thread_setup.get()
+    if set_up_thread is not None:
+        set_up_thread()
     return work(value)
 
 

@@ -1,0 +1,112 @@
+"""A process of a cluster keeps a resource for as long as it is sent the same code and values."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holon_actors import flow, needs, resource
+from holon_actors.distributed.backends.flow_code import FlowCode
+from holon_actors.distributed.backends.resource_versions import ResourceVersions, Version
+from tests.distributed.test_backends_versions import answer
+from tests.mesh.processes import REPOSITORY
+
+pytestmark = pytest.mark.system
+
+SCRIPT = """
+import pickle, sys, uuid
+from holon_actors import flow, needs, resource
+from holon_actors.distributed.backends import FlowCode
+
+LABELS = {"cat", "dog", "bird", "fish"}
+
+@resource
+def labels():
+    return LABELS
+
+@resource
+def model(known=needs(labels)):
+    return uuid.uuid4().hex
+
+@flow
+def predict(row, *, instance=needs(model)):
+    return instance
+
+sys.stdout.buffer.write(pickle.dumps(FlowCode.of(predict).packed))
+"""
+
+
+@pytest.fixture(scope="module")
+def run() -> Iterator[Callable[..., Any]]:
+    with ProcessPoolExecutor(1, get_context("spawn")) as pool:
+        yield lambda code: pool.submit(answer, code).result()
+
+
+def model_of(checkpoint: str, log: Path) -> Any:
+    @resource
+    def model() -> Iterator[str]:
+        with log.open("a", buffering=1) as file:
+            print(f"+{checkpoint}", file=file)
+            yield checkpoint
+            print(f"-{checkpoint}", file=file)
+
+    return model
+
+
+def code_with(needed: Any, **options: Any) -> Any:
+    return FlowCode.of(flow(lambda _, *, instance=needs(needed): instance, **options)).packed
+
+
+def test_another_run_of_a_script_finds_its_resource_open(run: Any) -> None:
+    def code_of_run(number: int) -> Any:
+        environment = os.environ | {"PYTHONHASHSEED": str(number)}
+        environment["PYTHONPATH"] = f"{REPOSITORY}:{REPOSITORY / 'transports'}"
+        command = [sys.executable, "-c", "\n" * number + SCRIPT]
+        return pickle.loads(subprocess.check_output(command, env=environment))
+
+    assert run(code_of_run(1)) == run(code_of_run(2))
+
+
+@pytest.mark.parametrize("isolation", ["thread", "process"])
+def test_the_old_model_closes_before_the_new_one_opens(
+    run: Any, tmp_path: Path, isolation: str
+) -> None:
+    log = tmp_path / "log"
+    for checkpoint in "ab":
+        assert run(code_with(model_of(checkpoint, log), isolation=isolation)) == checkpoint
+    assert log.read_text().split() == ["+a", "-a", "+b"]
+
+
+def test_jobs_that_take_turns_end_up_keeping_both_models(run: Any, tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    codes = {checkpoint: code_with(model_of(checkpoint, log)) for checkpoint in "ab"}
+    for checkpoint in "ab" * 5:
+        assert run(codes[checkpoint]) == checkpoint
+    assert log.read_text().count("+") == 4
+
+
+def test_two_resources_with_equal_code_have_two_instances(run: Any) -> None:
+    first: Any = resource(dict)
+    second: Any = resource(dict)
+    are_same = flow(lambda _, *, a=needs(first), b=needs(second): a is b)
+    assert run(FlowCode.of(are_same).packed) is False
+
+
+def test_a_model_is_closed_with_what_needs_it_once_it_is_idle(tmp_path: Path) -> None:
+    old = Version(model_of("a", tmp_path))
+    new = Version(model_of("b", tmp_path))
+    index = Version(resource(lambda model=needs(old.resource): model))
+    unrelated = Version(resource(dict))
+    versions = ResourceVersions()
+    versions.note_used([old, index, unrelated], now=0)
+    assert versions.replaced_by({new}, busy={old}, now=1) == set()
+    assert versions.replaced_by({new}, busy=set(), now=1) == {old, index}
