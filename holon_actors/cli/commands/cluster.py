@@ -20,6 +20,7 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster
 from holon_actors.cli.servers.thread_limits import thread_limits
+from holon_actors.typed_values.setting_checks import require_posix
 from holon_actors.util.cgroups import available_cores
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -55,6 +56,7 @@ def command() -> None:
 
     The cluster is a coordinator and its workers, all on this machine.
     """
+    require_posix("holon cluster")
 
 
 @command.command(name="up")

@@ -109,7 +109,7 @@ def command(
         return Announcement(f"accepting jobs at {address}", {"address": address})
 
     if options["supervise"] is not None:
-        # Local clusters need POSIX, and a coordinator alone does not.
+        # Other coordinators start faster without this import.
         from holon_actors.cli.servers.worker_supervisor import supervise_workers  # noqa: PLC0415
 
         supervise_workers(options["supervise"])

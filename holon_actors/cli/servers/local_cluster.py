@@ -11,7 +11,6 @@ start time, so a process that has the member's log file open as its stderr count
 
 from __future__ import annotations
 
-import fcntl
 import json
 import math
 import os
@@ -32,6 +31,10 @@ from holon_actors.actors.admin.runtime_folder import folders_elsewhere, runtime_
 from holon_actors.cli.errors import ClusterNotFound, ClusterNotStarted
 from holon_actors.cli.options.configuration import VARIABLES
 from holon_actors.cli.options.dashboard import DashboardOptions
+from holon_actors.util.posix import IS_POSIX
+
+if IS_POSIX:
+    import fcntl
 
 _POLL_S = 0.05
 _STDERR = 2
