@@ -30,6 +30,8 @@ _EQUIVALENTS = {
     ("ninja", "Header"): _HEADERS,
     ("ninja", "Cookie"): _COOKIES,
     ("litestar", "DependencyKwarg"): _NEEDS,
+    ("litestar", "HeaderParameter"): _HEADERS,
+    ("litestar", "CookieParameter"): _COOKIES,
 }
 # These stages pass their input on to the next one.
 _PASSING = frozenset({"tap", "validate", "filter", "sleep"})
@@ -95,7 +97,7 @@ def _equivalent_of(value: Any) -> str | None:
         key = cls.__module__.partition(".")[0], cls.__name__
         if key in _EQUIVALENTS:
             return _EQUIVALENTS[key]
-        # Litestar has one class for queries, headers and cookies.
+        # Litestar also has one class for queries, headers and cookies.
         if key == ("litestar", "ParameterKwarg") and (value.header or value.cookie):
             return _HEADERS if value.header else _COOKIES
     return None
