@@ -112,6 +112,7 @@ nav:
           - how-to/spread-a-map.md
           - how-to/add-a-machine.md
           - how-to/spread-actors.md
+          - how-to/exactly-one.md
           - how-to/replicate-coordinators.md
           - how-to/consume-kafka-or-redis.md
       - Test:
@@ -182,6 +183,7 @@ nav:
           - Dashboard: dashboard.md
           - Performance: performance.md
           - Upgrading: upgrading.md
+          - Storage formats: storage-formats.md
           - Migration: migration.md
       - Command line:
           - Overview: command-line.md

@@ -11,10 +11,11 @@ from tests.examples.pages import DOCS, REPOSITORY
 README = (REPOSITORY / "README.md").read_text()
 
 
-def test_its_first_screen_runs_serves_and_spreads_one_flow():
-    first_screen = README.partition("\n## ")[0]
-    assert len(first_screen.splitlines()) <= 40
-    for shown in ("@flow", "$ holon run", "$ holon serve", "$ holon cluster up", "--partition"):
+def test_it_starts_with_a_job_that_survives_a_kill_and_then_with_celery():
+    first_screen, second_section, *_ = README.split("\n## ")
+    assert len(first_screen.splitlines()) <= 60
+    assert "use_holon(app" in second_section
+    for shown in ("pip install", "@flow(durable=True)", "$ holon worker", "$ kill -9"):
         assert shown in first_screen
 
 
