@@ -15,8 +15,10 @@ HOME = REPOSITORY / ".venv-windows"
 PYTHON = HOME / "python"
 PREFIX = HOME / "wine"
 VERSION = "3.12"
-# The override keeps Wine from offering to download .NET and a browser engine.
-WINE = {"WINEPREFIX": str(PREFIX), "WINEDEBUG": "-all", "WINEDLLOVERRIDES": "mscoree,mshtml="}
+# Wine would offer to download the first two. Its WMI crashes Python's module `platform`, which also
+# works without it, and its debugger would keep a crashed process alive.
+DISABLED = "mscoree,mshtml,wbemprox,winedbg.exe"
+WINE = {"WINEPREFIX": str(PREFIX), "WINEDEBUG": "-all", "WINEDLLOVERRIDES": f"{DISABLED}="}
 
 
 def run(*command):
