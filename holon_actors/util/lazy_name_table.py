@@ -337,6 +337,7 @@ HOMES: dict[str, dict[str, str]] = {
         "BlockedLoop": "holon_actors.blocking._loop",
         "Cluster": "holon_actors.blocking.system",
         "Coordinator": "holon_actors.blocking.coordinator",
+        "CoordinatorClient": "holon_actors.blocking.coordinator",
         "Debugger": "holon_actors.blocking.debugger",
         "DurableEngine": "holon_actors.blocking.durable",
         "DurableJob": "holon_actors.blocking.durable",
