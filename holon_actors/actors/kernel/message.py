@@ -7,7 +7,7 @@ that node finds its class. `@message` registers the name, and makes the class a 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from enum import Enum
 from typing import Generic, TypeVar, dataclass_transform, overload
 
@@ -50,15 +50,27 @@ def message(
     another module. `aliases` are other names under which the class is found, to change its name.
     Raises `ConfigError` if another class has one of the names.
 
-    A pydantic model or dataclass, an enum or a named tuple stays as it is, and only gets the name.
+    A dataclass, a pydantic model, an enum or a named tuple stays as it is, and only gets the name.
     """
 
     def decorate(target: type[T]) -> type[T]:
-        if not _has_own_fields(target):
+        if not _has_own_fields(target) and not _is_finished_dataclass(target):
             target = dataclass(frozen=True, slots=True)(target)
         return register_message(target, name=name, aliases=aliases)
 
     return decorate if cls is None else decorate(cls)
+
+
+def _is_finished_dataclass(cls: type) -> bool:
+    """Return whether a class has a `@dataclass` of its own, which a second one would break.
+
+    A plain dataclass whose constructor assigns no field can still be frozen, and so be hashable.
+    """
+    options = vars(cls).get("__dataclass_params__")
+    if options is None:
+        return False
+    assigns_fields = options.init and len(fields(cls)) > 0
+    return bool(assigns_fields or options.frozen or options.order or "__slots__" in vars(cls))
 
 
 def _has_own_fields(cls: type) -> bool:
