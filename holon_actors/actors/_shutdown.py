@@ -41,6 +41,8 @@ class ShutdownReport:
     """The paths of the actors that stopped in time during a shutdown, and of those abandoned.
 
     An abandoned actor was killed at the timeout. An actor on a thread may still be running there.
+    An actor that this system has hosted for another node is also listed if any of its work was
+    cancelled earlier, as at its own `shutdown`.
     """
 
     stopped: tuple[str, ...]

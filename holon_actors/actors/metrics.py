@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel import reasons
 from holon_actors.actors.kernel.dispatcher import BOUNDS_S, HandlerTimes
-from holon_actors.actors.kernel.inspection.backlog import oldest_arrival
+from holon_actors.actors.kernel.inspection.backlog import activity_of
 from holon_actors.actors.kernel.inspection.observed import measure
 from holon_actors.actors.remote.session import Phase
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
@@ -147,9 +147,10 @@ def _read_actors(system: ActorSystem, readings: Readings) -> None:
         cls = cell.actor_class
         actors[cls] += 1
         pending.extend(cell.child_cells)
-        if cell.depth:
-            unread[cls] += cell.depth
-            arrived_at = oldest_arrival(cell)
+        if cell.depth or cell.node is not None:
+            activity = activity_of(cell)
+            unread[cls] += activity.unread
+            arrived_at = activity.oldest_at
             if arrived_at is not None:
                 oldest[cls] = max(oldest[cls], now - arrived_at)
     for cls, count in actors.items():

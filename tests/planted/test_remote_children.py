@@ -13,14 +13,15 @@ from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.cells.guest_cell import GuestCell
 from holon_actors.actors.kernel.cells.node_pool import NodePoolCell
 from holon_actors.actors.kernel.events import LinkBusy
-from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.placement import wire
+from holon_actors.actors.kernel.lifecycle import finishing, transitions
+from holon_actors.actors.placement import home_side, host_side, wire
 from holon_actors.actors.placement.cell import RemoteCell, _Proxy
 from holon_actors.actors.placement.decisions import WINDOW_MAX, Loads, Window
 from holon_actors.actors.placement.home_side import Stay
 from holon_actors.actors.placement.host_link import HostLink
 from holon_actors.actors.placement.host_side import Guest
 from holon_actors.actors.placement.hosts import Hosts, _Candidate
+from holon_actors.actors.placement.rebalancing import Rebalancer
 from holon_actors.testing import Simulation
 from tests.actors.trees import remote_world
 from tests.actors.trees.remote_plans import WINDOW_S, RemotePlan, decide
@@ -31,7 +32,7 @@ SEEDS = 30
 scenario = remote_trees
 
 
-def family(rules=None, requires=()):
+def family(rules=None, requires=(), *, rebalance=False):
     """Return a maker of trees that have a local supervisor with three remote children."""
 
     def tree(rng):
@@ -40,7 +41,7 @@ def family(rules=None, requires=()):
         parent = RemotePlan("/user/t", "supervisor", strategy, root)
         root.children.append(parent)
         for name in "abc":
-            remote = Remote(requires=requires)
+            remote = Remote(requires=requires, rebalance=rebalance)
             plan = RemotePlan(f"/user/t/{name}", "plain", OneForOne(), parent, remote=remote)
             parent.children.append(plan)
         return root
@@ -174,10 +175,10 @@ def test_an_instance_that_outlives_the_link_to_its_home_is_found(monkeypatch):
 
 
 def test_a_shutdown_that_is_a_failure_is_found(monkeypatch):
-    def fail(cell):
+    def fail(cell, target=None):
         transitions.fail(cell, ValueError(Directive.RESTART.value))
 
-    monkeypatch.setattr(RemoteCell, "host_leaves", fail)
+    monkeypatch.setattr(RemoteCell, "leave_host", fail)
     assert_reported("a shutdown is a failure", "host_shuts_down")
 
 
@@ -214,6 +215,48 @@ def test_a_move_away_from_a_suspect_host_is_found(wrap):
 
     wrap(_Candidate, "close", move)
     assert_reported("a suspect host moves", "host_is_suspect")
+
+
+# --- deploys, broken hosts and rebalancing ---
+
+
+def test_a_deploy_that_cancels_pipes_is_found(monkeypatch):
+    monkeypatch.setattr(finishing, "_awaits_pipe", lambda cell: False)
+    assert_reported("a deploy cancels the work", "hosts_are_deployed")
+
+
+def test_a_deploy_that_drops_deferred_replies_is_found(monkeypatch):
+    monkeypatch.setattr(GuestCell, "_owed_replies", lambda cell: 0)
+    assert_reported("a deploy cancels the work", "hosts_are_deployed")
+
+
+def test_notifications_of_the_old_host_for_a_moved_subscriber_are_found(monkeypatch):
+    monkeypatch.setattr(Guest, "_leave_groups", do_nothing)
+    for module in (home_side, host_side):
+        monkeypatch.setattr(module, "is_group_notification", do_nothing)
+    assert_reported("wrong view of its group", "hosts_are_deployed")
+
+
+def test_restarts_that_stay_on_a_broken_host_are_found(monkeypatch):
+    monkeypatch.setattr(Hosts, "has_other_than", do_nothing)
+    assert_reported("a broken host ends", "host_is_broken", family(OneForOne()))
+
+
+def test_a_new_host_that_gets_no_running_actor_is_found(monkeypatch):
+    monkeypatch.setattr(Rebalancer, "start", do_nothing)
+    assert_reported("stay uneven", "host_takes_its_share", family(rebalance=True))
+
+
+def test_a_rebalancing_that_does_not_wait_for_open_work_is_found(wrap):
+    def skip(finish, stay, limit_s):
+        if stay.move.is_forced:
+            finish(stay, limit_s)
+        else:
+            stay.move.note_finished(stay)
+
+    wrap(Stay, "finish", skip)
+    tree = family(OneForAll(), rebalance=True)
+    assert_reported("a rebalancing cancels the work", "host_takes_its_share", tree)
 
 
 # --- stops and placement ---

@@ -9,26 +9,40 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable
-from typing import Any
 
 from holon_actors.actors.admin.messages import ActorPage, ActorRow
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.state import State
-from holon_actors.actors.kernel.inspection.backlog import current_message, oldest_arrival, since
+from holon_actors.actors.kernel.inspection.backlog import activity_of, age, is_idle
 from holon_actors.actors.kernel.inspection.holding import is_held
 
-# Sort keys. The largest value comes first.
+
+def _unread(cell: Cell, _now: float) -> float:
+    return 0 if is_idle(cell) else activity_of(cell).unread
+
+
+def _oldest_age(cell: Cell, now: float) -> float:
+    oldest_at = None if is_idle(cell) else activity_of(cell).oldest_at
+    return _age(oldest_at, now)
+
+
+def _current_age(cell: Cell, now: float) -> float:
+    started_at = None if is_idle(cell) else activity_of(cell).started_at
+    return _age(started_at, now)
+
+
+def _processed(cell: Cell, _now: float) -> float:
+    return cell.processed if is_idle(cell) else activity_of(cell).processed
+
+
+# Sort keys. The largest value comes first. They test `is_idle` first, as most actors are.
 SORTS: dict[str, Callable[[Cell, float], float]] = {
-    "depth": lambda cell, now: cell.depth,
-    "age": lambda cell, now: _age(oldest_arrival(cell), now),
-    "busy": lambda cell, now: _age(_busy_since(cell), now),
-    "processed": lambda cell, now: cell.processed,
+    "depth": _unread,
+    "age": _oldest_age,
+    "busy": _current_age,
+    "processed": _processed,
     "restarts": lambda cell, now: cell.restarts,
 }
-
-
-def _busy_since(cell: Cell) -> float | None:
-    return None if cell.current_item is None else since(cell)
 
 
 def _age(then: float | None, now: float) -> float:
@@ -74,18 +88,17 @@ class Picker:
 
 def row_of(cell: Cell, now: float) -> ActorRow:
     """Return the row that describes an actor at the time `now`."""
-    message: Any = current_message(cell)
-    oldest = oldest_arrival(cell)
+    activity = activity_of(cell)
     return ActorRow(
         path=cell.local_path,
         kind=cell.actor_class.__name__,
         state=state_of(cell),
-        mailbox_depth=cell.depth,
-        processed=cell.processed,
+        mailbox_depth=activity.unread,
+        processed=activity.processed,
         restarts=cell.restarts,
-        current_message=None if message is None else type(message).__name__,
-        current_age=None if message is None else max(0.0, now - since(cell)),
-        oldest_age=None if oldest is None else max(0.0, now - oldest),
+        current_message=activity.message,
+        current_age=age(activity.started_at, now),
+        oldest_age=age(activity.oldest_at, now),
         children=len(cell.child_cells),
         node=cell.node,
     )

@@ -17,7 +17,7 @@ from collections.abc import Hashable, Iterator
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from holon_actors.actors.admin._actor_list import state_of
 from holon_actors.actors.admin._detail import class_name_of
@@ -27,9 +27,8 @@ from holon_actors.actors.admin.messages import ActorRow
 from holon_actors.actors.admin.watch_messages import ActorChanges, GetActorChanges
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.inspection.backlog import (
-    current_message,
-    oldest_arrival,
-    since,
+    activity_of,
+    is_idle,
     walk,
 )
 
@@ -182,7 +181,7 @@ class ActorWatch:
                 _put(table, cell)
                 if cell.has_children_elsewhere:
                     processes.append(cell)
-            elif cell.current_item is not None or cell.depth:
+            elif not is_idle(cell):
                 for ancestor in _with_parents(cell):
                     _put(table, ancestor)
             if count % _SLICE == 0:
@@ -203,16 +202,15 @@ def _put(table: ChangeTable, cell: Cell) -> None:
     restarts = cell.restarts
     state = state_of(cell)
     host = _host(cell.node)
-    if cell.current_item is None and not cell.depth:  # Most actors are idle, so this is quick.
+    if is_idle(cell):  # Most actors are idle, so this is quick.
         idle = (state, 0, cell.processed, restarts, "", None, None, *host)
         table.put(cell.uid, idle, lambda: _fixed(table, cell))
         return
-    message: Any = current_message(cell)
-    message_type = "" if message is None else type(message).__name__
-    started_at = None if message is None else round(since(cell), 3)
-    oldest = oldest_arrival(cell)
-    oldest_at = None if oldest is None else round(oldest, 3)
-    counts = (cell.depth, cell.processed, restarts)
+    activity = activity_of(cell)
+    message_type = activity.message or ""
+    started_at = None if activity.started_at is None else round(activity.started_at, 3)
+    oldest_at = None if activity.oldest_at is None else round(activity.oldest_at, 3)
+    counts = (activity.unread, activity.processed, restarts)
     values = (state, *counts, message_type, started_at, oldest_at, *host)
     table.put(cell.uid, values, lambda: _fixed(table, cell))
 

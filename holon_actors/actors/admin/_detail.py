@@ -34,7 +34,7 @@ def detail_of(cell: Cell, now: float, last_failure: str) -> ActorDetail:
         dispatcher=_dispatcher_of(cell),
         pid=getattr(cell, "pid", None),
         supervision=type(held.strategy).__name__,
-        stashed=held.stashed,
+        stashed=getattr(cell, "stashed_on_host", held.stashed),
         timers=held.timers,
         watchers=held.watchers,
         watching=[str(ref.address) for ref in held.watching[:_LISTED_MAX]],

@@ -117,6 +117,11 @@ class ClusterGroups(Groups):
         if reason == NODE_LOST and type(ref) is RemoteRef and address in self._streams.members:
             self._unreachable.setdefault(address, {})[name, ref] = None
 
+    def _forget_moved(self, ref: ActorRef[Any], *, by_address: bool) -> None:
+        super()._forget_moved(ref, by_address=by_address)
+        for name in self._added.groups_of(ref, by_address=by_address):
+            self._leave(name, ref)
+
     def _restore(self, address: str) -> None:
         """Restore the memberships of a member's actors, as the link to that member is up again."""
         for name, ref in self._unreachable.pop(address, ()):

@@ -26,6 +26,7 @@ from holon_actors.actors.errors import AlreadyReplied, MailboxFull, MessageUnhan
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.cells import behaviours
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
+from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.inspection.backlog import watch_depth
 from holon_actors.actors.kernel.inspection.log import instance_advice
 from holon_actors.actors.kernel.lifecycle import spawning, transitions
@@ -95,7 +96,7 @@ class Timer:
         self._due = 0.0  # When the timer fires next, by the event loop's clock.
         self._handle: asyncio.TimerHandle | None = None
         self._active = cell._uncommon().timers  # The actor's running timers, as an ordered set.
-        self._source = OwnSource(cell.generation)
+        self._source = OwnSource(cell.generation, is_timer=True)
         self.cancelled = False
 
     def _start(self, delay_s: float) -> None:
@@ -529,7 +530,7 @@ class Actor:
                 report(error)
 
         task = cell.system._start_task(pipe())
-        pipes[task] = None
+        pipes[task] = cell._state is State.RUNNING and cell._actor is not None
         task.add_done_callback(lambda done: pipes.pop(done, None))
 
 

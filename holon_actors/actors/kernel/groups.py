@@ -39,6 +39,11 @@ class GroupLeft:
     ref: ActorRef[Any]
 
 
+def is_group_notification(message: Any, sender: ActorRef[Any] | None) -> bool:
+    """Return whether a message is one that a group sends to its subscribers."""
+    return sender is None and isinstance(message, GroupJoined | GroupLeft)
+
+
 class Group:
     """The members and subscribers of one group."""
 
@@ -86,7 +91,8 @@ class Groups:
         member leaves. At a full mailbox they become dead letters.
 
         A subscription survives a restart. If the new instance subscribes, as in `started`, it gets
-        the current members too, possibly after unread notifications about them.
+        the current members too, possibly after unread notifications about them. A remote child
+        that has subscribed on its host must subscribe again after a move.
         """
         self._system._on_loop(self._subscribe, name, ref)
 
@@ -132,6 +138,14 @@ class Groups:
         self._unsubscribe(name, ref)
         self._leave(name, ref)
 
+    def _forget_moved(self, ref: ActorRef[Any], *, by_address: bool) -> None:
+        """Remove an actor that moves to another host, and joins and subscribes there again.
+
+        See `GroupWatcher.groups_of` for `by_address`.
+        """
+        for name in self._watcher.groups_of(ref, by_address=by_address):
+            self._forget(name, ref)
+
     def _announce(self, group: Group, change: GroupJoined | GroupLeft) -> None:
         for subscriber in tuple(group.subscribers):
             subscriber.tell(change)
@@ -168,16 +182,22 @@ class GroupWatcher(Watcher):
     def __init__(self, on_end: Callable[[str, ActorRef[Any], str], None]) -> None:
         super().__init__()
         self._on_end = on_end
-        self._names: dict[ActorRef[Any], dict[str, None]] = {}
+        # For each actor its groups, each with the very reference that was given for that group.
+        self._names: dict[ActorRef[Any], dict[str, ActorRef[Any]]] = {}
 
     def remember(self, name: str, ref: ActorRef[Any]) -> None:
         """Watch an actor for a group."""
         names = self._names.get(ref)
         if names is None:
-            self._names[ref] = {name: None}
+            self._names[ref] = {name: ref}
             ref._add_watcher(self)  # type: ignore[arg-type]  # A `Watcher` acts as a cell.
         else:
-            names[name] = None
+            names[name] = ref
+
+    def groups_of(self, ref: ActorRef[Any], *, by_address: bool) -> list[str]:
+        """Return the groups that were given this very object, or `by_address` any equal one."""
+        names = self._names.get(ref, {})
+        return [name for name, given in names.items() if by_address or given is ref]
 
     def forget(self, name: str, ref: ActorRef[Any]) -> None:
         """Undo `remember`."""

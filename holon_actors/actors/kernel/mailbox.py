@@ -72,6 +72,7 @@ class OwnSource:
 
     generation: int  # How often the actor had restarted when it started the timer or pipe.
     is_queued: bool = False  # Whether a message of this source is in the mailbox.
+    is_timer: bool = False
 
 
 def is_own_message(item: Any) -> bool:

@@ -9,12 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.inspection.backlog import (
-    current_message,
-    oldest_arrival,
-    since,
-    walk,
-)
+from holon_actors.actors.kernel.inspection.backlog import activity_of, age, walk
 from holon_actors.util.wire_names import wire_named
 
 
@@ -43,7 +38,8 @@ class ActorSnapshot:
     None without children.
 
     `node` is the host of an actor with `dispatcher=Remote(...)`, as in `Member.address`. Until it
-    has one, its `state` is "waiting". The host's own snapshot has its current message and children.
+    has one, its `state` is "waiting". Its messages on the host are included, with ages that are
+    exact to a second. The host's own snapshot has its children.
     """
 
     path: str
@@ -65,17 +61,16 @@ def take_snapshot(root: Cell, now: float) -> list[ActorSnapshot]:
 
 
 def _snapshot_of(cell: Cell, now: float) -> ActorSnapshot:
-    message = current_message(cell)
-    oldest = oldest_arrival(cell)
+    activity = activity_of(cell)
     return ActorSnapshot(
         path=cell.local_path,
         state=cell.state_name,
-        mailbox_depth=cell.depth,
-        processed=cell._processed,
+        mailbox_depth=activity.unread,
+        processed=activity.processed,
         restarts=cell.restarts,
-        current_message=None if message is None else type(message).__name__,
-        current_age=None if message is None else max(0.0, now - since(cell)),
-        oldest_age=None if oldest is None else max(0.0, now - oldest),
+        current_message=activity.message,
+        current_age=age(activity.started_at, now),
+        oldest_age=age(activity.oldest_at, now),
         pid=getattr(cell, "pid", None),
         supervision=type(cell._policy).__name__ if cell._children else None,
         node=cell.node,

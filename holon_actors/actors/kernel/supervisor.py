@@ -56,6 +56,7 @@ class Child:
     dispatcher: str | Remote
     mailbox: Any
     supervision: Strategy | None
+    _has_default_shutdown = False
 
     def __init__(
         self,
@@ -77,6 +78,7 @@ class Child:
             check_shutdown("Child", shutdown)
         elif not _has_own_limit(cls, dispatcher):
             shutdown = _SHUTDOWN_S
+            object.__setattr__(self, "_has_default_shutdown", True)
         values = {
             "cls": cls,
             "args": args,
@@ -174,7 +176,7 @@ class Supervisor(Actor):
         )
         child = spawning.spawn(self._cell, spec.cls, spec.args, spec.kwargs or None, options)
         if spec.shutdown is not None:
-            set_shutdown(child, spec.shutdown)
+            set_shutdown(child, spec.shutdown, is_default=spec._has_default_shutdown)
         set_position(child, index)
         if spec.restart == "temporary":
             transitions.make_temporary(child)

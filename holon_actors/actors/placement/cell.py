@@ -13,7 +13,7 @@ entry `(message, sender, reply)`, where `reply` is the future of an ask, or None
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.errors import ActorStopped
@@ -35,6 +35,8 @@ from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.cells.node_pool import NodePoolCell
+    from holon_actors.actors.kernel.inspection.backlog import Activity
     from holon_actors.actors.kernel.mailbox import Mailbox
     from holon_actors.actors.kernel.supervision import Strategy
     from holon_actors.actors.placement.host_link import HostLink
@@ -45,12 +47,11 @@ if TYPE_CHECKING:
 class Pin(NamedTuple):
     """Ties a pool's worker to one host. If the host goes away, the worker stops without a failure.
 
-    `on_end` gets the cell when it has ended for any reason, and may take its unread messages.
     `arguments` are the constructor's arguments, which the pool has packed once for all workers.
     """
 
     host: HostLink
-    on_end: Callable[[RemoteCell], None]
+    pool: NodePoolCell
     arguments: list[Any]
 
 
@@ -123,9 +124,14 @@ class RemoteCell(ForwardingCell):
         self._watched: dict[str, ActorRef[Any]] = {}
         self._watched_as: dict[ActorRef[Any], str] = {}  # The reverse of `_watched`.
         self._has_no_host = False  # True once all candidates have replied, and none is eligible.
+        # The hosts on which the current attempt to start has failed.
+        self._failed_hosts: tuple[HostLink, ...] = ()
+        self._next_host: HostLink | None = None  # The target of a move for the balance.
         proxy = proxy_named(_Proxy, cls.__name__)
         super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
         self._hosts = system._placement.hosts(spec, cls, self)
+        if spec.rebalance and pin is None:
+            self._hosts.rebalancer.add(self)
 
     # --- inspection ---
 
@@ -151,6 +157,11 @@ class RemoteCell(ForwardingCell):
             return True
         return self.stay is not None and self.stay.has_work
 
+    @property
+    def stashed_on_host(self) -> int:
+        """The number of messages from the mailbox that the instance has stashed."""
+        return 0 if self.stay is None else len(self.stay.window.stashed)
+
     def _status(self) -> tuple[int, str]:
         if self.stay is None or not self.stay.is_accepted:
             return self.depth, "waiting for a host"
@@ -159,6 +170,18 @@ class RemoteCell(ForwardingCell):
 
     def _has_pipes(self) -> bool:
         return self.stay is not None and self.stay.has_pipes
+
+    _has_handler_pipes = _has_pipes  # The host does not report who has started a pipe.
+
+    def _owed_replies(self) -> int:
+        return 0 if self.stay is None else self.stay.owed_replies
+
+    def _with_host_activity(self, activity: Activity) -> Activity:
+        stay = self.stay
+        if stay is None:
+            return activity
+        is_handling = self.state is State.RUNNING or self.is_ending
+        return stay.monitor.added_to(activity, is_handling=is_handling)
 
     def _starts_children_elsewhere(self) -> bool:
         return self.stay is not None and self.stay.starts_children
@@ -172,20 +195,51 @@ class RemoteCell(ForwardingCell):
     # --- hosts ---
 
     async def start_on_host(self, cause: BaseException | None) -> None:
-        """Wait until a new instance has started, on the present host if there is one. Raises what
-        its constructor or its first hook raises.
+        """Wait until a new instance has started, on the present host if there is one.
+
+        Raises what its constructor or its first hook raises, once no other host is left to try.
         """
+        proxy = self.instance
         with self.starting():
             while True:
-                if self.stay is not None and self.stay.host.is_leaving:
-                    await self.stay.wait_closed()  # The old host still has the unread messages.
+                stay = self.stay
+                if stay is not None and (stay.is_last_instance or stay.host.is_leaving):
+                    await stay.wait_closed()  # The old host still has the unread messages.
+                stay = self.stay or await self._open_stay()
                 try:
-                    stay = self.stay or await self._open_stay()
                     if await stay.start(cause):
-                        return
-                except Exception:
-                    await self._recall_pooled()
-                    raise
+                        break
+                except Exception as error:
+                    if not self.tries_another_host(stay.host, error):
+                        await self._recall_pooled()
+                        raise
+                    self.regain_instance(proxy)
+        if not stay.starts_children:
+            self.note_started(stay.host)
+
+    def note_started(self, host: HostLink) -> None:
+        """Record that the actor is ready on a host, which is thus able to run its class."""
+        self._failed_hosts = ()
+        host.avoided.forget(self.hosted_class)
+        if self.pin is not None:
+            self.pin.pool.note_ready(self)
+
+    def tries_another_host(self, host: HostLink, error: BaseException) -> bool:
+        """Record a failed start, and return whether the actor tries another host.
+
+        If so, the error is published, but uses up no restart. Otherwise the strategy must decide.
+        """
+        if self.pin is not None:
+            return False
+        self._failed_hosts += (host,)
+        self._hosts.avoid(host)
+        if not self._hosts.has_other_than(self._failed_hosts):
+            self._failed_hosts = ()
+            return False
+        self.report_error(error, None)
+        if self.stay is not None:
+            self.stay.is_last_instance = True
+        return True
 
     async def _recall_pooled(self) -> None:
         """After a failed start, get back the messages that the pool may give to other workers.
@@ -204,8 +258,11 @@ class RemoteCell(ForwardingCell):
         """Choose a host, or use the one that `pin` names, and ask it to accept the actor."""
         if self.pin is None:
             try:
-                host = await self._hosts.choose(self._found_no_host)
+                host = await self._hosts.choose(
+                    self._found_no_host, self._failed_hosts, self._next_host
+                )
             finally:
+                self._next_host = None
                 self._has_no_host = False
         else:
             host = self.pin.host
@@ -233,8 +290,26 @@ class RemoteCell(ForwardingCell):
         self._has_no_host = True
         self.stop_if_drained()
 
-    def host_leaves(self) -> None:
-        """Move away from a host that shuts down."""
+    @property
+    def may_move(self) -> bool:
+        """True if a move for the balance may start now."""
+        if not self.can_restart_now:
+            return False
+        return all(
+            stay.move is None and stay.can_finish for stay in self.stays_that_restart_with_it()
+        )
+
+    def stays_that_restart_with_it(self) -> list[Stay]:
+        """Return the stays whose instances a move of this actor ends, its own included."""
+        cells = self.restart_group() if self.pin is None else [self]
+        stays = [cell.stay for cell in cells if isinstance(cell, RemoteCell)]
+        return [stay for stay in stays if stay is not None and stay.has_instance]
+
+    def leave_host(self, target: HostLink | None = None) -> None:
+        """End the instance without a failure, and start the next one on `target` or any host."""
+        self._next_host = target
+        if self.stay is not None:
+            self.stay.is_last_instance = True
         if self.pin is None:
             self.restart_for(ActorStopped(self.address, wire.MOVE))
         else:
@@ -250,13 +325,16 @@ class RemoteCell(ForwardingCell):
     def _resumed(self) -> None:
         if self.stay is not None:
             self.stay.order(wire.RESUME)
+            if self.pin is not None:  # The strategy may resume an instance whose start has failed.
+                self.pin.pool.note_ready(self)
 
     def _ended(self) -> None:
         if self.stay is not None:
             self.stay.release()
+        self._hosts.rebalancer.discard(self)
         self._hosts.release(self)
         if self.pin is not None:
-            self.pin.on_end(self)
+            self.pin.pool.take_back(self)
 
     # --- messages ---
 

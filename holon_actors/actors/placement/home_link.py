@@ -17,9 +17,11 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.host_side import ORDERS, Guest
+from holon_actors.actors.placement.monitor import Sampler
 from holon_actors.actors.remote.envelopes import PLACED
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.errors import RemoteProtocolError
+from holon_actors.actors.remote.packets import MOVES
 from holon_actors.actors.remote.spawning import find_hosted
 
 if TYPE_CHECKING:
@@ -40,6 +42,7 @@ class Guests:
         self.is_leaving = is_leaving
         self.by_stay: dict[int, Guest] = {}
         self._kind_of = kind_of
+        self._sampler = Sampler(conversation.system, self.by_stay)
         # The classes that home has asked about, by name. None means that one is not imported here.
         self._classes: dict[str, type[Actor] | None] = {}
         self._next_look: asyncio.TimerHandle | None = None
@@ -110,16 +113,23 @@ class Guests:
             self.report(wire.REFUSED, stay, value=describe(error))
         else:
             self.report(wire.ACCEPTED, stay)
+            peer = self.conversation.session.peer
+            if peer is not None and MOVES in peer.capabilities:
+                self._sampler.start()
 
     def leave(self) -> list[Guest]:
         """Have home move the guests, and return them."""
-        self.is_leaving = True
-        if self._classes:
-            self.report(wire.LEAVING, 0)
+        if not self.is_leaving:
+            self.is_leaving = True
+            for guest in self.by_stay.values():
+                guest.host_leaves()
+            if self._classes:
+                self.report(wire.LEAVING, 0)
         return list(self.by_stay.values())
 
     def close(self) -> None:
         """Stop all guests, as the link is lost."""
+        self._sampler.close()
         if self._next_look is not None:
             self._next_look.cancel()
         for guest in reversed(tuple(self.by_stay.values())):

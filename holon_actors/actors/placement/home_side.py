@@ -19,6 +19,7 @@ host. To *retire* the instance is to end it for a restart.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -27,13 +28,16 @@ from holon_transports import CodecError
 
 from holon_actors.actors.errors import InvalidAddress, NodeUnreachable
 from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.groups import is_group_notification
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import GRACE_S, mark_abandoned
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import GRACE_S, mark_abandoned, shutdown_s
 from holon_actors.actors.kernel.mailbox import Envelope, opened
 from holon_actors.actors.kernel.reasons import CODEC, NODE_LOST, STOPPED
 from holon_actors.actors.kernel.signals import Drained, Terminated
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.decisions import Window
+from holon_actors.actors.placement.monitor import Monitor
+from holon_actors.actors.placement.moves import Move
 from holon_actors.actors.remote.envelopes import PLACED
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.errors import RemoteProtocolError
@@ -192,7 +196,13 @@ class Stay:
         self.has_pipes = False  # Work of `pipe_to_self` is running.
         self.starts_children = False  # The guest is a `Supervisor` whose children are not ready.
 
+        self.move: Move | None = None  # The move that waits for the instance to finish its work.
+        self.is_last_instance = False  # The next instance must choose a host again.
+        self._finish_attempt = 0  # The number of FINISH orders so far.
+        self._is_paused = False  # Home sends no messages, so that a host of 0.4.0 becomes idle.
+
         self.window = Window()
+        self.monitor = Monitor(self.window, cell.system.clock)
         # The futures of the asks that have no reply yet, by message number.
         self._asks: dict[int, Any] = {}
         # The `Terminated` signals that the instance has not received yet, by address.
@@ -202,7 +212,7 @@ class Stay:
         # The message that the next FAILED report is about.
         self._failed_at: Envelope | None = None
 
-        self._has_instance = False  # An instance was started, and was not retired or lost since.
+        self.has_instance = False  # An instance was started, and was not retired or lost since.
         self._is_draining = False  # DRAIN was sent, so no further message may follow.
         self._is_closed = False
         # Each order to start, retire or stop increments this. A report with another serial is about
@@ -234,7 +244,7 @@ class Stay:
         Return False if the stay closed meanwhile. Raise the instance's error if it fails to start.
         """
         self._serial += 1
-        self._has_instance = True
+        self.has_instance = True
         # The new instance's handlers may be slow, so begin with the smallest window.
         self.window.adapt(0, is_slow=True)
         packed_cause = None if cause is None else wire.packed_cause(cause, self.cell)
@@ -251,7 +261,9 @@ class Stay:
             return
         self._serial += 1
         self.order(wire.RETIRE, self._serial, value=wire.packed_cause(error, self.cell))
-        self._has_instance = False
+        self.has_instance = False
+        self._is_paused = False
+        self._note_finished()
         try:
             await self._wait_for_shutdown()
         finally:
@@ -269,7 +281,12 @@ class Stay:
         """Stop the guest, and wait until its unread messages are back in the mailbox."""
         self._serial += 1
         self.order(wire.STOP, value=True)  # True: return local unread messages too
-        await self._next_reply()
+        limit_s = shutdown_s(self.cell)
+        reply = self._next_reply()
+        if limit_s != math.inf:
+            expiry = self.cell.system.loop.call_later(limit_s, self.order, wire.EXPIRE)
+            reply.add_done_callback(lambda _: expiry.cancel())
+        await reply
 
     def _next_reply(self) -> asyncio.Future[BaseException | None]:
         self._pending_reply = self.cell.system.loop.create_future()
@@ -316,6 +333,7 @@ class Stay:
     def _on_children_ready(self, _: None, serial: int) -> None:
         if serial == self._serial:
             self.starts_children = False
+            self.cell.note_started(self.host)
             self.cell.note_readiness()
 
     def _on_failed_at(self, message: Any) -> None:
@@ -335,12 +353,17 @@ class Stay:
             cell.report_error(error, message)
             return
         if not has_instance:
-            self._has_instance = False
+            self.has_instance = False
             cell.lose_instance()
         if has_abandoned_code:
             mark_abandoned(cell)
         # If `start` is waiting, it raises the error. Otherwise a running instance has failed.
-        if not self._resume_hook(error):
+        if self._resume_hook(error):
+            return
+        # A `Supervisor` that fails before its children are ready has failed to start too.
+        if self.starts_children and cell.tries_another_host(self.host, error):
+            cell.restart_for(error)
+        else:
             cell.fail_at(error, message)
 
     def _on_stopping(self, _: None, is_killed: bool) -> None:
@@ -358,7 +381,7 @@ class Stay:
 
         If the link is full, reading this also arranges to wake the cell once it has capacity.
         """
-        if self._is_draining:
+        if self._is_draining or self._is_paused:
             return 0
         if not self._conversation.outbound.has_capacity:
             self.host.wake_with_capacity(self)
@@ -369,6 +392,11 @@ class Stay:
     def has_work(self) -> bool:
         """True if the host has a message to handle, or an ask to reply to."""
         return bool(self.window.in_flight or self.window.stashed or self._asks)
+
+    @property
+    def owed_replies(self) -> int:
+        """The number of asks whose reply the instance has deferred."""
+        return len(self._asks.keys() - self.window.in_flight.keys() - self.window.stashed.keys())
 
     def pass_on(self, items: Iterator[Any]) -> None:
         """Send items of the mailbox to the host, until the link is full or lost."""
@@ -449,8 +477,23 @@ class Stay:
         sender = self._conversation.sources.meanings[source] if source else None
         if isinstance(message, CodecError):
             self.cell.system.dead_letter(message, sender, self.cell, CODEC)
-        else:
+        elif not is_group_notification(message, sender):  # A host of 0.4.0 returns those too.
             self._returned.append((message, sender, None))
+
+    def sample(self) -> None:
+        """Take the periodic look at the messages in flight."""
+        self.monitor.sample()
+        is_quiet = self._is_paused and not self.window.in_flight and not self.owed_replies
+        if is_quiet and self.move is not None:
+            if self.can_finish:
+                self.move.note_finished(self)
+            else:
+                self.move.close()
+
+    def _on_local_work(self, work: Any, is_holding_back: bool) -> None:
+        self.monitor.is_holding_back = is_holding_back is True
+        name, age_s, unread = work
+        self.monitor.note_local(None if name is None else str(name), float(age_s), int(unread))
 
     # --- watches ---
 
@@ -473,22 +516,65 @@ class Stay:
         self._notifications.pop(address, None)
         self.cell.unwatch_address(address)
 
-    # --- closing ---
+    # --- moves ---
+
+    @property
+    def can_finish(self) -> bool:
+        """False if a host of 0.4.0 has reported pipes, because it may never report their end."""
+        return self.host.knows_finish or not self.has_pipes
+
+    def finish(self, limit_s: float) -> None:
+        """Have the instance complete the work that it has begun, and then notify `move`.
+
+        A host of 0.4.0 cannot do that, so it gets no more messages until `sample` finds it idle.
+        """
+        if self.host.knows_finish:
+            self._finish_attempt += 1
+            self.order(wire.FINISH, self._finish_attempt, value=limit_s)
+        else:
+            self._is_paused = True
+
+    def continue_work(self) -> None:
+        """Undo `finish`."""
+        if self.host.knows_finish:
+            self.order(wire.CONTINUE)
+        else:
+            self._is_paused = False
+            self.cell.note_capacity()
+
+    def _on_finished(self, _: None, attempt: int) -> None:
+        if attempt == self._finish_attempt:
+            self._note_finished()
+
+    def _note_finished(self) -> None:
+        if self.move is not None:
+            self.move.note_finished(self)
 
     def host_leaves(self) -> None:
         """Move the actor away from a host that is shutting down.
 
         A stay that is not accepted yet needs nothing, because the host is going to reject it.
         """
-        if self.is_accepted and not self._is_closed:
-            self._stop_if_leaving()
-            self.cell.host_leaves()
+        if not self.is_accepted or self._is_closed:
+            return
+        cell = self.cell
+        self._stop_if_leaving()
+        if cell.pin is not None:
+            cell.pin.pool.dismiss(cell)
+        if not self.has_instance or not cell.keeps_instance:
+            cell.leave_host()
+        elif self.move is not None and self.move.is_forced:
+            self.move.order_to_finish(self)
+        else:
+            Move(self).start()
 
     def _stop_if_leaving(self) -> None:
         """Stop the guest if its host is shutting down, and its instance is already gone."""
         is_retiring = self._pending_reply is not None and not self._pending_reply.done()
-        if self.host.is_leaving and not self._has_instance and not is_retiring:
+        if self.host.is_leaving and not self.has_instance and not is_retiring:
             self.order(wire.STOP)
+
+    # --- closing ---
 
     def _on_ended(self, _: None) -> None:
         """Close the stay after the guest has stopped. What is left in the window is unread."""
@@ -497,7 +583,11 @@ class Stay:
             self._asks.pop(number, None)
         # They go ahead of the messages that the host has returned.
         self._returned[:0] = unread.values()
+        # No hook waits if the host has killed an instance that was finishing its work.
+        is_evicted = self.move is not None and self._pending_reply is None and self.has_instance
         self._close()
+        if is_evicted:
+            self.cell.leave_host()
         # Only deferred asks are left, and the instance that owed their replies is gone.
         self._give_up(self.cell.no_reply_error(), STOPPED)
 
@@ -535,6 +625,7 @@ class Stay:
         if self._is_draining:
             items.append((Drained(), None, None, None))
         cell.put_back_all(items)
+        self._note_finished()
         self._resume_hook()
 
     def _give_up(self, error: BaseException, reason: str) -> None:
@@ -566,4 +657,6 @@ REPORTS: Final[dict[int, Callable[..., None]]] = {
     wire.RETURN: Stay._on_return,
     wire.STOPPING: Stay._on_stopping,
     wire.ENDED: Stay._on_ended,
+    wire.FINISHED: Stay._on_finished,
+    wire.LOCAL_WORK: Stay._on_local_work,
 }

@@ -11,14 +11,16 @@ it, and its *host* is the node that runs its code. A *report* is what the host s
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.placement import wire
+from holon_actors.actors.placement.decisions import AVOID_S, Avoidance
 from holon_actors.actors.placement.home_side import REPORTS, Stay
+from holon_actors.actors.placement.monitor import Sampler
 from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote.endpoints import endpoint_url
-from holon_actors.actors.remote.packets import PLACEMENT
+from holon_actors.actors.remote.packets import MOVES, PLACEMENT
 from holon_actors.actors.remote.spawning import hosted_name, note_same_module
 
 if TYPE_CHECKING:
@@ -39,6 +41,8 @@ class HostLink:
         self.conversation = conversation
         self.node = endpoint_url(peer.endpoint)
         self.is_leaving = False
+        self.knows_finish = MOVES in peer.capabilities  # Whether the host knows the order FINISH.
+        self.avoided: Avoidance[type] = Avoidance(AVOID_S)  # The classes that failed to start here.
         self.listeners: dict[Callable[[], None], None] = {}
         # The link leads back to this system.
         self._is_own = peer.endpoint == conversation.node.addresses.endpoint
@@ -51,6 +55,7 @@ class HostLink:
         self._has_class: dict[str, bool] = {}
         self._stays: dict[int, Stay] = {}
         self._last_stay = 0
+        self._sampler = Sampler(conversation.system, self._stays)
         self._blocked: dict[Stay, None] = {}  # The stays that wait for capacity on the link.
 
     # --- offers ---
@@ -97,11 +102,17 @@ class HostLink:
 
     # --- stays ---
 
+    @property
+    def stays(self) -> Iterable[Stay]:
+        """The open stays."""
+        return self._stays.values()
+
     def add(self, stay: Stay, cls: type[Actor]) -> int:
         """Count a new stay, and return its number."""
         self._last_stay += 1
         self._stays[self._last_stay] = stay
         self._loads.add(self.node, cls)
+        self._sampler.start()
         return self._last_stay
 
     def remove(self, stay: Stay, cls: type[Actor]) -> None:
@@ -136,6 +147,7 @@ class HostLink:
 
     def close(self) -> None:
         """End all stays, as the link is lost."""
+        self._sampler.close()
         self._notify()
         for stay in self._oldest_first():
             stay.host_lost()

@@ -27,10 +27,15 @@ from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.guest_cell import GuestCell
+from holon_actors.actors.kernel.cells.rare_fields import Drain
 from holon_actors.actors.kernel.component import NEVER_RESTART
 from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.groups import is_group_notification
+from holon_actors.actors.kernel.inspection.backlog import current_message, since, walk
 from holon_actors.actors.kernel.lifecycle import spawning, transitions
+from holon_actors.actors.kernel.lifecycle.finishing import has_open_work
 from holon_actors.actors.kernel.lifecycle.ordering import is_ready, wait_until_ready
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_drain
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reasons import CODEC, KILLED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
@@ -125,6 +130,9 @@ class Guest:
         self._is_stopping = False
         self._has_successor = False  # Whether the actor continues in another stay.
         self._is_released = False  # Whether home has stopped listening to reports.
+        self._is_in_process = opening.dispatcher == "process"
+        self._has_local_work = False  # Whether the last LOCAL_WORK has reported any.
+        self.drain = Drain(math.inf)  # Home or `Placement.leave` limits the time of a move.
         options = spawning.Options(
             supervision=wire.unpacked_strategy(opening.supervision),
             cell=partial(kind, self),
@@ -155,6 +163,7 @@ class Guest:
 
     def _on_retire(self, packed: Any, serial: int) -> None:
         cause = wire.unpacked_cause(packed, self.ref)
+        self._prepare_end(is_move=packed == wire.MOVE)
         starts_children = False
         self._when_retired(cause, partial(self._report, wire.DONE, serial, starts_children))
 
@@ -299,6 +308,21 @@ class Guest:
         if reply is not None:
             reply.finish()
 
+    def sample(self) -> None:
+        """Report the work on messages that were sent on this host, which home cannot see."""
+        cell = self.cell
+        name = None
+        age_s = 0.0
+        if cell.is_busy and cell.current_item is not None and not cell.inbox.current:
+            name = type(current_message(cell)).__name__
+            age_s = self._system.clock() - since(cell)
+        unread = cell.local_depth
+        is_holding_back = cell.finishing is not None and not cell.inbox.current
+        has_local_work = name is not None or unread > 0 or is_holding_back
+        if has_local_work or self._has_local_work:
+            self._report(wire.LOCAL_WORK, is_holding_back, value=[name, age_s, unread])
+        self._has_local_work = has_local_work
+
     # --- watches ---
 
     def watch(self, ref: ActorRef[Any]) -> None:
@@ -316,13 +340,50 @@ class Guest:
     def _on_notification(self, _: None, text: str, reason: str) -> None:
         ref = self._watched.get(text)
         if ref is not None:
-            self.cell._signal(Terminated(ref, str(reason)), ref)
+            self.cell.notify(Terminated(ref, str(reason)))
+
+    # --- moves ---
+
+    def host_leaves(self) -> None:
+        """Record from now on whether work is cancelled, as this host shuts down."""
+        self.drain.has_cancelled_work = False
+        set_drain(self.cell, self.drain)
+
+    def _on_finish(self, limit_s: float, attempt: int) -> None:
+        report = partial(self._report, wire.FINISHED, attempt)
+        if self.cell.is_ending or self.cell.is_retired:
+            report()
+        else:
+            self.cell.start_finishing(float(limit_s), report)
+
+    def _on_continue(self, _: None) -> None:
+        self.cell.stop_finishing()
+
+    def _prepare_end(self, *, is_move: bool) -> None:
+        """Before a move ends the instance, lift the default time limits of its descendants."""
+        if not is_move or self.cell.is_retired:
+            return
+        for cell in walk(self.cell):
+            set_drain(cell, self.drain)
+        if has_open_work(self.cell):
+            self.drain.has_cancelled_work = True
+
+    def _leave_groups(self) -> None:
+        """End the memberships and subscriptions that the actor has made on this host.
+
+        They follow the reference at home, so they would outlive the stay. The next instance would
+        then get the notifications of two hosts, and could not leave its groups.
+        """
+        for groups in (self._system.groups, self._system.cluster.groups):
+            # An instance in a process can name itself only by its address.
+            groups._forget_moved(self.cell, by_address=self._is_in_process)
 
     # --- the end ---
 
     def _on_stop(self, has_successor: bool | None) -> None:
         self._has_successor = has_successor is True
         self._is_told_to_end = True
+        self._prepare_end(is_move=self._guests.is_leaving)
         transitions.stop(self.cell, STOPPED)
 
     def _on_kill(self, _: None) -> None:
@@ -342,6 +403,7 @@ class Guest:
     def release(self) -> None:
         """Stop the guest, whose home is lost or has forgotten it."""
         self._is_released = True
+        self._leave_groups()
         self.cell.release()
 
     def stopping(self) -> None:
@@ -351,6 +413,7 @@ class Guest:
         if not self._is_told_to_end:
             self._report(wire.STOPPING, self.cell.stop_reason == KILLED)
         elif (self._guests.is_leaving or self._has_successor) and not self._is_released:
+            self._leave_groups()
             for envelope in self.cell.take_local_messages():
                 self._send_home(*envelope)
 
@@ -359,6 +422,8 @@ class Guest:
         if reply is not None:
             self._system._start_now(self._ask_home(message, sender, reply))
             return
+        if is_group_notification(message, sender):
+            return  # The next instance gets the current members when it subscribes.
         source = 0 if sender is None else self._conversation.outbound.source(sender)
         try:
             self._report(wire.RETURN, source, value=message)
@@ -406,4 +471,6 @@ ORDERS: Final[dict[int, Callable[..., None]]] = {
     wire.KILL: Guest._on_kill,
     wire.EXPIRE: Guest._on_expire,
     wire.RELEASE: Guest._on_release,
+    wire.FINISH: Guest._on_finish,
+    wire.CONTINUE: Guest._on_continue,
 }

@@ -16,13 +16,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.cluster.events import MemberEvent
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import LinkBusy, LinkResponsive
+from holon_actors.actors.placement.rebalancing import Rebalancer
 from holon_actors.actors.remote.endpoints import endpoint_text, endpoint_url, named_peer
 from holon_actors.actors.remote.spawning import hosted_name
 
@@ -121,6 +122,7 @@ class Hosts:
         self._waiters: dict[asyncio.Future[None], None] = {}
         self._has_warned = False  # This is reset as soon as there is a host again.
         self.listeners: dict[Callable[[], None], None] = {}
+        self.rebalancer = Rebalancer(system, cls)
         events: tuple[type, ...] = (LinkBusy, LinkResponsive)
         if not spec.nodes:
             events += (MemberEvent,)
@@ -151,16 +153,19 @@ class Hosts:
         """True if each candidate has replied, or has had its time."""
         return not any(candidate.is_awaited for candidate in self._candidates.values())
 
-    async def choose(self, on_none: Callable[[], None]) -> HostLink:
+    async def choose(
+        self, on_none: Callable[[], None], failed: Collection[HostLink], wanted: HostLink | None
+    ) -> HostLink:
         """Wait for a host, and return the one for the next actor. `on_none` is called whenever
         there is known to be none.
+
+        The actor has just failed to start on the hosts in `failed`, and is moving to `wanted`.
         """
         while True:
             if self.is_settled:
                 hosts = self.eligible()
                 if hosts:
-                    node = self._system._placement.loads.choose(list(hosts), self._cls)
-                    return hosts[node]
+                    return self._best(hosts, failed, wanted)
                 self.warn_of_none()
                 on_none()
             changed = self._system.loop.create_future()
@@ -169,6 +174,36 @@ class Hosts:
                 await changed
             finally:
                 self._waiters.pop(changed, None)
+
+    def _best(
+        self, hosts: dict[str, HostLink], failed: Collection[HostLink], wanted: HostLink | None
+    ) -> HostLink:
+        if wanted is not None and wanted in hosts.values():
+            return wanted
+        now = self._system.clock()
+        untried = [node for node, host in hosts.items() if host not in failed]
+        healthy = [node for node in untried if not hosts[node].avoided.has(self._cls, now)]
+        node = self._system._placement.loads.choose(healthy or untried or list(hosts), self._cls)
+        return hosts[node]
+
+    def has_other_than(self, failed: Collection[HostLink]) -> bool:
+        """Return whether a host outside of `failed` is eligible, or may be once it has replied."""
+        return not self.is_settled or any(host not in failed for host in self.eligible().values())
+
+    def avoid(self, host: HostLink) -> None:
+        """Prefer the other hosts for a while, as an actor has failed to start on this one."""
+        now = self._system.clock()
+        if host.avoided.has(self._cls, now):
+            return  # Actors that fail together count once.
+        avoided_s = host.avoided.note_failure(self._cls, now)
+        _logger.warning(
+            "%s: an actor of %s has failed to start on %s; other hosts are preferred for %g s",
+            self._system.name,
+            self._cls.__qualname__,
+            host.node,
+            avoided_s,
+        )
+        self.rebalancer.start()  # The host gets its share if it recovers.
 
     def warn_of_none(self) -> None:
         """Log that actors wait for a host, once until there has been one again."""
@@ -225,7 +260,9 @@ class Hosts:
 
     def _changed(self) -> None:
         """Wake the callers of `choose`, and call the listeners, as the hosts may have changed."""
-        has_host = bool(self.eligible())
+        eligible = list(self.eligible().values())
+        self.rebalancer.note_hosts(eligible)
+        has_host = bool(eligible)
         if has_host:
             self._has_warned = False
         # Without a host, the waiters are woken only once, so that `choose` logs its warning.

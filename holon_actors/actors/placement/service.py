@@ -62,7 +62,7 @@ class RemotePoolCell(NodePoolCell):
         return hosts
 
     def _worker_kind(self, host: HostLink) -> Callable[..., Cell]:
-        pin = Pin(host, self.take_back, self._packed_arguments)
+        pin = Pin(host, self, self._packed_arguments)
         return self.system._placement.cell_kind(self._spec, pin)
 
     def _release_dispatcher(self) -> None:
@@ -167,7 +167,7 @@ class Placement:
 
     async def leave(self, timeout_s: float) -> list[str]:
         """Have all guests moved, as the system shuts down. Those that are still here after the
-        timeout are killed, and their paths are returned.
+        timeout are killed. Return the paths of the guests whose work was cancelled.
         """
         self.is_leaving = True
         guests: list[Guest] = []
@@ -178,8 +178,8 @@ class Placement:
                 for guest in guests:
                     await transitions.until_gone(guest.cell)
         except TimeoutError:
-            late = [guest for guest in guests if not guest.cell.has_stopped]
-            for guest in late:
-                guest.evict()
-            return [guest.cell.local_path for guest in late]
-        return []
+            for guest in guests:
+                if not guest.cell.has_stopped:
+                    guest.drain.has_cancelled_work = True
+                    guest.evict()
+        return [guest.cell.local_path for guest in guests if guest.drain.has_cancelled_work]

@@ -35,10 +35,40 @@ class Remote:
     is how the instance runs there. The actor goes to the host with the fewest actors of its class
     from this system. Without a host it waits, and keeps its messages.
 
-    A restart stays on the host. If the link to the host is lost, the actor fails with
-    `NodeUnreachable`, its messages in flight (at most 256) or stashed become dead letters, and a
-    restart chooses a host again. If the host shuts down, the actor restarts elsewhere without a
-    failure, and loses no message.
+    That wait delays a stop only with `drain=True`. A `Supervisor` starts its next child after its
+    `start_timeout`. A host that leaves the cluster but keeps running keeps its actors.
+
+    **On the host.** `self.system` is the host's system. Children run there too, unless they are
+    `Remote`, and the actor's shutdown time includes them. With `dispatcher="process"` it can have
+    no children. Each host gets the arguments as they were at the spawn. Arrays are not copied, so
+    do not modify them.
+
+    **Messages.** A tell that cannot be serialized becomes a dead letter, and such an ask raises.
+    `Bounded` and `Priority` apply only to the mailbox, which messages from the host may bypass.
+    `Terminated` may overtake the actor's last messages to a third node, or to a `Remote` parent. If
+    two scripts on one host define messages of the same name, neither is decoded, so define those in
+    a module.
+
+    **Failures.** `spawn` returns at once. An actor that fails to start is tried on each other host,
+    before the parent's strategy decides. So is a `Supervisor` whose children fail to start. Any
+    other restart stays on the host. If the actor asks one that can restart only after it, such as
+    its parent, that restart waits for the ask's timeout or the shutdown time.
+
+    If the link to the host is lost, the actor fails with `NodeUnreachable`, and `RESUME` restarts
+    it too. Its messages in flight (at most 256) or stashed become dead letters with the reason
+    "node-lost". Under `OneForAll` and `RestForOne`, one loss counts once. The old instance may
+    still send messages for a while, but answers no ask.
+
+    **Moves.** If the host shuts down, the actor and its children finish their current messages,
+    deferred replies and the pipes that handlers have started. The actor then restarts elsewhere
+    without a failure, or stops if it is "temporary". New messages wait meanwhile. A deferred reply
+    may depend on one, so after a second without progress the actor gets them again. If it then
+    always owes some reply, it uses up the host's timeout.
+
+    With `rebalance=True`, actors also move to a host that joins or returns, until the numbers of
+    their class differ by at most one. A move that would stop a "temporary" child is left out. Local
+    siblings that restart with the actor lose their deferred replies and pipes, as in any restart. A
+    pool with `PerNode` is balanced anyway.
 
     Raises `InvalidAddress` for an invalid endpoint, and `ConfigError` for other invalid values.
     """
@@ -46,9 +76,14 @@ class Remote:
     nodes: tuple[str, ...]
     requires: frozenset[str]
     dispatcher: str
+    rebalance: bool = False
 
     def __init__(
-        self, *nodes: str, requires: str | Iterable[str] = (), dispatcher: str = "loop"
+        self,
+        *nodes: str,
+        requires: str | Iterable[str] = (),
+        dispatcher: str = "loop",
+        rebalance: bool = False,
     ) -> None:
         for node in nodes:
             if not isinstance(node, str):
@@ -61,9 +96,12 @@ class Remote:
             raise ConfigError(
                 f'Remote(dispatcher={dispatcher!r}): must be "loop", "thread" or "process"'
             )
+        if not isinstance(rebalance, bool):
+            raise ConfigError(f"Remote(rebalance={rebalance!r}): must be True or False")
         object.__setattr__(self, "nodes", nodes)
         object.__setattr__(self, "requires", checked_labels("Remote(requires", requires))
         object.__setattr__(self, "dispatcher", dispatcher)
+        object.__setattr__(self, "rebalance", rebalance)
 
     def __repr__(self) -> str:
         parts = [repr(node) for node in self.nodes]
@@ -71,6 +109,8 @@ class Remote:
             parts.append(f"requires={sorted(self.requires)}")
         if self.dispatcher != "loop":
             parts.append(f"dispatcher={self.dispatcher!r}")
+        if self.rebalance:
+            parts.append("rebalance=True")
         return f"Remote({', '.join(parts)})"
 
     def _cell_kind(self, system: ActorSystem) -> Callable[..., Cell]:

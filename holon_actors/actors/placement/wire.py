@@ -2,6 +2,7 @@
 
 Each envelope is `[PLACED, kind, stay, *fields, class id, payload]`. The last two parts encode its
 *value*. Envelopes go only to a peer with the capability PLACEMENT, which versions this format.
+FINISH, CONTINUE, FINISHED and LOCAL_WORK also need the capability MOVES, which 0.4.0 lacks.
 
 A *stay* is an actor's time on one host. Home numbers the stays of a session, and stay 0 is the link
 itself. An envelope for a stay that has ended is ignored. Within a stay, each message has a
@@ -54,6 +55,10 @@ STOP: Final = 11  # -> True if unread messages are to be RETURNed. The host repl
 KILL: Final = 12  # The host replies ENDED.
 EXPIRE: Final = 13  # The time for the stop or the restart is over.
 RELEASE: Final = 14  # Stop without a reply, as home has forgotten the stay.
+# (attempt) -> the time limit in seconds. Complete the work that was begun, and then pause. The host
+# replies FINISHED.
+FINISH: Final = 15
+CONTINUE: Final = 16  # Undo FINISH, as the move is called off.
 
 # Reports, from the host to home.
 FIRST_REPORT: Final = 32  # Every lower kind is an order.
@@ -76,6 +81,10 @@ UNWATCH: Final = 45  # (address). The watch is cancelled, or its NOTICE was rece
 RETURN: Final = 46  # (sender) -> an unread message that was sent on the host itself
 STOPPING: Final = 47  # (whether it was killed). The guest is stopping without an order.
 ENDED: Final = 48  # The guest has ended. Messages that were not reported as handled are unread.
+FINISHED: Final = 49  # (the attempt of the FINISH)
+# (whether FINISH holds home's messages back) -> [class name of the current message or None, its
+# age, number of unread messages]. The list covers only messages that were sent on the host itself.
+LOCAL_WORK: Final = 50
 
 # When an actor moves to another host, its hooks get an `ActorStopped` with this reason.
 MOVE: Final = "shutdown"

@@ -56,7 +56,7 @@ CALL: Final = 51  # (number, name) -> the pickled arguments for a method of the 
 OWN_ENDED: Final = 53
 SUBSCRIBE: Final = 52  # -> the pickled classes of the events to send
 LOGGED: Final = 50  # Log records were sent over their own socket. Read them before the next item.
-PIPES: Final = 56  # (whether work of `pipe_to_self` is running)
+PIPES: Final = 56  # (whether work of `pipe_to_self` is running, whether a handler started any)
 # (id of a periodic timer, or 0) -> a message from one of the actor's timers, or from `pipe_to_self`
 OWN: Final = 54
 BELOW: Final = 57  # (path of an actor in the process) -> its uid, or None once it has stopped

@@ -159,6 +159,7 @@ class ActorProcess:
         self._has_started = False  # The `started` or `restarted` hook has succeeded.
         self.starts_children = False  # The actor is a `Supervisor` whose children are not ready.
         self.has_pipes = False  # Work of `pipe_to_self` is running in the process.
+        self.has_handler_pipes = False  # A handler has started some of that work.
         self.actors: dict[str, int] = {}  # The uids of the actor's descendants, by path.
         self.ended = False
         self._killed = False  # This side has forced the end, so the exit is no failure.
@@ -492,8 +493,8 @@ class ActorProcess:
         except CodecError as error:
             self._system.dead_letter(error, self._cell, self._cell, CODEC)
             return
-        source = OwnSource(self._generation)
         timer_id = item[1]
+        source = OwnSource(self._generation, is_timer=bool(timer_id))
         if timer_id:
             # A periodic timer keeps its source while its message is unread, so the next is skipped.
             self._timers = {key: timer for key, timer in self._timers.items() if timer.is_queued}
@@ -501,7 +502,7 @@ class ActorProcess:
         self._cell._post_own(message, source)
 
     def _on_pipes(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        self.has_pipes = item[1]
+        _, self.has_pipes, self.has_handler_pipes, _, _ = item
 
     def _on_below(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         path = item[1]

@@ -249,6 +249,9 @@ class ProcessCell(ProxyCell):
         """Return whether work of `pipe_to_self` is running in the process."""
         return self.child is not None and self.child.has_pipes
 
+    def _has_handler_pipes(self) -> bool:
+        return self.child is not None and self.child.has_handler_pipes
+
     def _shutdown_of_class(self) -> float | None:
         """Return the `shutdown` option of the user's class, not that of the proxy."""
         return self._shutdown_s

@@ -106,7 +106,7 @@ class _ActorRunner:
         self._failure: tuple[BaseException | None, Any] = (None, None)
         # An error that needs no decision, such as that of a last hook. DONE or GONE carries it.
         self._reported: BaseException | None = None
-        self._has_pipes = False  # Whether work of `pipe_to_self` was running at the last report.
+        self._reported_pipes = (False, False)  # The fields of the last PIPES.
         self._end_ordered = False  # Whether the parent process has ordered the end.
         self._leaving: asyncio.Task[None] | None = None  # The task that sends GONE in the end.
 
@@ -287,10 +287,10 @@ class _ActorRunner:
 
         A pool does not stop a removed worker at once while it has such work.
         """
-        has_pipes = self._cell._has_pipes()
-        if has_pipes != self._has_pipes:
-            self._has_pipes = has_pipes
-            self.rpc.send_item((_protocol.PIPES, has_pipes))
+        pipes = (self._cell._has_pipes(), self._cell._has_handler_pipes())
+        if pipes != self._reported_pipes:
+            self._reported_pipes = pipes
+            self.rpc.send_item((_protocol.PIPES, *pipes))
 
     def _report_stash(self) -> None:
         """Report that the present message was stashed. The stash is in the parent process."""

@@ -29,8 +29,9 @@ PARTS: Final = "parts"  # PART, and the larger limits of `large_messages`
 INVITES: Final = "invites"  # the membership message `Invite`
 GROUPS: Final = "groups"  # the messages of `cluster/group_table`, version 1
 PLACEMENT: Final = "placement-1"  # PLACED
+MOVES: Final = "placement-moves-1"  # in PLACED: FINISH, CONTINUE, FINISHED and LOCAL_WORK
 # The capabilities that this release has.
-CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES, GROUPS, PLACEMENT)
+CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES, GROUPS, PLACEMENT, MOVES)
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
 HELLO: Final = 1  # the sender's greeting; opens a session, repeated until a reply comes

@@ -28,7 +28,8 @@ _EPILOG = """
 Other nodes can run the `@remotable` classes that FILE defines or imports here, with
 `dispatcher=Remote(...)` or `spawn_remote`. Such a file needs no flow. It may be the script that
 spawns the actors, if it does that under `if __name__ == "__main__"`. After SIGTERM, each actor of
-`Remote` finishes its current message within --drain-timeout, and restarts on another host.
+`Remote` finishes its current message, deferred replies and pipes within --drain-timeout, or within
+its own `shutdown` if that is shorter. It then restarts on another host.
 
 The node retries --join until a seed responds, and joins a restarted seed again if that has the same
 system name. It ignores HOLON_JOIN, which names coordinators.
@@ -78,7 +79,7 @@ def command(target: str, **options: Any) -> None:
     """Serve the flows of a file as a mesh node, and host its actors.
 
     Prints its address once it accepts calls, and runs until SIGTERM or Ctrl-C. Exits with 0 once
-    the calls in flight have finished, or with 1 if some had to be cancelled.
+    the work in flight has finished, or with 1 if some had to be cancelled.
     """
     settings = settings_of(options)
     node = NodeOptions.of(target, options)

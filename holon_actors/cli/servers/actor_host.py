@@ -47,13 +47,14 @@ class ActorHost:
         await self.node.serve_forever()
 
     async def drain(self, timeout: float) -> int:
-        """Drain the calls, and let the actors restart elsewhere after their current messages.
-        Returns the number of calls and actors that were cancelled after `timeout` seconds.
+        """Drain the calls, and let the actors restart elsewhere once their work is finished.
+        Returns the number of calls and actors whose work was cancelled.
         """
         leaving = self.node.system._placement.leave(timeout)
         calls, killed = await asyncio.gather(self.node.drain(timeout), leaving)
         if killed:
-            _logger.warning("actors killed at the drain timeout: %s", ", ".join(killed))
+            paths = ", ".join(killed)
+            _logger.warning("actors killed at the drain timeout or their shutdown time: %s", paths)
         return calls + len(killed)
 
 

@@ -120,6 +120,10 @@ class Worker(Actor):
     def do_pipe(self, message: Any) -> None:
         self.pipe_to_self(asyncio.sleep(1.0, message))
 
+    def do_fetch(self, seconds: float) -> None:
+        self.do_defer(None)
+        self.pipe_to_self(asyncio.sleep(seconds, Do("reply", self.system.name)))
+
     def do_become(self, reply: Any) -> None:
         self.become(lambda *_: reply)
 

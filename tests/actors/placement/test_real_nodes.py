@@ -24,9 +24,16 @@ from holon_actors import (
     blocking,
 )
 from holon_actors.actors.kernel.inspection import holding
+from holon_actors.actors.placement import decisions
 from tests.actors.placement.kit import JOURNAL, Do, Work, Worker, handled
 from tests.actors.test_tracing import tracing
-from tests.support.last_release import THIS_VERSION, WITHOUT_ARGS, Release, unpack_release
+from tests.support.last_release import (
+    THIS_VERSION,
+    WITH_ARGS,
+    WITHOUT_ARGS,
+    Release,
+    unpack_release,
+)
 from tests.support.waiting import until
 
 
@@ -176,6 +183,72 @@ async def test_an_older_release_stays_a_member_and_hosts_nothing(
             assert (await ref.ask(Do("locate"), 60))[0] == new.pid  # type: ignore[index]
             assert url in [each.address for each in home.cluster.members if each.state == "alive"]
             assert await old.communicate(b"") == (b"", b"")
+
+
+@pytest.fixture
+def release_0_4(tmp_path: Path) -> Release:
+    release = unpack_release(tmp_path, WITH_ARGS)
+    if release is None:
+        pytest.skip(f"the history of the repository does not have {WITH_ARGS}")
+    return release
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("is_upgrade", [True, False])
+async def test_actors_move_between_hosts_of_0_4_and_of_this_version(
+    release_0_4: Release, is_upgrade: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(decisions, "PROBATION_S", 0.0)
+    before, after = (release_0_4, THIS_VERSION) if is_upgrade else (THIS_VERSION, release_0_4)
+    async with (
+        ActorSystem("home", bind="tcp://127.0.0.1:0", attach=False, ask_timeout=60) as home,
+        host_process(before, f"tcp://{home.endpoint}") as (first, first_url),
+    ):
+        refs = [home.spawn(Worker, dispatcher=Remote(rebalance=True)) for _ in range(2)]
+        await asyncio.gather(*(ref.ask(Work(0)) for ref in refs))
+        async with host_process(after, first_url) as (second, second_url):
+            async with asyncio.timeout(60):
+                while second_url not in {actor.node for actor in home.snapshot()}:
+                    await asyncio.gather(*(ref.ask(Work(1, 0.05)) for ref in refs))
+            asks = asyncio.gather(*(ref.ask(Work(1, 0.01)) for ref in refs * 30))
+            await first.communicate(b"")
+            await asks
+            assert [(await ref.ask(Do("locate")))[0] for ref in refs] == [second.pid] * 2
+            assert (home.statistics().failures, home.statistics().dead_letters) == (0, 0)
+            await home.shutdown()
+
+
+@pytest.mark.system
+async def test_a_home_of_0_4_moves_its_actor_between_newer_hosts(release_0_4: Release) -> None:
+    async with (
+        host_process(THIS_VERSION) as (first, first_url),
+        host_process(THIS_VERSION) as (second, second_url),
+    ):
+        hosts = {first.pid: first, second.pid: second}
+        command = release_0_4.command("tests.actors.placement.old_home", first_url, second_url)
+        pipes: Any = dict.fromkeys(("stdin", "stdout"), asyncio.subprocess.PIPE)
+        home = await asyncio.create_subprocess_exec(*command, env=release_0_4.environment, **pipes)
+        try:
+            while hosts:
+                home.stdin.write(b"where\n")
+                pid, failures = map(int, (await home.stdout.readline()).split())
+                assert failures == 0
+                assert await hosts.pop(pid).communicate(b"") == (b"", b"")
+        finally:
+            await home.communicate(b"")
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("dispatcher", ["loop", "thread", "process"])
+async def test_deferred_replies_and_pipes_finish_before_a_move(dispatcher: str) -> None:
+    async with pair() as (home, host), ActorSystem("next", attach=False, bind="inproc://next"):
+        spec = Remote("inproc://host", "inproc://next", dispatcher=dispatcher)
+        ref = home.spawn(Worker, dispatcher=spec)
+        asks = [ref.ask_future(Do("fetch", 0.3)) for _ in range(5)]
+        await ref.ask(Do("count"))
+        assert (await host.shutdown(30)).abandoned == ()
+        assert [await asyncio.wrap_future(ask) for ask in asks] == ["host"] * 5
+        assert await ref.ask(Work(1)) == "next"
 
 
 SCRIPT = """

@@ -11,18 +11,21 @@ from holon_actors import (
     ActorRef,
     Child,
     Directive,
+    GroupJoined,
+    GroupLeft,
     MailboxFull,
     Supervisor,
     Terminated,
     remotable,
 )
 from tests.actors.trees.remote_plans import RemotePlan
-from tests.actors.trees.remote_referee import GROUP, Job, RemoteReferee
+from tests.actors.trees.remote_referee import GROUP, Job, Record, RemoteReferee
 
 SLOW_S = 0.2
+PIPE_S = 0.5
 SHUTDOWN_S = 3.0
 HARMLESS = ["nothing", "nothing", "quick", "slow", "stash", "defer", "watch"]
-HARMLESS += ["tell self", "tell child"]
+HARMLESS += ["tell self", "tell child", "pipe"]
 HARMFUL = ["stop itself", "hang", "fail in started", "fail in constructor"]
 HARMFUL += [directive.value for directive in Directive]
 
@@ -82,12 +85,18 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
     def fail_if_due(self, way: str) -> None:
         if self.referee.false_starts.get(self.instance.actor) == way:
             del self.referee.false_starts[self.instance.actor]
+            self.referee.has_failed_starts = True
             if way == "fail in constructor":
                 self.referee.last_hook(self.instance, "none")
             raise ValueError(Directive.RESTART.value)
 
     def started(self) -> None:
         self.system.cluster.groups.join(GROUP, self.ref)
+        if self.instance.plan.is_subscriber:
+            self.system.cluster.groups.subscribe(GROUP, self.ref)
+        if self.system.name in self.referee.broken_hosts and self.instance.plan.is_movable:
+            self.referee.has_failed_starts = True
+            raise ValueError(Directive.RESTART.value)
         self.spawned = [spawn(self, plan) for plan in self.instance.plan.children]
         self.fail_if_due("fail in started")
 
@@ -102,6 +111,12 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
     def receive(self, message: Any, sender: Any) -> Any:
         if isinstance(message, Terminated):
             self.referee.notices.add((self.instance.actor, str(message.ref.address)))
+        elif isinstance(message, GroupJoined):
+            self.instance.roster.add(str(message.ref.address))
+        elif isinstance(message, GroupLeft):
+            self.instance.roster.discard(str(message.ref.address))
+        elif isinstance(message, Record):
+            message.has_open_pipe = False
         elif message == "release":
             self.unstash_all()
             while self.deferred:
@@ -123,6 +138,9 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
             case "defer" if record.verb == "ask":
                 self.deferred.append((self.defer_reply(), job.number))
                 self.schedule(0.5, "release")
+            case "pipe":
+                record.has_open_pipe = True
+                self.pipe_to_self(asyncio.sleep(PIPE_S, record))
             case "tell self":
                 self.tell_own(self.ref, self.instance.plan)
             case "tell child" if self.spawned and self.instance.plan.children[0].kind == "plain":

@@ -44,6 +44,16 @@ class RemotePlan(Plan):
     def is_per_node(self) -> bool:
         return isinstance(self.parent.size, PerNode)
 
+    @property
+    def is_movable(self) -> bool:
+        """True for a remote child of home that is not tied to one host."""
+        return self.remote is not None and self.is_at_home and not self.is_per_node
+
+    @property
+    def is_subscriber(self) -> bool:
+        """True if it follows the group of all members, which a bounded mailbox could not."""
+        return self.is_movable and self.kind == "plain" and self.mailbox is None
+
     def allows(self, node: str) -> bool:
         """Return whether a node has the labels, and is among the endpoints if there are any."""
         is_named = not self.remote.nodes or f"sim://{node}" in self.remote.nodes
@@ -58,6 +68,17 @@ def random_tree(rng: Random) -> RemotePlan:
             root.children.append(_pool(rng, root))
         else:
             root.children.append(_actor(rng, root, f"t{index}", depth=rng.choice([1, 1, 2])))
+    return root
+
+
+def rebalancing_tree(rng: Random) -> RemotePlan:
+    """Return a tree whose remote children at home move to any host that joins."""
+    root = random_tree(rng)
+    for index in range(rng.randint(1, 4)):
+        root.children.append(single_child(root, f"r{index}"))
+    for plan in root.walk():
+        if plan.remote is not None and plan.is_at_home:
+            plan.remote = Remote(rebalance=True)
     return root
 
 

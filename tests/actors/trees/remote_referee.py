@@ -39,6 +39,7 @@ class Instance:
     built_at: float
     last_hook: str | None = None  # or "crash", or "none" after a failed constructor
     ended_at: float | None = None
+    roster: set[str] = field(default_factory=set)  # The members of GROUP that it was told of.
 
     def __repr__(self) -> str:
         return f"<{self.actor} on {self.node} of {self.built_at:.3f} s>"
@@ -59,6 +60,7 @@ class Record:
     watched: ActorRef[Any] | None = None  # by its handler
     was_stashed: bool = False
     is_awaited: bool = False
+    has_open_pipe: bool = False
 
     @property
     def is_broadcast(self) -> bool:
@@ -82,6 +84,8 @@ class RemoteReferee:
         self.handling_order: list[Record] = []
         self.failures: list[ActorFailed] = []
         self.false_starts: dict[str, str] = {}  # how the next instance of an actor fails
+        self.broken_hosts: set[str] = set()  # No remote child of home can start on these.
+        self.has_failed_starts = False
         self.notices: set[tuple[str, str]] = set()  # of `Terminated`: watcher and watched
         self.hook_s = hook_s  # the time of a last hook
         self.round_began = 0  # the number of the round's first message

@@ -25,6 +25,7 @@ from holon_actors import (
     PerNode,
     RestForOne,
 )
+from holon_actors.actors.placement.decisions import PROBATION_S
 from holon_actors.testing import Simulation, eventually
 from tests.actors.trees.remote_members import HARMFUL, HARMLESS, SHUTDOWN_S, SLOW_S, spawn
 from tests.actors.trees.remote_plans import (
@@ -144,6 +145,17 @@ class Round:
         for record in self.lost():
             is_deferred = record.job.action == "defer" and record.handlers
             self.require(is_deferred or self.is_for_a_worker(record), f"{event} loses {record}")
+
+    def require_finished_work(self, event: str) -> None:
+        """Only the stop of its parent may end the deferred replies and pipes of a remote child."""
+        for record in self.records:
+            if record.is_broadcast or not record.handlers:
+                continue
+            instance = record.handlers[0]
+            has_lost_parent = instance.parent is not None and instance.parent.last_hook
+            if instance.plan.remote and not has_lost_parent:
+                is_finished = not record.has_open_pipe and not record.is_lost
+                self.require(is_finished, f"{event} cancels the work of {record}")
 
     def is_for_a_worker(self, record: Record) -> bool:
         return record.is_broadcast and record.plan.children[0].is_per_node
@@ -300,6 +312,7 @@ class Round:
         await self.finish()
         self.require(not self.failures, f"a shutdown is a failure: {self.failures}")
         self.require_no_loss("a shutdown")
+        self.require_finished_work("a shutdown")
         for guest in guests:
             ref, new = self.refs[guest.actor], self.successor(guest)
             if guest.plan.is_per_node or (guest.parent and guest.parent.last_hook):
@@ -309,6 +322,54 @@ class Round:
                 self.require(each.last_hook, f"{each} does not restart with {guest}")
             if new is not None and not self.world.may_wait(guest.plan):
                 self.require(new.built_at - guest.ended_at < BACKOFF_S, f"{new} had a backoff")
+
+    async def hosts_are_deployed(self) -> None:
+        """Replace one host after the other."""
+        world = self.world
+        for host in sorted(world.hosts):
+            await self.traffic()
+            world.shut_down(host)
+            await self.traffic()
+            await eventually(lambda: not world.leaving, within=60)
+            await world.add_host(host)
+        await self.finish()
+        self.require(not self.failures, f"a deploy is a failure: {self.failures}")
+        self.require_no_loss("a deploy")
+        self.require_finished_work("a deploy")
+
+    async def host_is_broken(self) -> None:
+        """A host shuts down, and its actors can start on only one of the two others."""
+        world = self.world
+        for host in world.absent_hosts():
+            await world.add_host(host)
+        await world.rest()
+        old, broken = self.rng.sample(["b", "c"], 2)  # Every plan allows the host "a".
+        self.referee.broken_hosts.add(broken)
+        await self.traffic()
+        world.shut_down(old)
+        await self.finish()
+        self.referee.broken_hosts.clear()
+        ended = [event.ref for event in self.failures if event.directive is not Directive.RESTART]
+        self.require(not ended, f"a broken host ends {ended}")
+        self.require_no_loss("a broken host")
+
+    async def host_takes_its_share(self) -> None:
+        """For `rebalancing_tree`. The traffic goes on while the actors move."""
+        world = self.world
+        if not world.absent_hosts():
+            world.shut_down(self.host)
+            await eventually(lambda: not world.leaving, within=60)
+        await world.add_host(self.rng.choice(world.absent_hosts()))
+        await asyncio.sleep(PROBATION_S - 1)
+        for _ in range(6):
+            await self.traffic()
+            await asyncio.sleep(0.3)
+        world.expects_balance = True
+        await self.finish()
+        world.expects_balance = False
+        self.require(not self.failures, f"a rebalancing is a failure: {self.failures}")
+        self.require_no_loss("a rebalancing")
+        self.require_finished_work("a rebalancing")
 
     async def host_is_busy(self) -> None:
         if self.host is None:
@@ -371,7 +432,8 @@ class Round:
         self.refs[str(ref.address)] = ref
         await self.finish()
         self.require_no_change("a spawn")
-        if world.hosts:
+        # After a failed start, a host is avoided although it may have the fewest actors.
+        if world.hosts and not self.referee.has_failed_starts:
             node = world.instance_of(ref).node
             is_least = loads[node] == min(loads[host] for host in world.hosts)
             self.require(is_least, f"{node} has not the fewest actors: {dict(loads)}")
@@ -473,5 +535,11 @@ class Round:
 
 MAIN_TRIALS = ["handler_raises", "host_is_lost", "host_shuts_down"]
 TRIALS = [*MAIN_TRIALS, "host_is_busy", "host_is_suspect", "host_joins", "parent_stops"]
-TRIALS += ["actor_is_spawned", "pool_is_resized"]
+TRIALS += ["actor_is_spawned", "pool_is_resized", "hosts_are_deployed", "host_is_broken"]
+# The other trials expect that only their own event moves an actor.
+REBALANCING_ROUNDS = ["host_takes_its_share"] * 2 + [
+    "hosts_are_deployed",
+    "host_is_broken",
+    "storm",
+]
 ROUNDS = [*TRIALS, *MAIN_TRIALS, *["storm"] * 5]

@@ -30,6 +30,7 @@ class World:
         self.joins: dict[str, asyncio.Task[Any]] = {}
         self.leaving: set[str] = set()
         self.tasks: list[asyncio.Task[None]] = []
+        self.expects_balance = False
         self.has_stopped_workers = False  # a pool does not replace those
 
     # --- hosts ---
@@ -170,6 +171,8 @@ class World:
             yield from self._unrest_of(snapshot, ref, plan)
         yield from self._orphans()
         yield from self._wrong_groups()
+        yield from self._wrong_rosters()
+        yield from self._imbalance()
         for record in self.due(self.referee.records):
             if (gap := self.referee.missing_outcome(record)) is not None:
                 yield gap
@@ -208,6 +211,25 @@ class World:
             has_parent = instance.parent in living or instance.plan.parent.kind in ("root", "pool")
             if has_twin or not is_owned or not has_parent:
                 yield f"an orphan stays: {instance}"
+
+    def _imbalance(self) -> Iterator[str]:
+        """Yield each actor that could move to a host with at least two fewer of its class."""
+        if not self.expects_balance:
+            return
+        living = self.referee.living()
+        placed = [actor for actor in living if actor.plan.remote and actor.plan.is_at_home]
+        counts = Counter((actor.plan.kind, actor.node) for actor in placed)
+        for actor in placed:
+            kind = actor.plan.kind
+            fewest = min(counts[kind, host] for host in self.hosts)
+            if actor.plan.is_movable and counts[kind, actor.node] > fewest + 1:
+                yield f"the hosts stay uneven: {dict(counts)}"
+
+    def _wrong_rosters(self) -> Iterator[str]:
+        members = {str(ref.address) for ref in self.home.cluster.groups.members(GROUP)}
+        for instance in self.referee.living():
+            if instance.plan.is_subscriber and instance.roster != members:
+                yield f"{instance} has a wrong view of its group: {instance.roster ^ members}"
 
     def _wrong_groups(self) -> Iterator[str]:
         living = {each.actor for each in self.referee.living() if each.plan.kind == "plain"}

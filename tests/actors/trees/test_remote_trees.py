@@ -3,7 +3,8 @@
 import pytest
 
 from holon_actors.testing import Simulation, explore
-from tests.actors.trees.remote_scenario import OPTIONS, TRIALS, remote_trees
+from tests.actors.trees.remote_plans import rebalancing_tree
+from tests.actors.trees.remote_scenario import OPTIONS, REBALANCING_ROUNDS, TRIALS, remote_trees
 from tests.planted.kit import SHRINK_S, mutant
 from tests.support.soak import runs
 
@@ -18,6 +19,12 @@ def test_random_trees_across_nodes_follow_the_rules(strategy):
 @pytest.mark.parametrize("kind", [*TRIALS, "storm"])
 def test_each_kind_of_round_follows_the_rules(kind):
     explore(mutant(remote_trees, rounds=[kind]), runs(200, quick=1), shrink_s=SHRINK_S, **OPTIONS)
+
+
+@pytest.mark.slow
+def test_trees_that_rebalance_follow_the_rules():
+    scenario = mutant(remote_trees, tree=rebalancing_tree, rounds=REBALANCING_ROUNDS)
+    explore(scenario, runs(500, quick=2), shrink_s=SHRINK_S, **OPTIONS)
 
 
 @pytest.mark.slow

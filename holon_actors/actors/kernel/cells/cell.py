@@ -45,7 +45,7 @@ from holon_actors.actors.kernel.cells.flags import BUSY, CLOSED, CONTROL, SIGNAL
 from holon_actors.actors.kernel.cells.handling import deliver
 from holon_actors.actors.kernel.cells.state import ENDED, State
 from holon_actors.actors.kernel.events import ActorFailed
-from holon_actors.actors.kernel.inspection.backlog import doing, note_backlog, watch_depth
+from holon_actors.actors.kernel.inspection.backlog import Activity, doing, note_backlog, watch_depth
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.kernel.lifecycle.ordering import note_request
@@ -582,7 +582,18 @@ class Cell(CellBase):
 
     def _has_pipes(self) -> bool:
         """Return whether work of `pipe_to_self` is running."""
-        return bool(self._uncommon().pipes)
+        pipes = self._uncommon().pipes
+        # A finished pipe may still be listed while the actor handles its result.
+        return bool(pipes) and not all(pipe.done() for pipe in pipes)
+
+    def _has_handler_pipes(self) -> bool:
+        """Like `_has_pipes`, but ignore the pipes of the constructor and the first hook."""
+        pipes = self._uncommon().pipes
+        return any(is_of_handler and not pipe.done() for pipe, is_of_handler in pipes.items())
+
+    def _owed_replies(self) -> int:
+        """Return the number of deferred replies whose callers still wait."""
+        return len(self._uncommon().deferred)
 
     def _shutdown_of_class(self) -> float | None:
         """Return the `shutdown` option of the actor's class."""
@@ -613,6 +624,10 @@ class Cell(CellBase):
         """Release the thread or process of an actor that has ended."""
 
     # --- inspection ---
+
+    def _with_host_activity(self, activity: Activity) -> Activity:
+        """Add what the actor is doing on another node to its activity in this system."""
+        return activity
 
     def _status(self) -> tuple[int, str]:
         return self.depth, doing(self)

@@ -22,13 +22,17 @@ from functools import partial
 from typing import Any
 
 from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.cell_base import CellBase, spill
 from holon_actors.actors.kernel.cells.flags import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel.cells.proxy_cell import ProxyCell
-from holon_actors.actors.kernel.cells.rare_fields import Phase
+from holon_actors.actors.kernel.cells.rare_fields import Drain, Phase
 from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.inspection.holding import is_held
 from holon_actors.actors.kernel.lifecycle import hooks, transitions
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import mark_abandoned
+from holon_actors.actors.kernel.lifecycle.ordering import is_ready
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import mark_abandoned, set_drain
 from holon_actors.actors.kernel.mailbox import Envelope, is_marker
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained
@@ -201,6 +205,39 @@ class ForwardingCell(ProxyCell):
         return self._reason is None and self._lifecycle.phase is Phase.ACTIVE
 
     @property
+    def keeps_instance(self) -> bool:
+        """True unless a restart or a stop is due."""
+        return self._is_active and self._order.restart is None
+
+    def restart_group(self) -> Sequence[Cell]:
+        """Return this actor and the siblings that restart with it, in start order."""
+        parent = self._parent
+        assert parent is not None
+        strategy = transitions.own_strategy(self) or parent._policy
+        if strategy.restarts_only_the_failed:
+            return [self]
+        children = parent._ordered_children()
+        siblings = [child for child in children if transitions.own_strategy(child) is None]
+        return strategy.affected(siblings, self)
+
+    @property
+    def can_restart_now(self) -> bool:
+        """True if all actors of `restart_group` run normally, and a restart would stop none."""
+        return all(
+            is_ready(cell) and not (cell.is_ending or cell._lifecycle.temporary or is_held(cell))
+            for cell in self.restart_group()
+        )
+
+    def allow_for_drain(self, seconds: float) -> None:
+        """Give the current instance this time to end, unless it has a `shutdown` of its own."""
+        if self._is_active:
+            set_drain(self, Drain(seconds))
+
+    def regain_instance(self, proxy: Actor | None) -> None:
+        """Undo `lose_instance`, as the proxy is going to start another real instance."""
+        self._actor = proxy
+
+    @property
     def age_rank(self) -> tuple[float, int]:
         """A key that sorts siblings in start order: the place in a `Supervisor`, then the uid."""
         return self._order.position, self._uid
@@ -243,7 +280,7 @@ class ForwardingCell(ProxyCell):
 
     def restart_for(self, error: BaseException) -> None:
         """Restart without a failure, unless a restart or a stop is due anyway."""
-        if self._is_active and self._order.restart is None:
+        if self.keeps_instance:
             transitions._restart_failed(self, error, None, 0.0)
 
     def no_reply_error(self) -> ActorStopped:

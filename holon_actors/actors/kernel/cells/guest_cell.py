@@ -33,10 +33,12 @@ from holon_actors.actors.kernel.cells.rare_fields import Phase
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.lifecycle.finishing import Finishing
 from holon_actors.actors.kernel.lifecycle.overdue import start_limit
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_shutdown, set_timer
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
+    OwnSource,
     QueueBase,
     is_marker,
     is_own_message,
@@ -177,6 +179,7 @@ class GuestCell(Cell):
 
     def __init__(self, home: Home, *args: Any) -> None:
         self.home = home
+        self.finishing: Finishing | None = None  # This is set while the guest prepares to move.
         super().__init__(*args)
         self.inbox = self._queue = Inbox(self._dispatcher.clock, self._announce_news)
         self.inbox.capacity = home.stash_capacity  # This limits only the stash, not `append`.
@@ -256,6 +259,10 @@ class GuestCell(Cell):
         reply = item[2]
         has_trace = len(item) > 3
         is_plain_ask = reply is not None and not has_trace and dispatcher.tracer is None
+        if self.finishing is not None:
+            inbox.numbers[id(item)] = number
+            self.finishing.held.append(item)
+            return
         if is_plain_ask and self._idle and dispatcher.may_run_now():
             inbox.current = number
             inbox.began = dispatcher.clock()
@@ -270,6 +277,9 @@ class GuestCell(Cell):
         """Queue tells of home, which are numbered from `first`."""
         items = list(zip(messages, repeat(sender), repeat(None)))
         self.inbox.numbers.update(zip(map(id, items), count(first)))
+        if self.finishing is not None:
+            self.finishing.held += items
+            return
         self.inbox.extend(items)
         self._schedule()
 
@@ -287,7 +297,17 @@ class GuestCell(Cell):
 
     def drain(self) -> None:
         """Stop behind the unread messages."""
-        self._mark(Drained())
+        if self.finishing is None:
+            self._mark(Drained())
+        else:
+            self.finishing.held.append((Drained(), None, None, None))
+
+    def notify(self, signal: Terminated) -> None:
+        """Queue the news that a watched actor has ended, behind the unread messages."""
+        if self.finishing is None:
+            self._signal(signal, signal.ref)
+        else:
+            self.finishing.held.append((signal, signal.ref, None, None))
 
     def put_back(self, envelope: Envelope) -> None:
         """Like `ProxyCell.put_back`, but keep home's number. Only for a guest in a process."""
@@ -341,6 +361,55 @@ class GuestCell(Cell):
         inbox.extendleft(item for item in reversed(items) if not is_wanted(item))
         return list(filter(is_wanted, items))
 
+    @property
+    def local_depth(self) -> int:
+        """The number of unread messages that were sent in this system."""
+        if not self.inbox:
+            return 0
+        items = tuple(self.inbox)  # The actor's thread may take messages meanwhile.
+        return sum(id(item) not in self.inbox.numbers and not is_marker(item) for item in items)
+
+    # --- finishing before a move ---
+
+    def start_finishing(self, limit_s: float, on_finished: Callable[[], None]) -> None:
+        """Start no new work, and pause once the work that was begun is done: see `Finishing`."""
+        earlier = self.finishing
+        self.finishing = Finishing(self, limit_s, on_finished)
+        if earlier is not None:
+            earlier.close()
+
+    def stop_finishing(self) -> None:
+        """Undo `start_finishing`."""
+        finishing, self.finishing = self.finishing, None
+        if finishing is not None:
+            finishing.close()
+
+    def take_unread_of_home(self) -> list[Any]:
+        """Remove and return the unread messages and signals that came from home."""
+        inbox = self.inbox
+        items = [_popleft(inbox) for _ in range(len(inbox))]
+        inbox.extendleft(item for item in reversed(items) if not self._is_of_home(item))
+        return list(filter(self._is_of_home, items))
+
+    def _is_of_home(self, item: Any) -> bool:
+        if not is_marker(item):
+            return id(item) in self.inbox.numbers
+        signal = item[0]
+        return not (isinstance(signal, Terminated) and self._is_above(signal.ref))
+
+    def _post_own(self, message: Any, source: OwnSource, *, repeats: bool = False) -> None:
+        if self.finishing is None or not source.is_timer or self._owed_replies():
+            super()._post_own(message, source, repeats=repeats)
+        elif not source.is_queued:
+            source.is_queued = True
+            self.finishing.held.append((message, self, None, source))
+
+    def _unstash(self) -> None:
+        finishing = self.finishing
+        if finishing is not None:  # The stashed messages would start new work too.
+            self.system._on_loop(finishing.check_soon)
+        super()._unstash()
+
     # --- watches ---
 
     def _watch(self, ref: ActorRef[Any]) -> None:
@@ -384,6 +453,7 @@ class GuestCell(Cell):
         error, message = self._own_failure or (cause, None)
         transitions.set_cause(self, error, message)
         transitions._retire(self)
+        self.stop_finishing()
 
     def resume(self) -> None:
         """Continue after a failure."""
@@ -433,6 +503,9 @@ class GuestCell(Cell):
         elif state is State.FAILED and self.is_retired:
             self.home.retired()
         elif state is State.STOPPING:
+            if self.finishing is not None:
+                self.finishing.held.clear()  # Home still has its messages.
+                self.stop_finishing()
             self._drop_unread_of_home()
             self.home.stopping()
         elif state is State.STOPPED:

@@ -11,7 +11,8 @@ When messages move depends on the routing:
   ending keeps getting the messages of its keys. Otherwise new messages could overtake the unread
   ones that its host returns.
 - With "broadcast", never.
-- With any other routing, the backlog is shared out evenly whenever the workers change.
+- With any other routing, the backlog is shared out evenly whenever the workers change. A new worker
+  gets its share when it has started.
 
 A *cell* is the kernel's record of one actor. A *host* is another node on which workers run. As in
 `pools.py`, the *members* are the workers that are neither removed nor stopping, and a member is
@@ -190,6 +191,7 @@ class NodePoolCell(PoolCell):
         self._places: dict[Cell, tuple[Host, int]] = {}
         self._staffed: dict[Host, None] = {}  # The hosts that have been given their workers.
         self._ending: dict[Cell, Worker] = {}  # The workers that have started to stop.
+        self._starting: dict[Cell, None] = {}  # The workers that have never been ready.
         self._routed: tuple[Worker, ...] = ()  # The workers when the backlog was last shared.
         self._is_update_due = False
         # Whether a draining pool's messages are all handled, and the workers were told to drain.
@@ -339,6 +341,10 @@ class NodePoolCell(PoolCell):
         workers = able or members
         if self._routing == "consistent-hash":
             workers = (*self._ending.values(), *workers)
+        elif self._is_shared:
+            # A slow start, such as loading a model, must not delay what others could handle.
+            ready = tuple(worker for worker in workers if worker.cell not in self._starting)
+            workers = ready or workers
         with self._lock:
             if workers != self._workers:
                 self._workers = workers
@@ -382,7 +388,7 @@ class NodePoolCell(PoolCell):
         items = take_pooled(_queue_of(self))
         if self._routing != "broadcast":
             takers = {worker.cell for worker in workers}
-            for cell in (*self._ending, *self._unable):
+            for cell in (*self._ending, *self._unable, *self._starting):
                 if cell not in takers:
                     items += take_pooled(_queue_of(cell))
         return by_arrival(items)
@@ -402,6 +408,7 @@ class NodePoolCell(PoolCell):
         host, _ = self._places.pop(cell)
         with self._lock:
             self._ending.pop(cell, None)
+            self._starting.pop(cell, None)
             if self._reason is None and self._routing != "broadcast" and cell._queue:
                 merge(_queue_of(self), by_arrival(take_pooled(cell._queue)))
             self._update_routing()
@@ -476,8 +483,22 @@ class NodePoolCell(PoolCell):
     def _add_worker(self, host: Host, number: int, name: str) -> None:
         cell = self._spawn_worker(replace(self._options, name=name, cell=self._worker_kind(host)))
         self._places[cell] = (host, number)
+        self._starting[cell] = None
         # "consistent-hash" assigns keys by this name, so they follow the node and the number there.
         self._members[cell] = Worker(cell, f"{host.node}/{number}")
+
+    def note_ready(self, cell: Cell) -> None:
+        """Give a worker its share of the messages, as it has started."""
+        if cell in self._starting:
+            del self._starting[cell]
+            self._update_routing()
+
+    def dismiss(self, cell: Cell) -> None:
+        """Treat a worker as ending, although it still finishes its work on a host that leaves."""
+        worker = self._members.pop(cell, None)
+        if worker is not None:
+            self._ending[cell] = worker
+            self._update_routing()
 
     def _child_stops(self, child: Cell) -> None:
         worker = self._members.get(child)
@@ -511,7 +532,7 @@ class NodePoolCell(PoolCell):
         if self._reason is not None:
             return
         able_cells = (cell for cell in self._places if cell not in self._unable)
-        if self._queue or any(map(_has_pooled, able_cells)):
+        if self._queue or self._ending or any(map(_has_pooled, able_cells)):
             context = system._context.copy()
             system.loop.call_later(IDLE_CHECK_S, self._drain_when_handled, context=context)
         elif self._members or self._removed:

@@ -142,8 +142,5 @@ class HostedCell(Cell):
         """Start no further message, as the instance is to be replaced."""
         self._flags |= WAITING
 
-    def _has_pipes(self) -> bool:
-        return not all(pipe.done() for pipe in self._uncommon().pipes)
-
     def _shutdown_of_class(self) -> float | None:
         return math.inf  # The `ProxyCell` enforces the time limit.

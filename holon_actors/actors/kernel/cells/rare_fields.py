@@ -93,10 +93,20 @@ class OrderRecord:
 
 
 @dataclass(slots=True, eq=False, repr=False)
+class Drain:
+    """The time that an actor gets, instead of its default limit, when it leaves its host."""
+
+    seconds: float
+    has_cancelled_work: bool = False
+
+
+@dataclass(slots=True, eq=False, repr=False)
 class LimitRecord:
     """The time limit of a stop or a restart."""
 
     shutdown_s: float | None = None  # The `shutdown` that the actor's `Child` specifies.
+    is_default: bool = False  # The `Child` has no `shutdown`, so `shutdown_s` is its default.
+    drain: Drain | None = None  # On a host, an actor shares this with its descendants.
     shutdown_timer: asyncio.TimerHandle | None = None  # Fires when the time limit expires.
     is_lifted: bool = False  # Only `ref.stop()` waits for the actor, so the timer merely warns.
     is_overdue: bool = False  # The time limit has expired.
@@ -121,7 +131,8 @@ class Rare:
     marks: list[tuple[int, float]] = field(default_factory=list)
     # Timers and pipes are cancelled when the instance ends.
     timers: dict[Cancellable, None] = field(default_factory=dict)
-    pipes: dict[asyncio.Task[Any], None] = field(default_factory=dict)
+    # A pipe is marked True if a handler has started it, and False if the actor's start has.
+    pipes: dict[asyncio.Task[Any], bool] = field(default_factory=dict)
     receive_timeout: ReceiveTimer | None = None
     # The event subscriptions that end with the actor. Those marked True end at a restart too.
     subscriptions: dict[Subscription, bool] | None = None

@@ -96,6 +96,38 @@ def since(cell: Cell) -> float:
     return cell._started_at if cell._flags & BUSY else cell._dispatcher.now
 
 
+class Activity(NamedTuple):
+    """What tools show of an actor's work. For a remote child it includes the work on its host."""
+
+    unread: int
+    processed: int
+    message: str | None  # The class name of the message that is being handled.
+    started_at: float | None  # When the handler of that message started.
+    oldest_at: float | None  # When the oldest unread message arrived.
+
+
+def activity_of(cell: Cell) -> Activity:
+    """Return what an actor is doing, and what waits for it."""
+    message = current_message(cell)
+    name = None if message is None else type(message).__name__
+    started_at = None if message is None else since(cell)
+    activity = Activity(cell.depth, cell._processed, name, started_at, oldest_arrival(cell))
+    return cell._with_host_activity(activity)
+
+
+def is_idle(cell: Cell) -> bool:
+    """Return whether an actor has no current or unread message. This is quick for a local one."""
+    if cell.node is None:
+        return cell._current is None and not cell.depth
+    activity = activity_of(cell)
+    return activity.message is None and not activity.unread
+
+
+def age(then: float | None, now: float) -> float | None:
+    """Return the seconds since `then`, or None for None."""
+    return None if then is None else max(0.0, now - then)
+
+
 def unread_items(cell: Cell) -> tuple[Any, ...]:
     """Return the unread items: the signals that are due, then the messages."""
     rare = cell._rare

@@ -7,6 +7,8 @@ other limit applies to each phase of the actor's own code, and its children have
 If the program itself requests a stop, the default limit is *lifted*, and only logs a warning. It
 applies again once a restart, a kill or the parent's stop waits for the actor too.
 
+While a remote child leaves its host, a `Drain` replaces the default limits, but no declared one.
+
 When the time is over, `overdue` cancels the code. Code that still runs a moment later is
 *abandoned*: the cell continues without it, and it can no longer change the cell.
 
@@ -22,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.flags import BUSY
-from holon_actors.actors.kernel.cells.rare_fields import Phase
+from holon_actors.actors.kernel.cells.rare_fields import Drain, Phase
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.reasons import STOPPED
@@ -38,6 +40,9 @@ GRACE_S = 1.0  # The time for `finally` blocks after a cancellation.
 
 def shutdown_s(cell: Cell) -> float:
     """Return the time that an actor has to stop."""
+    drain = cell._limit.drain
+    if drain is not None and declared_s(cell) is None:
+        return drain.seconds
     configured_s = _configured_s(cell)
     if configured_s is not None:
         return configured_s
@@ -53,9 +58,26 @@ def _configured_s(cell: Cell) -> float | None:
     return cell._shutdown_of_class() if configured_s is None else configured_s
 
 
-def set_shutdown(cell: Cell, seconds: float | None) -> None:
+def declared_s(cell: Cell) -> float | None:
+    """Return the `shutdown` that the program has given the actor, or None."""
+    return None if cell._limit.is_default else _configured_s(cell)
+
+
+def set_drain(cell: Cell, drain: Drain) -> None:
+    """Replace the default limit, until the current instance has ended."""
+    cell._limit.drain = drain
+
+
+def note_cancelled_work(cell: Cell) -> None:
+    """Record that work of the actor is cancelled, for the report of a host that shuts down."""
+    if cell._limit.drain is not None:
+        cell._limit.drain.has_cancelled_work = True
+
+
+def set_shutdown(cell: Cell, seconds: float | None, *, is_default: bool = False) -> None:
     """Give an actor the `shutdown` of its `Child`. With None, that of its class applies again."""
     cell._limit.shutdown_s = seconds
+    cell._limit.is_default = is_default
 
 
 def lift_limit(cell: Cell) -> None:
@@ -108,16 +130,19 @@ def reset_limit(cell: Cell) -> None:
     """Forget the limit and the abandoned code of an instance that has been replaced."""
     clear_limit(cell)
     cell._limit.has_abandoned_code = False
+    cell._limit.drain = None
 
 
 def mark_overdue(cell: Cell) -> None:
     """Note that the time of an actor is over."""
     cell._limit.is_overdue = True
+    note_cancelled_work(cell)
 
 
 def mark_cancelled(cell: Cell) -> None:
     """Note that the current handler or hook is cancelled so that the actor can stop or restart."""
     cell._limit.cancelled = cell._task
+    note_cancelled_work(cell)
 
 
 def mark_abandoned(cell: Cell) -> None:
