@@ -51,10 +51,10 @@ class Group:
 
     def __init__(self) -> None:
         self.members: dict[ActorRef[Any], None] = {}  # In the order of joining.
-        # For each subscriber, its generation (the count of its replaced instances) when it was sent
-        # the members. A subscriber that has restarted since is sent them again if it subscribes
-        # again. The value is None if the subscriber is not a local actor.
-        self.subscribers: dict[ActorRef[Any], int | None] = {}
+        # For each subscriber, the instance that was sent the members: the uid of its cell, and its
+        # generation (the count of replaced instances). Another instance is sent them again if it
+        # subscribes. The value is None if the subscriber is not a local actor.
+        self.subscribers: dict[ActorRef[Any], tuple[int, int] | None] = {}
 
 
 class Groups:
@@ -120,9 +120,11 @@ class Groups:
         if not may_be_alive(ref):
             return
         group = self._groups.setdefault(name, Group())
-        generation = ref.generation if isinstance(ref, Cell) else None
-        if generation is None or group.subscribers.get(ref) != generation:
-            group.subscribers[ref] = generation
+        instance = (ref.uid, ref.generation) if isinstance(ref, Cell) else None
+        if instance is None or group.subscribers.get(ref) != instance:
+            # A remote child that returns to this host has an equal reference, but another cell.
+            group.subscribers.pop(ref, None)
+            group.subscribers[ref] = instance
             self._remember(name, ref)
             for member in group.members:
                 ref.tell(GroupJoined(name, member))

@@ -493,7 +493,7 @@ class Stay:
     def _on_local_work(self, work: Any, is_holding_back: bool) -> None:
         self.monitor.is_holding_back = is_holding_back is True
         name, age_s, unread = work
-        self.monitor.note_local(None if name is None else str(name), float(age_s), int(unread))
+        self.monitor.note_local(name, float(age_s), int(unread))
 
     # --- watches ---
 

@@ -410,10 +410,12 @@ class Guest:
         """Tell home of a stop that it has not ordered, or hand over the messages for a move."""
         self._is_stopping = True
         self.progressed()
+        # After a release, the address may already stand for a successor on this host.
+        if not (self._is_released and self._is_in_process):
+            self._leave_groups()
         if not self._is_told_to_end:
             self._report(wire.STOPPING, self.cell.stop_reason == KILLED)
         elif (self._guests.is_leaving or self._has_successor) and not self._is_released:
-            self._leave_groups()
             for envelope in self.cell.take_local_messages():
                 self._send_home(*envelope)
 

@@ -26,6 +26,10 @@ class Roster(Actor):
             self.paths.append(message.ref.path)
         elif message == "fail":
             raise ValueError(message)
+        elif message == "stop soon":
+            self.schedule(1.0, "stop")
+        elif message == "stop":
+            self.stop()
         return self.paths
 
 
@@ -42,5 +46,17 @@ def test_a_restarted_subscriber_gets_the_members(is_of_cluster: bool, dispatcher
             await asyncio.sleep(3)
             assert await roster.ask("list") == ["/user/laser"]
             roster.tell("fail")
+
+    Simulation().run(scenario)
+
+
+def test_a_subscription_ends_with_its_instance_even_if_home_is_out_of_reach() -> None:
+    async def scenario(sim: Simulation) -> None:
+        scene = Scene(sim)
+        home = await scene.start("a")
+        await home.spawn(Roster, is_of_cluster=True, dispatcher=Remote()).ask("stop soon")
+        sim.network.isolate("a")
+        await asyncio.sleep(1.5)
+        assert scene.hosts["a"].cluster.groups._groups == {}
 
     Simulation().run(scenario)
