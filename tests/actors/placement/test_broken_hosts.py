@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+import pytest
+
 from holon_actors import (
     Child,
     OneForOne,
@@ -64,6 +66,7 @@ async def test_a_failed_start_uses_up_no_restart_and_loses_no_message(scene: Sce
     assert sum(hook.endswith("stopped on b") for hook in hooks()) == 4
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_host_is_avoided_for_that_class_and_longer_each_time(scene: Scene) -> None:
     home = await start_with_a_broken_host(scene)
@@ -93,6 +96,7 @@ async def test_a_supervisor_whose_children_cannot_start_tries_another_host(scene
     assert [scene.snapshot(team).node for team in teams] == ["sim://b"] * 2
 
 
+@pytest.mark.slow
 @simulated
 async def test_actors_that_rebalance_return_from_a_broken_host(scene: Scene) -> None:
     home = await scene.start("b", supervision=OneForOne(max_restarts=0))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+import pytest
+
 from holon_actors import (
     Actor,
     ActorStopped,
@@ -57,6 +59,7 @@ async def shut_down_a(scene: Scene, timeout_s: float = 50.0) -> int:
     return len(cancelled)
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_handler_and_the_last_hook_get_the_drain_timeout(scene: Scene) -> None:
     ref = await spawn_on_a(scene, stop_s=6.0)
@@ -126,6 +129,7 @@ async def test_a_listener_and_a_periodic_timer_do_not_prevent_the_move(scene: Sc
     assert await shut_down_a(scene, 2.0) == 0
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_children_on_the_host_finish_their_work_too(scene: Scene) -> None:
     ref = await spawn_on_a(scene)

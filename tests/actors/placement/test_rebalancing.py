@@ -74,6 +74,7 @@ async def test_actors_move_one_at_a_time_and_handle_each_message_once(scene: Sce
     assert (scene.failures, scene.letters) == ([], [])
 
 
+@pytest.mark.slow
 @simulated
 async def test_neither_a_default_actor_nor_a_temporary_child_moves(scene: Scene) -> None:
     home = await scene.start("a")
@@ -122,6 +123,7 @@ async def test_a_move_that_would_cancel_a_pipe_is_put_off(scene: Scene) -> None:
     await until(lambda: shares(scene) == [1, 1])
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_old_host_keeps_no_membership_and_no_subscription(scene: Scene) -> None:
     refs = await spawn_on_a(scene, 2, Member)
