@@ -6,6 +6,7 @@ result, so it looks only at the value and at its direct fields.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any
 
 from holon_actors.typed_values.responses import Response
@@ -17,11 +18,17 @@ _SCALARS = frozenset({int, float, str, bool, bytes, type(None)})
 _CONTAINERS = frozenset({list, tuple, dict, set})
 
 
+@lru_cache(1024)  # Looking up a missing attribute of a pydantic class takes microseconds.
+def _is_array_class(kind: Any) -> bool:
+    """Return whether the instances of a class are arrays or tables."""
+    return hasattr(kind, "__array__")
+
+
 def is_large(value: Any) -> bool:
     """Guess whether a value has very many items: itself, or in a field, as a page of results
     has.
     """
-    kind = type(value)
+    kind: Any = type(value)
     if kind in _SCALARS:
         return False
     if kind in _CONTAINERS:
@@ -32,7 +39,7 @@ def is_large(value: Any) -> bool:
         return is_large(value.value)
     else:
         fields = getattr(value, "__dict__", None)
-        if hasattr(kind, "__array__") and len(getattr(value, "shape", ())):  # an array or a table
+        if _is_array_class(kind) and len(getattr(value, "shape", ())):
             return bool(value.shape[0] > _ITEMS_MAX)
     if fields is None:
         return False

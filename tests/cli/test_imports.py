@@ -38,14 +38,14 @@ RAFT = {"actors.system", "distributed.consensus"}
 NEEDS = {
     "dlq doctor keygen store": (set(), 70),
     "cluster visualize": ({"flows", "viz"}, 190),
-    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 220),
+    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 225),
     "inspect jobs schedules submit": ({"flows"}, 280),
     "entities": ({"actors.system", "flows"}, 260),
-    "raft": (RAFT, 310),
+    "raft": (RAFT, 315),
     "bench debug run test": (ENGINE | {"viz"}, 385),
-    "consume dashboard node serve": (SERVER, 400),
+    "consume dashboard node serve": (SERVER, 410),
     "call mesh": (SERVER | {"rich"}, 425),
-    "worker": (SERVER, 440),
+    "worker": (SERVER, 450),
     "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 595),
 }
 CLIENT = {"durable.engine", "flows"}

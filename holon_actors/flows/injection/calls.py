@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 
 Keywords = dict[str, Any]
+_GENERATORS = (GeneratorType, AsyncGeneratorType)
 _CLOSED_EARLY = "%s returns a generator, which runs after its resources have closed; use yield"
 
 
@@ -162,6 +163,8 @@ class _Injector:
                 result = self._started(args, kwargs, may_stop=may_stop)
                 if reader is not None:
                     result = reader.read(self._body, result)
+                if type(result) not in _GENERATORS:
+                    return result
                 return self._checked(result, _of_call(needed))
         except UnsendableResult as unsendable:
             return unsendable.result
@@ -174,7 +177,7 @@ class _Injector:
 
     def _checked(self, result: Any, closing_count: int) -> Any:
         """Return a result. Warn if it is a generator, and resources close before it can be read."""
-        if closing_count and type(result) in (GeneratorType, AsyncGeneratorType):
+        if closing_count and type(result) in _GENERATORS:
             warn_once(_CLOSED_EARLY, self._flow)
         return result
 
@@ -191,8 +194,9 @@ class _Injector:
                 result = await self._function(*args, **kwargs, **resources)
                 if reader is not None:
                     result = await reader.read_async(self._body, result)
-                closing_count = _of_call(needed) if self._closes else 0
-                return self._checked(result, closing_count)
+                if type(result) not in _GENERATORS:
+                    return result
+                return self._checked(result, _of_call(needed))
         except UnsendableResult as unsendable:
             return unsendable.result
 
