@@ -76,10 +76,13 @@ class EarlyEncoder:
         functions: frozenset[str],
         encode: Callable[[Any], Any],
         is_large: Callable[[Any], bool],
+        clock: Callable[[], float],
     ) -> None:
         self.functions = functions
         self._encode = encode
         self._is_large = is_large
+        self._clock = clock
+        self.took_s = 0.0  # the time that `encode` has taken
         # Each result with its encoded form, by its id. A `race` or a `retry` may have several.
         self._encoded: dict[int, tuple[Any, Any]] = {}
         self._error: Exception | None = None
@@ -115,7 +118,9 @@ class EarlyEncoder:
         return result
 
     def _keep_encoded(self, result: Any) -> None:
+        started = self._clock()
         self._encoded[id(result)] = result, self._encode(fetched(result))
+        self.took_s += self._clock() - started
 
     def check(self, result: Any) -> None:
         """See `ResultReader`."""

@@ -299,6 +299,13 @@ def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
         _hand_over(state, execution, lease, task)
 
 
+def refund_time(engine: Engine, seconds: float) -> None:
+    """Take back the charge for a part of a run that its caller would otherwise have done itself,
+    such as encoding the result. That part must not send the next calls through the planner.
+    """
+    engine._engine_state.at_once_until -= 2 * seconds
+
+
 def _run_inline(state: EngineState, execution: Execution[Any]) -> None:
     try:
         result = perform(execution)

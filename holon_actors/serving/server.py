@@ -41,7 +41,7 @@ from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.outcomes import is_stop_request
 from holon_actors.runtime.result_reading import EarlyEncoder, RowCopier
 from holon_actors.runtime.streaming import submit_stream
-from holon_actors.runtime.submission import submit_now
+from holon_actors.runtime.submission import refund_time, submit_now
 from holon_actors.serving.call import (
     Answer,
     Call,
@@ -501,6 +501,8 @@ class FlowServer:
                 call.on_span(trace)
         if not execution.done():
             self._running[execution] = None
+        elif call._early_encoder is not None:
+            refund_time(self.engine, call._early_encoder.took_s)
         return execution
 
     def _submit_as_caller(
@@ -526,7 +528,7 @@ class FlowServer:
         # The engine may open something around each function, as it does for Django.
         function_calls = self.engine._workload.common_resources.function_calls()
         if last.close_resources or function_calls is not PLAIN_CALLS:
-            result_reader.set(_reader_for(call, last))
+            result_reader.set(_reader_for(call, last, self._clock))
         if not call.context:
             return self._submitted(call, served, put, timeout_s)
         with Context(call.context).active():
@@ -632,11 +634,11 @@ def converted_answer(convert: Callable[[Any], Any], result: Any) -> Answer:
     return Answer(Code.OK, convert(result))
 
 
-def _reader_for(call: Call, last: LastFunctions) -> ResultReader:
+def _reader_for(call: Call, last: LastFunctions, clock: Callable[[], float]) -> ResultReader:
     """Return what reads the result of a call before the resources of its last functions close."""
     if call._encode is None or not last.return_whole_result:
         return RowCopier(last.names)
-    call._early_encoder = EarlyEncoder(last.names, call._encode, is_large)
+    call._early_encoder = EarlyEncoder(last.names, call._encode, is_large, clock)
     return call._early_encoder
 
 

@@ -46,7 +46,7 @@ NEEDS = {
     "consume dashboard node serve": (SERVER, 410),
     "call mesh": (SERVER | {"rich"}, 425),
     "worker": (SERVER, 450),
-    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 595),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 605),
 }
 CLIENT = {"durable.engine", "flows"}
 
