@@ -23,7 +23,7 @@ from holon_actors.distributed.backends.capacity import (
     slots_with,
 )
 from holon_actors.distributed.backends.cluster import Capacity, Cluster, Labels
-from holon_actors.distributed.backends.cluster_worker import ClusterWorker, Resize
+from holon_actors.distributed.backends.cluster_worker import ClusterWorker, Disconnected, Resize
 from holon_actors.distributed.backends.submitter import Submitter
 from holon_actors.distributed.peer_link import Linked, NotLinked
 
@@ -110,7 +110,7 @@ class BackendActor(Actor):
         self._coordinator.tell(NotLinked(self._cluster.url, reason), self.ref)
         self._submitter.values.clear()
         for worker in self._workers.values():
-            worker.stop()
+            worker.tell(Disconnected())
         self._workers = {}
         self._slots = {}
 

@@ -29,6 +29,18 @@ from holon_actors.distributed.backends.submitter import Submitter
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling.worker import ANY_FLOW
 
+# A disconnected worker rejects batches for this long before it stops. Otherwise a batch that is on
+# its way there would count as having killed a worker, though it has never started.
+_LINGER_S = 0.1
+
+
+class Disconnected:
+    """The connection to the cluster is lost. The worker stops without waiting for its batches."""
+
+
+class _Stop:
+    """A timer message."""
+
 
 @dataclass(frozen=True, slots=True)
 class Resize:
@@ -82,6 +94,7 @@ class ClusterWorker(Actor):
         self._name = name
         self._labels = labels
         self._slots = slots
+        self._is_lingering = False
         self._running: dict[int, _InFlight] = {}  # The key is the lease.
         self._waiting: set[int] = set()  # The leases of batches that wait, and so use no slot.
 
@@ -105,9 +118,16 @@ class ClusterWorker(Actor):
                 if slots != self._slots:
                     self._slots = slots
                     self._offer()
+            case Disconnected():
+                self._slots = 0
+                self._offer()
+                self._is_lingering = True
+                self.schedule(_LINGER_S, _Stop())
+            case _Stop():
+                self.stop()
             case _:
                 self.unhandled(message)
-        if not self._slots and not self._running:
+        if not self._slots and not self._running and not self._is_lingering:
             self.stop()
 
     def _tell(self, message: Any) -> None:
