@@ -289,7 +289,7 @@ def test_a_host_that_gets_all_actors_is_found(monkeypatch):
 
 
 def test_a_stopped_child_that_stays_in_a_group_is_found(monkeypatch):
-    monkeypatch.setattr(ClusterGroups, "_actor_ended", do_nothing)
+    monkeypatch.setattr(ClusterGroups, "_leave", do_nothing)
     assert_reported("groups do not converge", "parent_stops")
 
 
