@@ -37,6 +37,7 @@ PACKAGES = {
 }
 PACKAGES_OF_OPTIONS = {
     "aiohttp": ("aiohttp",),
+    "bridge": ("celery",),
     "celery": ("celery", "redis"),
     "dbos": ("dbos",),
     "fastapi": ("fastapi",),

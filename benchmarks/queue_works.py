@@ -1,7 +1,7 @@
 """The part of the table that compares the durable engine with job queues."""
 
 from benchmarks.units import MICROSECONDS, MILLISECONDS, PERCENT, THOUSANDS_PER_S, Unit
-from benchmarks.work import OURS, Entrant, Relative, Work
+from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 PGQUEUER = "PgQueuer"
 PROCRASTINATE = "Procrastinate"
@@ -36,6 +36,20 @@ def _work(name: str, title: str, unit: Unit, sizes: dict[str, int], *targets: Re
 
 def _times(factor: float, *peers: str) -> Relative:
     return Relative(factor=factor, peers=peers)
+
+
+def _celery_work(
+    name: str, title: str, unit: Unit, size: int, *targets: Relative | Absolute
+) -> Work:
+    """The same Celery application on Holon's worker and on Celery's."""
+    ours = Entrant(system=OURS, worker="job_queue", size=size, options=("bridge", "postgres"))
+    return Work(
+        name=f"celery-{name}",
+        title=f"Celery tasks: {title}",
+        unit=unit,
+        entrants=(ours, _entrant(CELERY, size, "valkey")),
+        targets=targets,
+    )
 
 
 QUEUE_WORKS = (
@@ -144,4 +158,9 @@ QUEUE_WORKS = (
     ),
     _work("drain-1-sqlite-order", "drain of orders, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
     _work("drain-2-sqlite", "drain, two workers, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
+    _celery_work("submit", "calls of delay", THOUSANDS_PER_S, 800),
+    _celery_work("drain", "drain, empty tasks", THOUSANDS_PER_S, 1_500, _times(1, CELERY)),
+    _celery_work("drain-cpu", "CPU time to drain one", MICROSECONDS, 1_500),
+    _celery_work("drain-slow", "drain, tasks of 50 ms", THOUSANDS_PER_S, 600, _times(1, CELERY)),
+    _celery_work("chord", "a chord's callback", MILLISECONDS, 20, Absolute(bound=0.1)),
 )

@@ -27,6 +27,7 @@ BATCH = 1_000
 KEYS = 1_000
 WRITERS = 16
 ARRIVALS_PER_S = 20
+TASK_PROCESSES = 8
 
 
 def _pauses_s(count: int) -> list[float]:
@@ -121,16 +122,34 @@ def _fill_backlog(queue: JobQueue, jobs: int) -> None:
 def drain(workers: int, queue: JobQueue, jobs: int) -> float:
     """Jobs per second, from the first start until all are recorded as finished."""
     _fill_backlog(queue, jobs)
+    return _drain_rate(workers, queue, jobs)
+
+
+def drain_slow_tasks(queue: JobQueue, jobs: int) -> float:
+    """As `drain`, with Celery tasks that wait as if for another service."""
+    _one_by_one(queue.client.submit_slow, jobs)
+    return _drain_rate(TASK_PROCESSES, queue, jobs)
+
+
+def chord_delay(queue: JobQueue, chords: int) -> float:
+    """The median seconds from the last task of a chord to the start of its callback."""
+    queue.start_workers(TASK_PROCESSES)
+    queue.client.submit(0)
+    queue.wait_finished(1)
+    return float(median(queue.client.chord_delay_s() for _ in range(chords)))
+
+
+def _drain_rate(workers: int, queue: JobQueue, jobs: int) -> float:
     queue.start_workers(workers)
     queue.wait_finished(jobs)
     finished = monotonic()
     return jobs / (finished - min(queue.start_times().values()))
 
 
-def drain_cpu(queue: JobQueue, jobs: int) -> float:
-    """The CPU seconds of one worker and the database for each job, after the worker's start."""
+def drain_cpu(queue: JobQueue, jobs: int, workers: int = 1) -> float:
+    """The CPU seconds of the workers and the database for each job, after the first start."""
     _fill_backlog(queue, jobs)
-    queue.start_workers(1)
+    queue.start_workers(workers)
     queue.wait_started(1)
     before = cpu_s_below(psutil.Process())
     jobs_left = max(jobs - queue.count_started(), 1)
@@ -207,6 +226,11 @@ WORKS = {
     "queue-idle": _on_queue(idle, flows=300),
     "queue-new-process": _on_queue(new_process),
     "queue-notify": _on_queue(writers),
+    "celery-submit": _on_queue(submits),
+    "celery-drain": _on_queue(partial(drain, TASK_PROCESSES)),
+    "celery-drain-cpu": _on_queue(partial(drain_cpu, workers=TASK_PROCESSES)),
+    "celery-drain-slow": _on_queue(drain_slow_tasks),
+    "celery-chord": _on_queue(chord_delay),
 }
 
 if __name__ == "__main__":

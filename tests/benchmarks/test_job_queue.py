@@ -13,7 +13,13 @@ ON_SQLITE = (
     "queue-drain-2-sqlite",
     "queue-drain-1-sqlite-order",
 )
-ON_POSTGRES = ("queue-transaction", "queue-keys", "queue-new-process", "queue-notify")
+ON_POSTGRES = (
+    "queue-transaction",
+    "queue-keys",
+    "queue-new-process",
+    "queue-notify",
+    "celery-chord",
+)
 
 
 @pytest.mark.system

@@ -2,13 +2,35 @@
 
 import gc
 import sys
+import time
 
-from celery import Celery
+from celery import Celery, chord
 
 from benchmarks.workers.queue_apps import job
 
 app = Celery("bench", broker=job.URL, backend=f"{job.URL}/1")
 TASKS = {name: app.task(job.run_json, name=name) for name in job.NAMES}
+SLOW_TASK_S = 0.05
+CHORD_TASKS = 10
+
+
+def _run_slowly(number: int) -> int:
+    job.run_json(number)
+    time.sleep(SLOW_TASK_S)
+    return number
+
+
+def _now() -> float:
+    return time.monotonic()
+
+
+def _seconds_since_last(times: list[float]) -> float:
+    return time.monotonic() - max(times)
+
+
+run_slowly = app.task(_run_slowly)
+now = app.task(_now)
+seconds_since_last = app.task(_seconds_since_last)
 
 
 def install() -> None:
@@ -28,6 +50,13 @@ class Client:
 
     def execute(self, number: int) -> None:
         assert TASKS["job"].delay(job.json_of(number)).get() == number
+
+    def submit_slow(self, number: int) -> None:
+        run_slowly.delay(number)
+
+    def chord_delay_s(self) -> float:
+        """Run a chord, and return the time from its last task to its callback."""
+        return float(chord([now.s() for _ in range(CHORD_TASKS)])(seconds_since_last.s()).get())
 
     def has_finished(self, jobs: int) -> bool:
         return bool(app.backend.client.dbsize() >= jobs)

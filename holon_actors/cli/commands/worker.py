@@ -68,9 +68,9 @@ the newer one last.
 With --import, FILE is loaded first and needs no flows, and --reload also watches the current
 directory.
 
-With --celery, the store is by default that of `use_holon`. --concurrency is the number of processes
-for tasks, by default `worker_concurrency` or the number of CPU cores, and --drain-timeout is one
-day.
+With --celery, the store is by default that of `use_holon`. --concurrency is also the number of
+processes for tasks, and by default `worker_concurrency` or the number of CPU cores. The default of
+--drain-timeout is one day.
 
 JSON of `worker`: once it has started, `address`, `worker` (its name), `flows`. With a store, it
 adds `store`, `schedules` and `entities`, and with --processes their `pids`.

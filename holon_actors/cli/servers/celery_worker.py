@@ -22,8 +22,6 @@ if TYPE_CHECKING:
 # Celery waits for running tasks without a limit, and one without `acks_late` is lost if it is cut
 # short. So this replaces the default of `--drain-timeout`.
 CELERY_DRAIN_S = 86_400.0
-# The default number of concurrent steps, unless more tasks than that run at once.
-_STEPS = 16
 
 
 def store_of_app(app_path: str) -> str:
@@ -55,7 +53,7 @@ def load_with_tasks(
         file,
         flows=file.flows + flows_of(worker, list(dict.fromkeys(filter(None, queues)))),
         schedules=file.schedules + schedules_of(app),
-        concurrency=max(file.concurrency or _STEPS, worker.concurrency),
+        concurrency=worker.concurrency,
     )
 
 

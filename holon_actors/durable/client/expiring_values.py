@@ -45,13 +45,14 @@ class ExpiringValues:
         self._client = client
         self._run = run
 
-    def get(self, name: str, member: str | None = None) -> Entry:
-        """Read a value, or one of its members."""
-        key = _key_of(name)
-        if member is not None:
-            key += keys.text(member)
-        snapshot = self._read([keys.only(key)])
-        return _entry_of(key, snapshot.rows[0], snapshot.now)
+    def get(self, name: str) -> Entry:
+        """Read a value."""
+        (entry,) = self._entries([_key_of(name)])
+        return entry
+
+    def get_with_member(self, name: str, member: str) -> list[Entry]:
+        """Read a value and one of its members."""
+        return self._entries([_key_of(name), _key_of(name) + keys.text(member)])
 
     def get_with_jobs(self, prefix: str, job_ids: Sequence[str]) -> list[tuple[Entry, Head | None]]:
         """For each id, read the value named `prefix + id`, and the job with that id."""
@@ -92,6 +93,10 @@ class ExpiringValues:
         value = pack(data, entry.read_at, expires_at)
         return self._write(entry, value, list(puts.items()), deletes)
 
+    def create(self, name: str, data: Any, now: float, keep_s: float) -> bool:
+        """Write a new value without a read. Returns False, and writes nothing, if it exists."""
+        return self.replace(Entry(_key_of(name), now), data, keep_s)
+
     def put(self, name: str, data: Any, keep_s: float) -> None:
         """Write plain data, whatever the value has been."""
         while not self.replace(self.get(name), data, keep_s):
@@ -106,6 +111,11 @@ class ExpiringValues:
                 return
             if self._write(entry, None, [], [_expiry_key_of(entry), *member_keys]):
                 return
+
+    def _entries(self, row_keys: Sequence[bytes]) -> list[Entry]:
+        snapshot = self._read([keys.only(key) for key in row_keys])
+        rows_by_key = zip(row_keys, snapshot.rows, strict=True)
+        return [_entry_of(key, rows, snapshot.now) for key, rows in rows_by_key]
 
     def _read(self, ranges: Sequence[Range]) -> Snapshot:
         async def read_on_loop() -> Snapshot:

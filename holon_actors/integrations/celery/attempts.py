@@ -35,7 +35,7 @@ from holon_actors.integrations.celery.messages import (
 )
 from holon_actors.integrations.celery.task_flows import job_failure
 from holon_actors.integrations.celery.task_store import REVOKED, TERMINATED, TaskStore
-from holon_actors.util.user_errors import error_text
+from holon_actors.util.user_errors import add_note, error_text
 
 # A task with `acks_late` fails at this many crashes in a row, as it is likely to be their cause.
 _CRASHES_MAX = 5
@@ -75,7 +75,7 @@ def run_attempt(worker: Worker, attempt: Attempt) -> Outcome:
     if isinstance(error, Ignore):
         return Outcome(states.IGNORED)
     failure = job_failure(_text_of(error))
-    failure.add_note(returned.traceback)
+    add_note(failure, returned.traceback)
     raise failure
 
 

@@ -16,6 +16,7 @@ from celery.result import result_from_tuple
 from kombu.exceptions import EncodeError
 
 from holon_actors.durable.client.expiring_values import ExpiringValues
+from holon_actors.flows import now
 from holon_actors.integrations.celery.chords import Chord
 from holon_actors.integrations.celery.task_store import GROUP, STATE, TaskStore
 
@@ -60,8 +61,7 @@ class Backend(BaseBackend):
             return  # A task that is called directly has no id.
         meta = self._get_result_meta(result, state, traceback, request)
         payload = self._payload_of(meta | {"task_id": str(task_id)})
-        # As in Celery's backends, a late update does not replace a success.
-        self._write_state(task_id, state, payload, lambda stored: stored != states.SUCCESS)
+        self._write_state(f"{STATE}{task_id}", state, payload)
 
     def _payload_of(self, meta: Meta) -> Any:
         try:
@@ -74,16 +74,17 @@ class Backend(BaseBackend):
             failure = {"status": states.FAILURE, "result": self.prepare_exception(error)}
             return self.encode(meta | failure)
 
-    def _write_state(
-        self, task_id: Any, state: str, payload: Any, may_replace: Callable[[str], bool]
-    ) -> None:
+    def _write_state(self, name: str, state: str, payload: Any) -> None:
         values = self._values
+        data = [state, payload]
+        # For most tasks, the success is the first state that is stored.
+        if state == states.SUCCESS and values.create(name, data, now().timestamp(), self._keep_s):
+            return
         while True:
-            entry = values.get(f"{STATE}{task_id}")
+            entry = values.get(name)
             stored_state, _ = entry.data or (states.PENDING, None)
-            if not may_replace(stored_state):
-                return
-            if values.replace(entry, [state, payload], self._keep_s):
+            # As in Celery's backends, a late update does not replace a success.
+            if stored_state == states.SUCCESS or values.replace(entry, data, self._keep_s):
                 return
 
     def reset_if_finished(self, task_id: str) -> None:

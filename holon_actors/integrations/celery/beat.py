@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-from celery import schedules
+from celery import Signature, schedules
 from celery.beat import BeatLazyFunc
 
 from holon_actors.durable import Schedule
@@ -16,6 +17,8 @@ from holon_actors.flows import current_call, flow
 from holon_actors.integrations.celery.application import DEFAULT_SCHEDULER
 from holon_actors.integrations.celery.task_store import TaskStore
 
+# This is above all priorities of Celery, so that no backlog delays the publishing.
+_PRIORITY = 256
 _OWN_BEAT = 'set beat_scheduler = "celery.beat:Scheduler", and run `celery beat` for all entries'
 
 
@@ -40,7 +43,7 @@ def _schedule_of(app: Any, name: str, entry: Mapping[str, Any]) -> Schedule:
         raise ConfigError('it needs the keys "task" and "schedule"')
     times = schedules.maybe_schedule(entry["schedule"], app=app)
     is_cron = type(times) is schedules.crontab
-    if not (is_cron or type(times) is schedules.schedule) or times.nowfun:
+    if type(times) not in (schedules.crontab, schedules.schedule) or times.nowfun:
         raise ConfigError(f"Holon runs only intervals and crontabs without nowfun: {_OWN_BEAT}")
 
     def publish(due: datetime) -> None:
@@ -49,8 +52,11 @@ def _schedule_of(app: Any, name: str, entry: Mapping[str, Any]) -> Schedule:
 
     publishing = flow(publish, name=f"celery.beat.{name}", isolation="thread")
     if is_cron:
-        return Schedule(publishing, _cron_of(times), tz=_zone_of(app), name=name)
-    return Schedule(publishing, every=times.run_every, name=name)
+        schedule = Schedule(publishing, _cron_of(times), tz=_zone_of(app), name=name)
+    else:
+        schedule = Schedule(publishing, every=times.run_every, name=name)
+    schedule._options = replace(schedule._options, priority=_PRIORITY)
+    return schedule
 
 
 def _cron_of(crontab: Any) -> str:
@@ -80,7 +86,7 @@ def _publish(app: Any, entry: Mapping[str, Any]) -> None:
     args = [_evaluated(value) for value in entry.get("args") or ()]
     kwargs = {name: _evaluated(value) for name, value in (entry.get("kwargs") or {}).items()}
     options = {"task_id": task_id} | (entry.get("options") or {})
-    app.signature(entry["task"], args, kwargs).apply_async(**options)
+    Signature(entry["task"], args, kwargs, app=app).apply_async(**options)
 
 
 def _evaluated(argument: Any) -> Any:

@@ -8,6 +8,8 @@ together, so a task that runs again after a crash counts only once.
 from __future__ import annotations
 
 import logging
+import random
+import time
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -19,6 +21,7 @@ from holon_actors.integrations.celery.task_store import CHORD, TaskStore
 
 # The values of a chord that never finishes are deleted after this time.
 _KEEP_S = 90 * 86_400.0
+_BACKOFF_MAX_S = 0.01
 
 _log = logging.getLogger("holon_actors.celery")
 
@@ -95,15 +98,16 @@ class Chord:
         task_id = str(request.id)
         payload = self._backend.encode([self._backend.encode_result(result, state)])
         while True:
-            entry = self._values.get(self._name)
+            entry, member = self._values.get_with_member(self._name, task_id)
             counts = _Counts(*entry.data or ())
-            member = self._values.get(self._name, task_id)
             if member.data is not None:
                 return counts
             counts = counts._replace(finished=counts.finished + 1, last_task_id=task_id)
             part = _Part(request.group_index or 0, counts.finished, task_id, state, payload)
             if self._values.replace(entry, counts, _KEEP_S, (member, part)):
                 return counts
+            # Another task was first. Without a delay, all others would collide again.
+            time.sleep(random.uniform(0, _BACKOFF_MAX_S))  # noqa: S311
 
     def _results_of(self, parts: list[_Part], counts: _Counts) -> list[Any]:
         """Return the argument of the callback. Raises `ChordError` if a task has failed."""

@@ -22,6 +22,7 @@ _ATTEMPTS_PER_JOB = 100
 class TaskMessage:
     """A published call of a task."""
 
+    format: int
     id: str
     task: str
     queue: str
@@ -31,7 +32,6 @@ class TaskMessage:
     eta: datetime | None
     priority: int  # A larger one runs first.
     envelope: str = field(repr=False)  # The whole message, as the JSON that kombu stores in Redis.
-    format: int
 
     @property
     def flow_name(self) -> str:

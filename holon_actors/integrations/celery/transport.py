@@ -130,7 +130,7 @@ class Channel(virtual.Channel):
             raise OperationalError(str(error)) from error
 
     def _has_queue(self, queue: str, **_: Any) -> NoReturn:
-        raise ConfigError("Holon's queues cannot be inspected here: use `holon jobs list`")
+        raise ConfigError("Holon's queues cannot be inspected here: use `holon jobs count`")
 
     def _purge(self, queue: str) -> NoReturn:
         raise ConfigError("Holon's queues cannot be purged here: use `holon jobs cancel`")

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import math
-import os
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from celery import signals
+from celery import Task, signals
 from celery.utils.time import rate
 
 from holon_actors import flows, needs
@@ -18,8 +17,7 @@ from holon_actors.integrations.celery.lifecycle import Worker, WorkerSettings
 from holon_actors.integrations.celery.messages import Attempt, Interruption, Outcome, flow_name
 from holon_actors.integrations.celery.task_flows import AnyFlow, task_flow
 from holon_actors.util.cgroups import available_cores
-
-IS_POSIX = os.name == "posix"
+from holon_actors.util.posix import IS_POSIX
 
 _GREEN_POOLS = ("gevent", "eventlet")
 # What to use in place of each setting of Celery's worker that has no effect.
@@ -36,7 +34,7 @@ _REPLACED_SIGNALS = {
     "heartbeat_sent": "use --health",
     "worker_shutting_down": "use worker_shutdown",
     "worker_before_create_process": "use worker_process_init",
-    "task_unknown": "such a task stays queued, as `holon jobs list` shows",
+    "task_unknown": "such a task stays queued, as `holon jobs` shows",
     "task_rejected": "the job of such a message fails",
 }
 
@@ -113,6 +111,9 @@ def warnings_of(worker: Worker) -> Iterator[str]:
     for name, advice in _REPLACED_SIGNALS.items():
         if getattr(signals, name).receivers:
             yield f"Celery's signal {name} is not sent: {advice}"
+    for task in app.tasks.values():
+        if task.Strategy != Task.Strategy:
+            yield f"the Strategy of the task {task.name} is not used: keep it on Celery's worker"
     if any(app.steps.values()):
         yield "Celery's bootsteps do not run: use the signals worker_init and worker_shutdown"
     if app.conf.worker_pool in _GREEN_POOLS:

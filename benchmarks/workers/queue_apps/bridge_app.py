@@ -1,0 +1,31 @@
+"""The application of `celery_app.py` with `use_holon`, on `holon worker --celery`."""
+
+import sys
+
+from benchmarks.workers.queue_apps import celery_app, job
+from holon_actors import blocking
+from holon_actors.integrations.celery import use_holon
+
+app = celery_app.app
+use_holon(app, store=job.URL)
+
+
+def install() -> None:
+    with blocking.DurableEngine(job.URL) as engine:
+        engine.jobs(1)
+
+
+def worker_commands(processes: int) -> list[list[str]]:
+    options = ("--celery", f"{__name__}:app", "--concurrency", str(processes))
+    return [[sys.executable, "-m", "holon_actors", "worker", *options]]
+
+
+class Client(celery_app.Client):
+    def __init__(self) -> None:
+        self._engine = blocking.DurableEngine(job.URL)
+
+    def has_finished(self, jobs: int) -> bool:
+        return not any(self._engine.jobs(1, status=status) for status in ("queued", "running"))
+
+    def close(self) -> None:
+        self._engine.shutdown()
