@@ -39,7 +39,7 @@ from holon_actors.util.user_errors import add_note, error_text
 
 # A task with `acks_late` fails at this many crashes in a row, as it is likely to be their cause.
 _CRASHES_MAX = 5
-_START_BACKOFF = timedelta(seconds=10)
+_START_BACKOFF = timedelta(seconds=5)
 
 _log = logging.getLogger("holon_actors.celery")
 

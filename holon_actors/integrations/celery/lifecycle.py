@@ -43,7 +43,10 @@ class Worker:
         self.pool_cls = "prefork" if settings.has_processes else "threads"
 
         store = TaskStore.of(self.app)
-        self.app.loader.init_worker()  # This sets up Django, and imports the tasks.
+        # This sets up Django, and imports the tasks. The loader's `init_worker` makes the same two
+        # calls, but would not repeat them after a failure.
+        self.app.loader.import_default_modules()
+        self.app.loader.on_worker_init()
         # The name of the store that the application would use, if that is not the worker's.
         self.other_store = store.use_in_worker(settings.store_address)
         setup_worker_optimizations(self.app, self.hostname)

@@ -189,13 +189,18 @@ def _message_of(app: Any, queue: str, envelope: dict[str, Any]) -> TaskMessage:
         id=str(headers["id"]),
         task=headers["task"],
         queue=str.__str__(queue),  # This gives the value of a member of an enum.
-        args=str(headers.get("argsrepr", "")),
-        kwargs=str(headers.get("kwargsrepr", "")),
+        args=_storable(headers.get("argsrepr", "")),
+        kwargs=_storable(headers.get("kwargsrepr", "")),
         eta=eta,
         priority=-priority if _has_replaced_redis(app.conf) else priority,
         envelope=json.dumps(envelope),
         format=FORMAT,
     )
+
+
+def _storable(text: object) -> str:
+    """Escape lone surrogates, which the name of a file may have."""
+    return str(text).encode(errors="backslashreplace").decode()
 
 
 def _has_replaced_redis(settings: Any) -> bool:

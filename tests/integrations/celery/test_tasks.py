@@ -36,6 +36,10 @@ def test_a_task_gets_its_headers_in_a_process_that_has_had_the_signals(shop):
     assert seen["signals"] == ["worker_init", "worker_process_init"]
 
 
+def test_text_that_is_not_utf_8_stays_as_it_is(shop):
+    assert shop.task("echo", "caf\udce9\0").delay().get(WAIT_S) == "caf\udce9\0"
+
+
 def test_a_finished_id_runs_again(shop):
     for value in ("first", "second"):
         assert shop.task("echo", value).apply_async(task_id="again").get(WAIT_S) == value

@@ -75,6 +75,17 @@ def test_threads_run_a_backlog_by_priority_and_idle_settings_are_reported(shop):
     assert "worker_send_task_events has no effect" in shop.log.read_text()
 
 
+def test_a_task_waits_while_no_new_process_can_import_the_application(shop, tmp_path):
+    shop.start_worker()
+    hanging = shop.start_hanging()
+    (tmp_path / "broken").touch()
+    hanging.revoke(terminate=True)
+    result = shop.task("echo", 1).delay()
+    wait_until(lambda: f"{result.id}] waits for a process" in shop.log.read_text())
+    (tmp_path / "broken").unlink()
+    assert result.get(WAIT_S) == 1
+
+
 @pytest.mark.parametrize(
     ("command", "error"),
     [

@@ -13,6 +13,9 @@ from celery.exceptions import Reject, SoftTimeLimitExceeded
 from holon_actors import flow
 from shop.celery import app
 
+if Path(os.environ["SHOP_NOTES"]).with_name("broken").exists():
+    raise ImportError("the deploy is incomplete")
+
 received_signals = []
 
 
