@@ -102,7 +102,7 @@ class ResultNotJson(HolonError, TypeError):
 
 @wire_named("holon.Rejected")
 class Rejected(HolonError):
-    """A flow rejects a call, for a reason that is meant for the caller: HTTP 422, gRPC
+    """Raise it in a flow to refuse a call and tell the caller why: HTTP 422, gRPC
     `INVALID_ARGUMENT`. Also the base class of the other rejections.
 
     The message reaches the caller. A rejection is retried only by a `retry_on` that names it.
@@ -116,6 +116,17 @@ class Rejected(HolonError):
     same class, or the nearest built-in one if they do not know your subclass. Its status, and up to
     8,000 characters of headers, also count if `authenticate`, an entity, a job or another node
     raises it.
+
+    Example:
+        from holon_actors import Rejected, flow
+
+        @flow
+        def withdraw(amount: int) -> int:
+            if amount > 100:
+                raise Rejected("the limit is 100")
+            return amount
+
+        assert str(withdraw.result()(500).error) == "the limit is 100"
     """
 
     def __init__(

@@ -119,7 +119,7 @@ def unix_time() -> float:
 
 
 def current_clock() -> FlowClock:
-    """Return the clock of the current context."""
+    """Return the clock that sync flows use: the system's, unless `using_clock` has replaced it."""
     return ambient_clock.get()
 
 

@@ -70,7 +70,14 @@ context_variable: ContextVar[Context] = ContextVar("holon_context", default=Cont
 
 
 def context(**values: Any) -> Context:
-    """Return a context with `values`."""
+    """Create a `Context`: named values that flows can read without taking them as parameters.
+
+    Example:
+        from holon_actors import flows
+
+        with flows.context(language="de").active():
+            assert flows.current_context()["language"] == "de"
+    """
     return Context(values)
 
 

@@ -128,6 +128,16 @@ def flow(fn: Any = None, **options: Any) -> Any:
 
     A flow is a value and not a method: in a class body it does not bind `self`.
 
+    Example:
+        from holon_actors import flow
+
+        @flow(retries=2)
+        def words(title: str) -> list[str]:
+            return title.split()
+
+        assert words("green tea") == ["green", "tea"]
+        assert (words | len)("green tea") == 2
+
     Args:
         fn: any callable. For a flow, the result is a copy with the given options changed.
         name: the flow's name; by default that of the function.

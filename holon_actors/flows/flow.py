@@ -71,7 +71,7 @@ if TYPE_CHECKING:
 
 
 class Flow(fluent.Fluent, Generic[In, Out]):
-    """A function from `In` to `Out` that composes with `|` and the combinators.
+    """A typed function that you can call, and compose with `|` and the combinators.
 
     Flows are created by `flow(...)` and by the combinators, not by this constructor.
 
@@ -80,6 +80,40 @@ class Flow(fluent.Fluent, Generic[In, Out]):
 
         lengths = flow(str.split) | flows.map(len)
         assert lengths("green tea") == [5, 3]
+
+    **Iterators and files as input.** Each attempt, branch, predicate and `tap` is a *reader*, and
+    gets all of such an input:
+
+    - Holon finds iterators and files in containers, dataclasses, models and objects without
+      methods. It also finds them in a wrapper whose `__iter__` or `read` only passes them on.
+    - Readers share everything else, as in plain Python. That includes closures, objects such as a
+      parser or a progress bar, and `itertools.count`, `itertools.cycle` and `itertools.repeat`.
+    - Holon does not search where a hint such as `list[Order]` rules an iterator out. If you pass
+      the same table many times, then after some million values it searches only what you append.
+    - The last 10,000 items can be replayed, within 32 MiB. An item that is not plain data, a
+      record, an array or a table counts as 64 KiB, so 512 such items can be replayed.
+    - A cursor cannot be replayed after a call such as `fetchall()`. An item cannot be replayed once
+      an iterator or a file in it may have been read.
+    - If a `tap` or a predicate seeks backwards in a file, the next stage starts there.
+    - A file that has been written up to its end is not rewound. A branch appends to it until the
+      branch seeks.
+    - If a reader closes an iterator, or a branch closes a file, Holon delays the closing until no
+      other reader needs it.
+    - On Linux, a branch has its own descriptor of a file until it ends, and can pass it to a
+      subprocess. Branches share the descriptor of a compressed file.
+    - If a branch changes a dict or an object that holds a file, the caller sees the change. If two
+      threads change the same entry, you get `FlowInputError`, so pass the file beside that object.
+
+    **Generators as results.** `retry` and the other handlers cover errors until the first item. An
+    error that comes too late to be handled has a note that says so.
+
+    - If a plain function returns a generator, a handler around it makes the first item during the
+      call. It cannot do so if the function is sync and the generator is async.
+    - If `map`, `parallel` or `split` returns generators, `timeout` and `shield` cover each of them,
+      but their errors are not handled.
+    - Nothing covers a generator in a container that your own function builds, or a lazy iterator
+      such as Python's built-in map.
+    - `tap` and predicates reject a generator function.
     """
 
     body: Body
@@ -154,6 +188,9 @@ class Flow(fluent.Fluent, Generic[In, Out]):
 
         If the first stage has several parameters, a list or tuple is passed as its positional
         arguments and a dict as its keyword arguments. `Args` binds as a Python call does.
+
+        `*args` counts as several parameters. A built-in function that requires at most one
+        argument, such as `sum` or `str.split`, counts as having one parameter.
 
         Raises:
             FlowInputError: the input does not match the parameters.

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 @wire_named("holon_actors.flows.graph.FlowNode")
 @dataclass(frozen=True, slots=True)
 class FlowNode:
-    """A flow within a composition."""
+    """One function or combinator in a `FlowGraph`."""
 
     id: str
     name: str
@@ -39,7 +39,8 @@ class FlowNode:
 @wire_named("holon_actors.flows.graph.FlowEdge")
 @dataclass(frozen=True, slots=True)
 class FlowEdge:
-    """A step from `source` to `target`, the ids of two parts of the same composition.
+    """An arrow in a `FlowGraph`. `source` and `target` are the ids of two parts of the same
+    composition.
 
     Each part may itself be a composition. Parts without edges between them run concurrently, or as
     the kind of their parent implies.

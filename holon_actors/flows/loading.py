@@ -191,6 +191,14 @@ def load_flows(where: str) -> dict[str, Flow[Any, Any]]:
     """Return all flows of a file or module by name, in order, or only one if `where` contains its
     name.
 
+    Flows that the file only imports are left out. A worker with a store still runs their jobs, and
+    opens their resources at first use. If different imported flows share a name, it runs none of
+    them.
+
+    On such a worker, a variant such as `render_alone = render.with_meta(isolation="process")` runs
+    with its own settings, and its jobs have the name of the variable. Define the variant in the
+    module of its function, or give it a `name=`.
+
     Raises:
         FlowLoadError: the file cannot be loaded or has no flows; the subclass gives the reason.
     """

@@ -230,7 +230,24 @@ def resource(
     function: Callable[..., T], *, scope: Scope = "engine", autouse: bool = False
 ) -> Resource[T]: ...
 def resource(function: Any = None, *, scope: Scope = "engine", autouse: bool = False) -> Any:
-    """Declare a resource. Works as a decorator, with or without options.
+    """Declare a value that Holon opens, passes to the flows that need it, and closes. Works as a
+    decorator, with or without options.
+
+    Example:
+        import sqlite3
+        from contextlib import closing
+        from holon_actors import flow, needs, resource
+
+        @resource(scope="call")
+        def database():
+            with closing(sqlite3.connect(":memory:")) as connection:
+                yield connection
+
+        @flow
+        def answer(connection: sqlite3.Connection = needs(database)) -> int:
+            return connection.execute("SELECT 42").fetchone()[0]
+
+        assert answer() == 42
 
     Args:
         function: a function that returns the resource, or a generator that yields it once and then
@@ -243,6 +260,18 @@ def resource(function: Any = None, *, scope: Scope = "engine", autouse: bool = F
     Raises:
         ConfigError: the scope is unknown, a parameter has no default, or the resource needs one
             that does not last as long.
+
+    - A sync resource with engine scope is opened in a thread of its own.
+    - Servers and workers open the resources of a durable function's steps at startup, if the
+      function refers to those steps by plain names and starts no child jobs. Other steps open their
+      resources at first use.
+    - A run that callers share, under `memoize`, `batch` or `debounce`, gets its own instances with
+      call scope.
+    - HTTP and gRPC encode a result before the resources with call scope close. In a worker process,
+      or within `map`, `parallel`, `batch` or `memoize`, only database rows are read that early.
+    - A cancellation or timeout waits up to 5 seconds for an async resource with call scope to
+      close. It does not stop a worker process while other callers wait for the same batch.
+    - If a resource calls `sys.exit()`, the caller gets `ResourceError`.
     """
     if function is None:
         return lambda decorated: Resource(decorated, scope, autouse=autouse)
@@ -276,8 +305,8 @@ CLASS_RESOURCES: dict[tuple[str, str], Resource[Any]] = {}
 
 
 def needs(needed: Resource[T] | type[T], /) -> T:
-    """Return the default for a parameter that receives a resource: `model: Model = needs(model)`.
-    It can also stand in the hint: `model: Annotated[Model, needs(model)]`.
+    """Declare that a parameter receives a resource: `model: Model = needs(model)`. It can also
+    stand in the hint: `model: Annotated[Model, needs(model)]`.
 
     Such a parameter is not an input of the flow. It is in no schema, and no remote caller can set
     it. `needs(DurableEngine)` receives the engine of the running job, or of a server with a store.

@@ -163,7 +163,9 @@ class CallInfo:
 
 
 def current_call() -> CallInfo:
-    """Return what is known about the running call. It works in any stage and isolation."""
+    """Return the `CallInfo` of the running flow: its caller, headers, attempt and job. It works in
+    any stage and isolation.
+    """
     step = current_step.get()
     origin = current_origin.get()
     caller = current_caller.get()
@@ -240,7 +242,7 @@ def _random_key() -> str:
 
 @contextmanager
 def as_caller(identity: str) -> Iterator[None]:
-    """Make the calls within a `with` block in the name of `identity`."""
+    """Set `current_call().caller` to `identity` within a `with` block, for tests and scripts."""
     require("as_caller(identity)", identity, _is_name(identity), "a name")
     token = current_caller.set(identity)
     try:

@@ -161,7 +161,9 @@ async def record(name: str, function: Callable[[], Awaitable[R]], *, key: Any = 
 @overload
 async def record(name: str, function: Callable[[], R], *, key: Any = None) -> R: ...
 async def record(name: str, function: Callable[[], Any], *, key: Any = None) -> Any:
-    """Run a closure as a step, in the engine's process. Outside a durable function, only call it.
+    """Run `function` as a named step of a durable job, so that a replay returns its recorded
+    result. It may be a closure, and runs in the engine's process. Outside a durable function, it
+    is called without being recorded.
 
     Args:
         name: the step's name. A replay matches by `name`, `key` and the number among such calls.

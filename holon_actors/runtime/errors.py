@@ -104,6 +104,9 @@ class FlowExited(EngineError):
 
     `code` is the exit code as given to `sys.exit()`, else None. `__cause__` is the original
     exception.
+
+    The engine cannot catch `sys.exit()` in a task that the flow starts itself, as with
+    `asyncio.gather`. There it stops the event loop, so use `flows.parallel` or another isolation.
     """
 
     def __init__(self, flow: str, error: BaseException) -> None:
@@ -140,7 +143,7 @@ class WorkerStartError(EngineError, RuntimeError):
 
 @wire_named("holon_actors.runtime.errors.ExecutorCrashed")
 class ExecutorCrashed(EngineError, RuntimeError):
-    """The executor actor failed or was killed while it ran the flow. It has been replaced."""
+    """The engine's internal actor that ran the flow failed or was killed. It has been replaced."""
 
     def __init__(self, flow: str, executor: str, reason: str) -> None:
         super().__init__(f"executor {executor} stopped while running flow {flow!r}: {reason}")

@@ -133,10 +133,18 @@ async def without_slot(waiting: Awaitable[T]) -> T:
 
 
 class Execution(asyncio.Future[T]):
-    """A flow that an engine runs, and its outcome. Created by `Engine.submit`.
+    """One run of a flow on an engine, which you can await or cancel. Created by `Engine.submit`.
 
     `await execution` returns the flow's result or raises its error, `ExecutionTimeout`, or
     `CancelledError` if the execution was cancelled.
+
+    Example:
+        from holon_actors import Engine, flow
+
+        async with Engine() as engine:
+            execution = engine.submit(flow(str.upper), "tea")
+            assert await execution == "TEA"
+            assert execution.status == "succeeded"
     """
 
     __slots__ = (

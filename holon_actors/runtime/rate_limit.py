@@ -20,8 +20,8 @@ _ALMOST_ONE = 1 - 1e-4
 @wire_named("holon_actors.runtime.limits.RateLimit")
 @dataclass(frozen=True)
 class RateLimit:
-    """At most `max_requests` starts per `interval` on average, and at most `burst` starts
-    in a burst.
+    """Limits how often an engine starts flows, as `Engine(rate_limit=...)`. It allows
+    `max_requests` starts per `interval` on average, and at most `burst` starts at once.
 
     `burst` defaults to `max_requests`. Raises `ConfigError` if a value is out of range.
     """

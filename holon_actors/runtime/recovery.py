@@ -73,7 +73,8 @@ class RetryBudget:
 @wire_named("holon_actors.runtime.recovery.ErrorRecovery")
 @dataclass(frozen=True)
 class ErrorRecovery:
-    """Retries failed executions, each at most `max_retries` times.
+    """The settings with which an engine retries failed flows, each at most `max_retries` times.
+    Pass them as `Engine(error_recovery=...)`.
 
     - `delay`: the time before the first retry. With `backoff` "exponential" the delay doubles
       each time, with "linear" it grows by `delay`, and with "constant" it stays the same;

@@ -22,7 +22,8 @@ from holon_actors.util.wire_names import wire_named
 @wire_named("holon_actors.runtime.resources.ResourceLimits")
 @dataclass(frozen=True, kw_only=True)
 class ResourceLimits:
-    """Limits of one engine. None means no limit. Raises `ConfigError` if a value is out of range.
+    """Limits on the memory and CPU of an engine, for `Engine(resource_limits=...)`. None means no
+    limit. Raises `ConfigError` if a value is out of range.
 
     - `cpu`: the share of the CPUs available to this process, more than 0 and at most 1.
     - `memory`: bytes, or a string such as "512MB".

@@ -26,7 +26,7 @@ class Counters:
 @wire_named("holon_actors.runtime.stats.LeaseInfo")
 @dataclass(frozen=True, slots=True)
 class LeaseInfo:
-    """An occupied slot."""
+    """Describes the execution that occupies one of an engine's slots, in `EngineStats`."""
 
     number: int
     execution: str | None  # id of the current execution, or None between two executions

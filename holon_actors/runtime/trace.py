@@ -41,7 +41,7 @@ _STRIDE = 0x9E3779B97F4A7C15
 @wire_named("holon_actors.runtime.trace.Span")
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A single run of one node of a flow."""
+    """The timing and outcome of one function or combinator, in the `Trace` of an execution."""
 
     id: int  # unique within its trace
     parent: int | None  # the id of the enclosing span
@@ -55,7 +55,9 @@ class Span:
 
 
 class Trace:
-    """The spans of one execution, in the order in which they finished."""
+    """The timings that `Engine.submit(..., trace=True)` records: a `Span` for each function and
+    combinator, in the order in which they finished.
+    """
 
     __slots__ = ("_above", "_open", "_seed", "_spans", "flow", "submitted_ns")
 

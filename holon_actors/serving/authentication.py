@@ -29,7 +29,8 @@ _log = logging.getLogger("holon_actors")
 
 
 class Credentials:
-    """What a client has presented. The `authenticate` function of a server receives it.
+    """The token, headers and certificate with which a client proves who it is. The `authenticate`
+    function of a server receives it.
 
     - `token`: the bearer token, or None.
     - `headers`: the HTTP headers or the gRPC metadata, by their names in any case.

@@ -132,7 +132,7 @@ class ServedFlow:
 
 
 class Catalog:
-    """Flows by name. A name may have several versions."""
+    """The flows that a server offers, by name. A name may have several versions."""
 
     def __init__(self, flows: Flows = ()) -> None:
         self._flows: dict[str, dict[str | None, ServedFlow]] = {}

@@ -20,7 +20,7 @@ _LARGE_BYTES = 10_000  # a response of this size or more counts as large
 @wire_named("holon_actors.serving.idempotency.Record")
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The record of an idempotency key.
+    """What an `IdempotencyStore` knows about one key: the call, its state and its response.
 
     `fingerprint` is a digest of the flow and its input. `answer` is the encoded response to the
     first call. The state "lost" means that the server that ran the call has died.
@@ -32,8 +32,25 @@ class Record:
 
 
 class IdempotencyStore(Protocol):
-    """Stores the records of idempotency keys. Every method is atomic, and its effect is visible to
-    all servers that share the store. Times are in seconds.
+    """The interface of a store that remembers responses by idempotency key, so that a repeated call
+    does not run again. Every method is atomic, and its effect is visible to all servers that share
+    the store. Times are in seconds.
+
+    With any store, servers follow these rules:
+
+    - A key identifies the request as the client sent it. A retry at `/pay` gets the first response
+      even after a deploy has raised the flow's version. `/pay@1` and `/pay@2` are different
+      requests.
+    - For gRPC, jobs and entities, a field that is set to its default counts as left out.
+    - A GET whose key belongs to another request runs without the key, because clients keep their
+      headers when they follow a redirect.
+    - Quotes around a key are not part of it. For a job or an `--idempotency-store`, a quote at only
+      one end is removed too, with a warning.
+    - A call releases its key if it ends before any function or predicate has run. It may have
+      waited in the queue, for a `max_concurrency`, for a rate, or for a batch to fill. The
+      exception is a wait inside a flow that `memoize`, `debounce` or `batch` wraps.
+    - A server waits at most 30 seconds for the store. After the drain timeout of a shutdown, it
+      waits one second.
     """
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:

@@ -98,9 +98,22 @@ _log = logging.getLogger("holon_actors")
 
 
 class FlowServer:
-    """Runs the flows of a catalog on an engine, for remote callers.
+    """The part of a server that all protocols share: it runs a `Call` on an engine, and returns an
+    `Answer`. Use it to add a protocol of your own.
 
     Invariant: after `drain` is called, only calls made by flows in flight can start.
+
+    Example:
+        import random
+        import time
+        from holon_actors import Engine
+        from holon_actors.serving import Call, Catalog, FlowServer
+
+        async with Engine() as engine:
+            catalog = Catalog({"upper": str.upper})
+            server = FlowServer(catalog, engine, clock=time.monotonic, rng=random.Random())
+            answer = await server.answer(Call(flow="upper", input="tea"))
+            assert answer.value == "TEA"
     """
 
     def __init__(

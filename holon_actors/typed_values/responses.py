@@ -97,6 +97,16 @@ class Response(Generic[T_co]):
     `Connection`, `Set-Cookie`, `X-Trace-Id` and `Access-Control-*`.
 
     Non-ASCII values of headers are sent as UTF-8.
+
+    Example:
+        from holon_actors import flow
+        from holon_actors.integrations.http import Response
+
+        @flow(http="POST /notes")
+        def add_note(text: str) -> Response[str]:
+            return Response(text, status=201, headers={"Location": "/notes/1"})
+
+        assert add_note("buy tea").status == 201
     """
 
     __slots__ = ("cookies", "headers", "status", "value")

@@ -226,6 +226,11 @@ class JobApi:
         Its result is available for an hour after it finishes, see `SchedulingSettings.keep`.
         Submitting again with the same `id` returns the same job.
 
+        Plain data, such as a dict, is validated here and again on the worker. A composition can
+        have up to 10,000 stages, nested up to 64 levels deep. The exception classes in its
+        `retry_on` must be defined or imported on the worker. `result()` around the whole
+        composition also returns `Err` for an input that the type hints reject.
+
         Raises:
             KeyReused: the id belongs to a job that is known to have another flow or input.
         """

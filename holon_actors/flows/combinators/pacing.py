@@ -176,7 +176,9 @@ def debounce(f: Callable[..., Any], seconds: Duration) -> Any:
 
 
 class TurnStore(Protocol):
-    """Counts starts for all replicas, such as `RedisStore`."""
+    """The interface of a rate limit that several programs share through `rate_limit(store=...)`.
+    `RedisStore` implements it.
+    """
 
     async def take_turn(self, name: str, distance: float, burst: float) -> float:
         """Take a turn, or return the seconds to wait before one is free. Turns are `distance`

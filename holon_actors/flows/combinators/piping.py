@@ -257,6 +257,12 @@ def pipe(*flows: Any) -> Any:
     name of its own, so `(f | g) | h` and `f | (g | h)` have the same structure. Without arguments
     the result is `identity`.
 
+    Example:
+        from holon_actors import flows
+
+        count_words = flows.pipe(str.split, len)
+        assert count_words("green tea") == 2
+
     Raises:
         NotAFlow: an argument is not callable.
     """

@@ -100,6 +100,8 @@ def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
     - Undeclared keys of a `TypedDict`. An engine and `holon run` keep these keys and pass them to
       your flow. HTTP servers, gRPC servers and consumers drop them.
 
+    Hints are read through decorators, `partial` objects, callable objects and `type` aliases.
+
     Raises:
         FlowInputError: the value is invalid; the message names the flow, the parameter and the
             reason.

@@ -36,7 +36,7 @@ class NotTheOldest(HolonError, ValueError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadLetter:
-    """A dead-lettered message, with the reason."""
+    """A message that a consumer has given up on, with the error that it caused."""
 
     id: str
     time: float  # when it became a dead letter, in seconds since 1970

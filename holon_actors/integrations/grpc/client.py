@@ -50,6 +50,10 @@ class GrpcClient(ClosedByBlock):
     `credentials` come from `grpc.ssl_channel_credentials`. `metadata` is sent with each call, for
     example `{"authorization": "Bearer TOKEN"}`. Use the client in `async with`, or call `close`
     when you are done. Raises `MissingExtra` without grpcio.
+
+    Models and unions are sent as by `HttpClient`. A field with a default stays unset if a request
+    leaves it out. Protobuf sends None and an empty list as a missing field, so only this client can
+    set such a field to them explicitly.
     """
 
     def __init__(

@@ -90,7 +90,8 @@ class KeepAlive:
 
 
 class GrpcServer(lifecycle.FlowServing):
-    """Serves flows as methods of one gRPC service, from `start` to `stop`, or within `async with`.
+    """Serves flows as the methods of one gRPC service. Use it in `async with`, or call `start` and
+    `stop`.
 
     - `port`: 0 picks a free one, see `server.port`. `host` is loopback by default.
     - `flows`: a mapping from method names to flows, or a list of flows.
@@ -114,6 +115,17 @@ class GrpcServer(lifecycle.FlowServing):
 
     Raises `MissingExtra` without grpcio, and `ConfigError` for a name that is invalid in gRPC, for
     a damaged lock file, and for a change that the lock does not allow.
+
+    Example:
+        from holon_actors import flow
+        from holon_actors.integrations.grpc import GrpcClient, GrpcServer
+
+        @flow
+        def add(a: int, b: int) -> int:
+            return a + b
+
+        async with GrpcServer(flows=[add]) as server, GrpcClient(server.address) as client:
+            assert await client.call("add", {"a": 1, "b": 2}) == 3
     """
 
     _shares_port = False  # True in the processes of `holon serve --processes`

@@ -297,6 +297,25 @@ class HttpClient(ClosedByBlock):
     `headers` are sent with each call, and so are the cookies that a server with a host name has
     set: do not share a client between users. `tls` is an `ssl.SSLContext`, for a private
     certificate authority or a client certificate.
+
+    The client sends an input so that the flow gets the same value:
+
+    - A model's secrets and excluded fields are sent.
+    - Unset fields are left out. They are sent if the server has no model for them, or needs them to
+      choose in a union.
+    - The server validates the input again, and takes the first choice of a union that fits. So a
+      `UUID` arrives as text for `UUID | str`, and models with the same fields need a `Literal` tag.
+    - NaN is sent as None, and an infinity is refused.
+    - For GET and DELETE, an input of None is an empty query.
+
+    To place `Args`, unset fields and None, the client reads the server's `/openapi.json`.
+
+    Example:
+        from holon_actors import HttpClient, HttpServer
+
+        async with HttpServer(flows={"/upper": str.upper}) as server:
+            async with HttpClient(server.address) as client:
+                assert await client.call("/upper", "tea") == "TEA"
     """
 
     def __init__(

@@ -282,7 +282,7 @@ def _hops(headers: dict[str, str]) -> list[str]:
 
 
 class HttpServer(FlowServing):
-    """Serves flows at paths, from `start` to `stop`, or within `async with HttpServer(...)`.
+    """Serves flows over HTTP. Use it in `async with`, or call `start` and `stop`.
 
     - `port`: 0 picks a free one, see `server.port`. `host` is loopback by default.
     - `flows`: a list of flows, each at its `http=` route or else at `POST /name`. Or a mapping from
@@ -323,6 +323,53 @@ class HttpServer(FlowServing):
         async with HttpServer(flows=[add], port=0) as server:
             async with HttpClient(f"http://127.0.0.1:{server.port}") as client:
                 assert await client.call("/add", {"a": 1, "b": 2}) == 3
+
+    Requests:
+
+    - A request without a body or a query keeps the flow's defaults.
+    - A body may be compressed with gzip or deflate, and JSON may begin with a byte order mark. A
+      number that is too large for a float is a 400.
+    - A POST to a flow without a route ignores unknown query fields.
+    - From a query or a form, a flow with one parameter takes the field of that name, the fields of
+      its model, or the only field. `str | list[str]` gets a list even for one value.
+    - A blank field means None or the default, unless its parameter takes a string.
+    - Bytes in a query, a path or the keys of a dict are UTF-8 text, and need the hint `bytes`.
+    - Through `batch`, a parameter keeps its name and takes one item.
+    - A combinator such as `batch`, `validate`, `when` or `fallback` passes on a single value. If it
+      comes before a function with one input, naming that function's keyword-only parameters is a
+      400.
+
+    Results and OpenAPI:
+
+    - The type of a result carries through `map`, `parallel`, `when`, `fallback`, `tap` and
+      `validate`.
+    - Give a pydantic serializer a return annotation. Without it, OpenAPI allows any value there,
+      and gRPC expects the type of the field. Bytes in a model follow its `ser_json_bytes`.
+    - A class whose input differs from its output has two schemas, such as "Line" and "Line-Input".
+    - A mounted server lists its mount path as the server URL.
+
+    Streams:
+
+    - A generator that a plain function or a decorator returns is streamed too, after the call's
+      resources have closed. Other protocols and OpenAPI need a generator function.
+    - At `max_streams`, the caller with the most streams loses its newest stream to a caller that
+      has at least two fewer.
+    - A browser's `EventSource` does not reconnect after a 503. So a GET for server-sent events gets
+      an empty stream instead, unless it has a `Request-Timeout`.
+
+    Jobs:
+
+    - If `store` is an address, or a `DurableEngine` that has not started, the server starts and
+      stops it. Several servers may share it.
+    - Its steps then run on the server's `Engine`, share its resources, and go ahead of waiting
+      calls. They use at most half of the slots, unless all flows are durable.
+    - The steps run on a separate `Engine` if the `DurableEngine` has its own `isolation`, or if you
+      have set its `max_concurrency` above that share.
+    - A `DurableEngine` that is already running gets the flows, and is left running. If it was
+      started without flows, the server only submits jobs, and workers run them.
+    - If the store fails during a request without an idempotency key, the job may have been stored.
+      The problem is then `outcome-unknown`, and names the job.
+    - Without `authenticate`, an id like those of scheduled jobs is a 404.
     """
 
     def __init__(

@@ -43,12 +43,20 @@ _logger = logging.getLogger("holon_actors")
 
 
 class KafkaDeadLetters:
-    """Reads the dead-letter topic `dlq`. Replayed dead letters are looked up in the retry topic.
+    """Reads, replays and drops the records that `group` has moved from `topic` to the dead-letter
+    topic `dlq`. Replayed dead letters are looked up in the retry topic.
 
     A dead letter has the original bytes of the record, and the headers `holon-error`,
     `holon-stack`, `holon-attempts`, `holon-topic`, `holon-partition`, `holon-offset`,
     `holon-timestamp` and `holon-group`. The retry topic has no retention limit, because its records
     also show which dead letters have been replayed.
+
+    The runner truncates the stack trace and the error so that a dead letter fits its size limit. It
+    gives a new retry topic the `max.message.bytes` of `dlq`, if it may read that setting. If a dead
+    letter is still too large, `replay` names it in an error, and replays the others.
+
+    If the group loses its offsets, the records of the retry topic run again. For that reason,
+    `drop` also deletes the oldest replays that are processed and dropped.
     """
 
     def __init__(

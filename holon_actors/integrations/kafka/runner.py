@@ -66,6 +66,17 @@ class KafkaRunner(Consumer):
     step finds it in `current_call().job_id`. Groups whose flows have the same name share the job.
 
     `lost` counts skipped offsets, including transaction markers. A truncation counts as one.
+
+    A sync flow that takes microseconds runs on up to 32 records of a partition in a row, in one
+    thread. A slow record then delays the rest of its batch. There are no batches with
+    `concurrency=1` or with process isolation. The order of a key does not cover threads that your
+    own code starts.
+
+    Example:
+        from holon_actors.integrations.kafka import KafkaRunner
+
+        runner = KafkaRunner(bootstrap="localhost:9092", topic="orders", group="shop", flow=print)
+        # `await runner.run()` consumes until SIGTERM or Ctrl-C.
     """
 
     def __init__(

@@ -60,6 +60,10 @@ class RedisStore(ClosedByBlock):
     `TimeoutError`. While Redis rejects writes, for example because it is full, rate limits and
     locks raise its error, and a cached flow computes its results without storing them. A consumer
     does not count these errors as attempts, unless the flow has `idempotent=False`.
+
+    A composition, lambda or `partial` without a name is identified by its parts, its code and the
+    `repr` of its bound values. Name it if that `repr` does not distinguish the values. Also name it
+    if replicas use different versions of Python, where a lambda's code differs.
     """
 
     def __init__(self, url: str, *, prefix: str = "holon") -> None:

@@ -281,6 +281,22 @@ def register_message(cls: C, *, name: str | None = None, aliases: Iterable[str] 
     names under which values of the class may arrive, or are stored: names that it had, or will
     have. Raises `ConfigError` if another class has one of the names, or if values of this class
     cannot be sent.
+
+    A hint of a generic model, such as `Page[Item]`, also allows `Page`. A client that calls a flow
+    by its name can send any class of these kinds, and reads a result with the classes that it has
+    sent.
+
+    The input or result of a flow is restored without its constructor:
+
+    - Private and derived attributes are sent if they are built-in values, dates, decimals or UUIDs.
+    - For any other such attribute, the constructor runs to derive it again, and the fields keep the
+      sent values. It also runs for a field that only its model can check, such as an `EmailStr`.
+    - A derived enum, or a derived object in a class with an `InitVar`, could then differ from the
+      original. In that case it is sent if its class is allowed, and raises `CodecError` otherwise.
+
+    An actor's message or a Raft command is rebuilt by its constructor. A field with `init=False` is
+    then sent only if the class is known from a flow's hints alone. It is not sent if it also has
+    `compare=False`.
     """
     REGISTRY.add(cls, name, aliases)
     return cls
