@@ -7,6 +7,7 @@ it once and exits.
 
 from __future__ import annotations
 
+import io
 import os
 import sys
 from collections.abc import Sequence
@@ -21,6 +22,7 @@ from holon_actors import __version__
 from holon_actors.cli.command_list import COMMANDS, TOPICS
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.settings import Settings
+from holon_actors.util.posix import IS_POSIX
 
 __all__ = ["cli", "main"]
 
@@ -177,6 +179,15 @@ def _end_on_term() -> None:
     signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
 
 
+def _write_utf8_on_windows() -> None:
+    """Windows gives pipes and files an encoding that lacks most characters, also those of trees."""
+    if IS_POSIX or "PYTHONIOENCODING" in os.environ:
+        return
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            stream.reconfigure(encoding="utf-8", errors=stream.errors)
+
+
 def main() -> NoReturn:
     """Run the `holon` script."""
     if os.getpid() == 1:
@@ -185,6 +196,7 @@ def main() -> NoReturn:
         # If the caller has closed the stream, its output is dropped.
         if getattr(sys, name) is None:
             setattr(sys, name, Path(os.devnull).open("w"))  # noqa: SIM115 - open until the process ends
+    _write_utf8_on_windows()
     settings = Settings()
     try:
         cli.main(obj=settings)

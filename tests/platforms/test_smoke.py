@@ -140,7 +140,7 @@ def test_a_job_with_an_entity_survives_a_kill_and_a_schedule_fires(kind, monkeyp
         assert jobs.job("order-1").result() == 5
         assert jobs.ref("Account", "ada").ask(1, timeout=60) == 6
         until(Path("ticked").exists)
-        assert "order-1" in python(*HOLON, "jobs", "list", "--flow", "order")
+        assert "order-1" in python(*HOLON, "jobs", "--flow", "order")
         jobs.submit("press_ctrl_c")
         assert worker.wait() == 0
 
@@ -162,7 +162,7 @@ def test_an_actor_runs_on_another_node():
     with running(*HOLON, "node", "host.py", "--name=east", "--bind=tcp://127.0.0.1:0") as node:
         address = printed(node, r"tcp://127.0.0.1:\d+")
         assert python("-c", dedent(code), address).strip() == "20 from east"
-        assert "east" in python(*HOLON, "tree", address)
+        assert "admin" in python(*HOLON, "tree", address, "/")
 
 
 def test_a_django_project_submits_a_job_and_its_worker_runs_it(monkeypatch):

@@ -14,10 +14,9 @@ REPOSITORY = Path(__file__).parents[2]
 HOME = REPOSITORY / ".venv-windows"
 PYTHON = HOME / "python"
 PREFIX = HOME / "wine"
-VERSION = "3.12"
-# Wine would offer to download the first two. Its WMI crashes Python's module `platform`, which also
-# works without it, and its debugger would keep a crashed process alive.
-DISABLED = "mscoree,mshtml,wbemprox,winedbg.exe"
+VERSION = "3.11"  # In later ones, the module `platform` asks WMI, which crashes Wine 8.
+# Wine would offer to download the first two, and its debugger would keep a crashed process alive.
+DISABLED = "mscoree,mshtml,winedbg.exe"
 WINE = {"WINEPREFIX": str(PREFIX), "WINEDEBUG": "-all", "WINEDLLOVERRIDES": f"{DISABLED}="}
 
 

@@ -32,6 +32,7 @@ from holon_actors.distributed.kept import KeptResults
 from holon_actors.distributed.packed import Packed
 from holon_actors.flows.resources import Resource
 from holon_actors.interprocess.processes import flush_output
+from holon_actors.typed_values.setting_checks import require_posix
 
 _VARIABLE = "HOLON_WORKER_HANDOVER"  # holds the descriptor of the file with the handover
 _SLOW_DRAIN_S = 30.0  # a drain that takes longer is logged
@@ -117,6 +118,8 @@ class CommandWorker(Worker):
     def __init__(
         self, handover: Handover, resources: tuple[Resource[Any], ...] = (), **settings: Any
     ) -> None:
+        if settings.get("max_tasks"):
+            require_posix("--max-tasks")
         super().__init__(bind=handover.bind, **settings)
         self.should_restart = False
         self._handover = handover
