@@ -110,6 +110,7 @@ nav:
       - Scale:
           - how-to/cpu-bound-work.md
           - how-to/spread-a-map.md
+          - how-to/score-a-table.md
           - how-to/add-a-machine.md
           - how-to/spread-actors.md
           - how-to/exactly-one.md

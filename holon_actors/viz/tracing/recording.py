@@ -74,6 +74,22 @@ class TraceRecorder:
     an actor or an entity, and each call to another host. It continues on that host if a recorder
     runs there too. Without a recorder, tracing has no overhead.
 
+    The span of an entity covers one attempt of its handler, without the commit. The span of an
+    actor in its own process includes the way there and back, but that actor's children and its HTTP
+    and gRPC calls are not recorded. If you cancel a job that no engine is running, the next engine
+    that polls the store records the job's span.
+
+    Example:
+        from holon_actors import ActorSystem, Engine, flow
+        from holon_actors.viz import TraceRecorder
+
+        async with ActorSystem("shop") as system, TraceRecorder(system) as recorder:
+            async with Engine(system=system) as engine:
+                await engine.execute(flow(abs), -1)
+        assert "abs" in recorder.text()
+
+    The options are:
+
     - `sample`: the share of traces that are recorded, from 0 to 1, decided where a trace starts
       (head sampling). By default `OTEL_TRACES_SAMPLER` decides, and without that all are recorded.
     - `otlp`: the URL of a collector, such as "http://127.0.0.1:4318". Needs the extra `viz`.
