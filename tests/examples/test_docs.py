@@ -44,7 +44,8 @@ def test_a_snippet_runs(block, monkeypatch):
     monkeypatch.chdir(REPOSITORY)
     monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setattr(sys, "argv", [named(block)])
-    code = compile(block.text, named(block), "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+    flags = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
+    code = compile(block.text, named(block), "exec", flags, dont_inherit=True)
     outcome = eval(code, {"__name__": "__main__"})
     if inspect.iscoroutine(outcome):
         asyncio.run(outcome)
