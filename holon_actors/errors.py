@@ -236,8 +236,11 @@ class RaftError(HolonError):
 
 @wire_named("holon_actors.distributed.consensus.errors.OutcomeUnknown")
 class OutcomeUnknown(RaftError, TimeoutError):
-    """A Raft group did not respond to a command in time. The command may have been applied, or may
-    still be. Read the state before you send it again. `reason` describes what is known.
+    """An operation was interrupted, and may or may not have taken effect.
+
+    A Raft group raises it if a command gets no response in time. The command may have been
+    applied, or may still be. Read the state before you send it again. `reason` describes what is
+    known.
 
     This is also the base class of `holon_actors.serving.OutcomeUnknown`, the error for a flow that
     may have run and must not be retried. `except holon_actors.OutcomeUnknown` catches both.

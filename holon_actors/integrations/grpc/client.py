@@ -104,6 +104,10 @@ class GrpcClient(ClosedByBlock):
         the parameters that have a field in the flow's request.
 
         Raises `GrpcCallError`, or its subclasses `GrpcCallTimeout` and `GrpcServerUnreachable`.
+
+        If the server rejects an idempotency key as reused, the client sends the input once more as
+        Holon 0.3.0 encoded it, with text for bytes and defaults for unset fields. It logs a warning
+        if that form matches.
         """
         timeout = to_seconds("timeout", timeout)
         deadline = asyncio.get_running_loop().time() + timeout

@@ -366,6 +366,12 @@ class HttpClient(ClosedByBlock):
         OpenAPI document has, also those in the query and in a path such as "GET /documents/{id}".
 
         Raises `HttpCallError`, `HttpCallTimeout` and `HttpServerUnreachable`.
+
+        If the server rejects an idempotency key as reused, the client sends the input once more as
+        Holon 0.3.0 encoded it, with text for bytes and defaults for unset fields. It logs a warning
+        if that form matches.
+
+        The call raises an error if a path, a query or a redirect would drop a part of the input.
         """
         request = _Request(path, to_seconds("timeout", timeout), idempotency_key, again)
         await self._fill(request, data)
