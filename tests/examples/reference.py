@@ -199,6 +199,33 @@ class _Place(NamedTuple):
     module: str = ""
 
 
+# Constants, aliases and other values can have no docstring, so their descriptions are here.
+VALUES = {
+    "Buffer": "The bytes of one frame of a message.",
+    "Command": "Any request that changes the state of a `KeyValue`.",
+    "Delay": "How long something takes in a simulation: a fixed time, or a random one.",
+    "FINISHED": "The statuses of a job that has ended.",
+    "Frames": "The parts of one message on a transport.",
+    "GroupEvent": "Any event that a member of a Raft group reports.",
+    "ISOLATIONS": "All values that `isolation=` accepts.",
+    "Isolation": "Where an engine runs a flow, such as in a thread or in a worker process.",
+    "JobStatus": "The state that a job is in.",
+    "Mailbox": "The kinds of queue in which an actor's unread messages can wait.",
+    "PriorityLevel": "How urgent a call is, as a name or a number. A higher priority runs first.",
+    "Query": "Any request that only reads the state of a `KeyValue`.",
+    "STATUSES": "The statuses by which you can filter a list of jobs.",
+    "Status": "The state of one call on an engine.",
+    "ThespianGeneration": "The version of Thespian's interface that this package follows.",
+    "Told": "A callback for the end of a sync to disk. It gets the error, or None.",
+    "active_probe": "The `Probe` that observes the stages of flows in this context, or None.",
+    "atomic": "A resource for `transaction=` that runs a step in a transaction of Django.",
+    "current_trace": "The `TraceContext` of the running code, or None. Read it with `.get()`.",
+    "identity": "A flow that returns its input unchanged.",
+    "jobs": "The client with which a Django project submits and manages its jobs.",
+    "models": "The module with the models against which histories are checked.",
+}
+
+
 def written() -> dict[str, str]:
     """Return the text of each page, by its file name."""
     pages = {"index": _index(), **{page: _page(page) for page in PAGES}}
@@ -403,7 +430,7 @@ def _entry(name: str, value: Any, place: _Place) -> Iterator[str]:
         yield _markdown(inspect.getdoc(value) or "", place)
     elif isinstance(value, Flow):
         yield _code(re.sub(r"^<flow (.*)>$", r"\1", repr(value)))
-        yield _markdown(value.meta.description or "", place)
+        yield _markdown(value.meta.description or VALUES[name], place)
     else:
         members = get_args(value) if get_origin(value) in (Union, UnionType) else [value]
         shown = " | ".join(
@@ -413,6 +440,7 @@ def _entry(name: str, value: Any, place: _Place) -> Iterator[str]:
             shown = f"frozenset({sorted(value)})"
         text = f"{name}: {type(value).__name__}" if " at 0x" in shown else f"{name} = {shown}"
         yield from _declared(_wrapped(text, "    "), place)
+        yield _markdown(VALUES[name], place)
 
 
 def _class(name: str, cls: type, place: _Place) -> Iterator[str]:
