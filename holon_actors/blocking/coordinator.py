@@ -117,7 +117,7 @@ class _JobApi(EndedByBlock):
 
 
 class Coordinator(_JobApi):
-    """A coordinator in its own thread. Takes the arguments of
+    """Runs flows on a cluster's workers, from code without `await`. Takes the arguments of
     `holon_actors.distributed.Coordinator`, except `system`.
     """
 

@@ -89,9 +89,9 @@ class DurableJob(Generic[T]):
         return self._engine._read(wait)
 
     def stream(self, after: int | None = None) -> Generator[durable.Output, None, None]:
-        """Yield the values that the job passes to `flows.emit`, from the first or behind the id
-        `after`, until the job has finished or paused. See
-        `holon_actors.durable.DurableJob.stream` for errors.
+        """Yield the values that the job passes to `flows.emit`, until it has finished or paused.
+
+        See `holon_actors.durable.DurableJob.stream` for `after` and the errors.
         """
         return self._stream(self._job._position_behind(after))
 
@@ -108,12 +108,25 @@ class DurableJob(Generic[T]):
 
 
 class DurableEngine:
-    """Takes the arguments of `holon_actors.durable.DurableEngine`, and has its methods and errors.
-    `system` is a `blocking.ActorSystem`, whose `bind` lets other processes ask the entities.
+    """Runs and submits durable jobs from code without `await`.
+
+    It takes the arguments of `holon_actors.durable.DurableEngine`, and has its methods and
+    errors. `system` is a `blocking.ActorSystem`, whose `bind` lets other processes ask the
+    entities.
 
     With flows, schedules or entities, it runs in a thread until its `with` block ends. Without
     them it is only a client: it connects on first use and needs no `with`. Any thread may call
     it. In a forked process and after `shutdown`, every engine is a client.
+
+    Example:
+        from holon_actors import blocking, flow
+
+        @flow
+        def double(number: int) -> int:
+            return 2 * number
+
+        with blocking.DurableEngine(":memory:", flows=[double]) as engine:
+            assert engine.submit(double, 21).result() == 42
     """
 
     def __init__(
@@ -245,7 +258,7 @@ class DurableEngine:
         return DurableJob(self, self._engine.job(id))
 
     def ref(self, entity: type[durable.Entity[Any]] | str, key: str) -> EntityRef:
-        """Return the reference to an entity, by its class or the name of that, and its key."""
+        """Return a reference to an entity, given its class or the class's name, and its key."""
         ref = blocking.EntityRef.of(self._engine.ref(entity, key))
         # The reference looks the loop up for each call, as it changes after a fork or a shutdown.
         vars(ref)["_find_loop"] = lambda: self._loop
@@ -280,7 +293,7 @@ class DurableEngine:
         self._loop.run(self._engine.delete(id))
 
     def suspend(self, flow_or_name: Any) -> bool:
-        """Make all engines start no job of a flow. Returns False if it was suspended already."""
+        """Stop starting the jobs of a flow. Returns False if it was suspended already."""
         return self._loop.run(self._engine.suspend(flow_or_name))
 
     def unsuspend(self, flow_or_name: Any) -> bool:

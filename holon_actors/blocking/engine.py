@@ -122,8 +122,18 @@ class Execution(Generic[T]):
 
 
 class Engine(EndedByBlock):
-    """An engine in its own thread. Takes the arguments of `holon_actors.Engine`, except
-    `system`.
+    """Runs flows concurrently for code without `await`, from a thread of its own. Takes the
+    arguments of `holon_actors.Engine`, except `system`.
+
+    Example:
+        from holon_actors import blocking, flow
+
+        @flow
+        def double(number: int) -> int:
+            return 2 * number
+
+        with blocking.Engine() as engine:
+            assert engine.execute(double, 21) == 42
     """
 
     def __init__(self, **options: Any) -> None:

@@ -130,8 +130,10 @@ class EntityRef(durable.EntityRef):
         self._run(lambda: self._send(message, id, sent))
 
     def history(self, after: int = 0) -> Iterator[tuple[int, Any]]:  # type: ignore[override]
-        """Yield the number and the value of each event, from the one behind `after` to the
-        newest.
+        """Yield `(number, event)` for each event that the entity has emitted, oldest first.
+
+        Events are numbered from 1, and those up to `after` are skipped. No entity host has to be
+        running.
         """
         check_integer("history(after)", after, 0)
         events = durable.EntityRef.history(self, after)

@@ -14,8 +14,8 @@ from holon_actors.flows.inputs import NO_INPUT
 
 
 class Router(EndedByBlock):
-    """A router in its own thread. Takes the arguments of `holon_actors.mesh.Router`, except
-    `system`.
+    """Calls flows on the nodes of a mesh, from code without `await`. Takes the arguments of
+    `holon_actors.mesh.Router`, except `system`.
     """
 
     def __init__(self, **options: Any) -> None:

@@ -32,10 +32,21 @@ if TYPE_CHECKING:
 
 
 class ActorSystem(EndedByBlock):
-    """An actor system in its own thread. Takes the arguments of `holon_actors.ActorSystem`.
+    """Runs actors for code without `await`, in a thread of its own. Takes the arguments of
+    `holon_actors.ActorSystem`.
 
     `with ActorSystem("bank") as system:` shuts the system down at the end of the block. Without
     `with`, call `shutdown`.
+
+    Example:
+        from holon_actors import Actor, blocking
+
+        class Greeter(Actor):
+            def receive(self, name, sender):
+                return f"hello {name}"
+
+        with blocking.ActorSystem("shop") as system:
+            assert system.spawn(Greeter).ask("ada") == "hello ada"
     """
 
     def __init__(self, name: str = "holon", **options: Any) -> None:

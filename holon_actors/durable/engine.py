@@ -89,6 +89,18 @@ class DurableEngine(ScheduleClient):
     its flows, and shares the work with all other engines of the store. An engine without flows and
     entities is only a client: it needs no `with`, and any thread may use it, also after a fork.
 
+    A job knows its flow by name. A flow in `flows` may run the jobs of a different flow with that
+    name in three cases: it wraps that flow, as `retry` does; that flow's body is only `...` or
+    `raise NotImplementedError`; or the engine is a `TestEngine` or in a simulation.
+
+    A job may have been submitted with a flow from another module. If that module's source still
+    defines the flow, the job pauses, unless the modules are versions such as `orders` and
+    `orders_v2`. Otherwise the engine assumes that the flow has moved, and logs a warning.
+
+    While a step blocks the event loop or holds the GIL, a child process renews the lease for up to
+    five minutes. That is impossible with ":memory:" or a store class of your own, where the engine
+    counts as hung after `lease`.
+
     Example:
         from holon_actors import DurableEngine, flow
 
@@ -237,8 +249,10 @@ class DurableEngine(ScheduleClient):
         return self._own_jobs.connection.loop
 
     def ref(self, entity: type[Entity[Any]] | str, key: str) -> EntityRef:
-        """Return the reference to an entity, by its class or the name of that, and a key of 1 to
-        512 characters. Every key exists, and is activated by its first message.
+        """Return a reference through which you send messages to an entity.
+
+        `entity` is its class, or the name of its class. `key` has 1 to 512 characters. Every key
+        exists, so you need not create the entity first.
         """
         from holon_actors.durable.entities import allow_classes_of
 
@@ -506,6 +520,10 @@ class DurableEngine(ScheduleClient):
 
         A step that is still in flight after that runs again elsewhere, as after a crash. A second
         call waits for the first.
+
+        The signal that stops the engine may also kill a program that a step has started. That step
+        counts as interrupted, not as failed. With systemd, `KillMode=mixed` lets such programs
+        finish.
         """
         if self._closing is None:
             self._state = "draining"

@@ -1,6 +1,9 @@
-"""What the jobs of a coordinator and of a store have in common: handles, statuses and errors.
+"""The handles, statuses and errors of jobs, whether a `DurableEngine` or a coordinator runs them.
 
 Code that takes a `JobHandle` works with the jobs of both. Nothing here runs or stores a job.
+
+`JobStatus` is the type of a status. `STATUSES` lists the statuses that you can filter by, and
+`FINISHED` has those of a job that has ended.
 """
 
 from holon_actors.jobs.errors import JobCancelled, JobError, JobNotFound, JobTimeout

@@ -76,6 +76,21 @@ class JobHandle(Protocol[T_co]):
 
     `await job` returns its result, or raises its error, `JobCancelled`, `JobTimeout` or
     `JobNotFound`. A caller that stops waiting does not cancel the job.
+
+    Example:
+        from holon_actors import DurableEngine, flow
+        from holon_actors.jobs import JobHandle
+
+        @flow
+        def double(number: int) -> int:
+            return 2 * number
+
+        async def report(job: JobHandle[int]) -> str:  # for a store or a coordinator
+            return f"{job.id} returned {await job}"
+
+        async with DurableEngine(":memory:", flows=[double]) as engine:
+            job = await engine.submit(double, 21, id="first")
+            assert await report(job) == "first returned 42"
     """
 
     @property

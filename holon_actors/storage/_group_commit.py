@@ -16,7 +16,7 @@ Told: TypeAlias = Callable[[BaseException | None], None]
 
 
 class SharedSync:
-    """The syncs of one file, directory or log.
+    """Lets concurrent writers share one `fsync` of a file, directory or log (group commit).
 
     `begin` starts a sync. It gets a callback, to be called in a later turn of the event loop when
     the sync has completed. `over` is called at the end of every sync, before the callers that wait

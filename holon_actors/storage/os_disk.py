@@ -243,12 +243,23 @@ def _close(descriptors: list[int]) -> None:
 
 
 class OsDisk:
-    """The files of one directory. A missing directory is created, with its parents; after the first
-    `sync_names` they survive a crash.
+    """A `Disk` in a real directory. See `Disk` for its methods. A missing directory is created,
+    with its parents; after the first `sync_names` they survive a crash.
 
     With `lock`, the directory is locked against other `OsDisk` objects that use `lock`, until
     `close` is called or this process exits, even if it has forked children. Raises `DiskLocked` if
     the directory is already locked, and `StorageError`.
+
+    Example:
+        from contextlib import closing
+        from holon_actors.storage import OsDisk
+
+        with closing(OsDisk("data")) as disk:
+            journal = disk.open("journal", create=True)
+            journal.append(b"paid")
+            await journal.sync()  # the content now survives a crash
+            await disk.sync_names()  # and so does the new file's name
+            assert journal.read(0, 4) == b"paid"
     """
 
     def __init__(self, folder: str | Path, *, lock: bool = False) -> None:

@@ -6,12 +6,15 @@ it. `JobLimits` creates the right kind of slots for each limit, from `slots` or 
 also measures how quickly each limit grants slots, so that claiming takes no more jobs than can pass
 soon.
 
-A job that waits for long goes back to the store. `Reservations` then waits for a slot on its
-behalf, and the job is claimed only when it has one.
+A job that waits for over a second goes back to the store, unless it has more than 200 records.
+`Reservations` then waits for a slot on its behalf, and the job is claimed only when it has one.
 
 To *claim* a job is to take it from the store into this engine's memory. A `Permit` holds the slot
 of one call. A *queue* is the jobs with the same flow and key, and the queues of one priority take
 turns.
+
+A step that waits for a limit has not started, so a crash does not count against it. A step that
+awaits another job of its engine releases the engine's slot meanwhile.
 """
 
 from __future__ import annotations

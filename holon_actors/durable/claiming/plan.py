@@ -11,6 +11,9 @@ to others raises its *spread*: it reads further into the queue, and takes its ow
 To *claim* a job is to become its owner. An engine has one *slot* for each step that may run at
 once. The jobs with the same flow and key form a *queue*, and all jobs without a key share one. The
 *fleet* is all engines of a store.
+
+A queue gets one job in its turn, or up to ten above about 250 jobs a second. A rotation needs four
+or more engines with the same flows, which then react up to 30 ms apart.
 """
 
 from __future__ import annotations

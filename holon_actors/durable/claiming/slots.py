@@ -7,6 +7,9 @@ When a process crashes, it is unknown which of its many jobs was the cause. So e
 the crash, and from the second crash on the suspects run apart from each other. `CrashedSteps` does
 that for steps, and `CrashedCode` for the code of jobs and entities between their steps. A crash of
 code that ran alone is a *blame*. What keeps crashing is *poison*, and does not run again.
+
+For example, with 200 slots, 35 suspected steps start at once after two crashes, and 6 after three.
+After four crashes they run one at a time, so a fifth crash pauses only the job that has caused it.
 """
 
 from __future__ import annotations

@@ -141,6 +141,18 @@ class DurableJob(Generic[T]):
 
     A caller that stops waiting does not cancel the job. The result has your classes if this process
     has imported or submitted the flow, and is plain data otherwise.
+
+    Example:
+        from holon_actors import DurableEngine, flow
+
+        @flow
+        def double(number: int) -> int:
+            return 2 * number
+
+        async with DurableEngine(":memory:", flows=[double]) as engine:
+            job = await engine.submit(double, 21)
+            assert await job == 42
+            assert await engine.job(job.id) == 42  # any client finds it by its id
     """
 
     def __init__(self, client: JobClient, job_id: str, head: Head | None = None) -> None:
@@ -173,9 +185,11 @@ class DurableJob(Generic[T]):
         return self._client._in_background(self._client.cancel(self._id))
 
     def stream(self, after: int | None = None) -> AsyncGenerator[Output, None]:
-        """Yield the values that the job passes to `flows.emit`, from the first or behind the id
-        `after`, and wait for more. It ends when the job has finished or paused, without the job's
-        error: await the job for that.
+        """Yield the values that the job passes to `flows.emit`, as they arrive.
+
+        It starts at the first value, or after the value with the id `after`. It ends when the job
+        has finished or paused, but stays open while only a child job is paused. It does not raise
+        the job's error: await the job for that.
 
         Raises:
             JobNotFound: there is no such job, or it is deleted meanwhile.
@@ -334,7 +348,34 @@ class JobClient:
         if_queued: IfQueued = "append",
         connection: Any = None,
     ) -> DurableJob[Any]:
-        """Store a job, and return it once it is durable. An engine that has the flow runs it.
+        """Store a job, and return it without waiting for its result. An engine that has the flow
+        runs it.
+
+        The job keeps the context, the trace and the caller of its submitter, but not the headers or
+        the deadline.
+
+        When an id is submitted again, the inputs are compared by their fields. Two different
+        classes of a union are different inputs, even with equal fields. If you give only the flow's
+        name, Holon lacks its type hints, so a difference in classes alone just logs a warning.
+
+        A job has *started* once a step has begun, or it has recorded a wait, a child or output.
+        Waiting for the limit of its first step is not a start, so `suspend`, `if_queued` and
+        `key_rate` still apply to it. It uses its share of `key_rate` meanwhile, which can hold up
+        later jobs of its key. A job that already waits for a step's limit is not affected by a
+        change of that limit.
+
+        Further rules for jobs with a `key`:
+
+        - Jobs that are due at the same time start in the order of their submits, whatever the
+          clients' clocks.
+        - Jobs on different engines can overtake each other at a limit. `key_concurrency=1` or
+          `global_concurrency=1` on their own flow prevents that. Jobs without a key can also
+          overtake each other at a `global_rate` above 50 a second.
+        - Child jobs count against `key_rate`.
+        - Under `key_concurrency`, a descendant with the same flow and key shares its ancestor's
+          place. If you resume it when the ancestor no longer waits for it, it needs its own place.
+        - A thread that has timed out, or a step of a terminated job, may still run when the next
+          job of the key starts.
 
         Args:
             flow_or_name: a flow, or its name. Input for a name is validated by the engine that
@@ -504,8 +545,9 @@ class JobClient:
         await self._jobs.selections.delete(id)
 
     async def suspend(self, flow_or_name: Any) -> bool:
-        """Make all engines start no job of a flow, within a second and until `unsuspend`. Jobs that
-        have started continue, and submits are accepted. Returns False if it was suspended already.
+        """Stop starting the jobs of a flow, until `unsuspend`. All engines follow within a second.
+        Jobs that have started continue, and submits are accepted. Returns False if it was
+        suspended already.
         """
         name = name_of("suspend(flow)", flow_or_name, self._registry)
         check_flow_name("suspend(flow)", name)
@@ -556,6 +598,19 @@ class JobClient:
         The request is stored when this returns. It waits up to 3 s for the job's steps in flight
         and its cleanup, and returns the status at that time. To wait longer, await the job. A job
         that has finished or is being stopped stays as it is: see `terminate`.
+
+        Rarer cases:
+
+        - A job that has not started runs no cleanup, and needs no engine. If no engine runs, the
+          job is kept for the `retention` of the client that cancels it.
+        - An engine without a free slot still stops jobs. Only their cleanup steps wait for a slot.
+        - A job that pauses while it is being cancelled stays paused.
+        - A cancellation reaches only the tasks that asyncio would cancel, and repeats no step.
+          Tasks that outlive the durable function are cancelled, and the job waits for their
+          cleanup.
+        - A composition inside a cancelled step starts no further stage. The exception is a sync
+          step with `idempotent=False`, which finishes all its stages. But that step stops too if it
+          has lost to `flows.timeout` or `flows.race`, or if the whole job is cancelled.
         """
         _check_string("cancel(id)", id)
         jobs = self._jobs
@@ -597,6 +652,13 @@ class JobClient:
         Returns True once the event is stored, and False if the job has finished. Raises
         `JobNotFound`, and `CodecError` for a value that cannot be stored. With the `connection` of
         `submit`, it returns True without looking for the job.
+
+        A branch of the job can take an event and then be cancelled. If the branch has lost a `race`
+        and its other stages are all `pure`, the event is given back for the next wait. The event is
+        not given back by other losers, by an expired `flows.timeout`, or by the last wait of a
+        cancelled task. It is then listed in `describe(id).unread_events`.
+
+        A job that finishes with unread events logs a warning, if it has ever waited for an event.
         """
         _check_string("send_event(id)", id)
         check_id("send_event(name)", name)
@@ -619,6 +681,9 @@ class JobClient:
         `force` accepts a changed flow, steps that ran after the failure, and a second run of a step
         with `idempotent=False`.
 
+        A child that was cancelled, was deleted or has expired starts again as a new job. That needs
+        `force` if the child has a durable function, or a step with `idempotent=False`.
+
         Raises:
             ConfigError: the job is done or cancelled, or needs `force`. Nothing has changed.
             JobNotFound: no job has this id.
@@ -636,9 +701,10 @@ class JobClient:
         new_id: str | None = None,
         force: bool = False,
     ) -> DurableJob[Any]:
-        """Return a new job that keeps the results which a job had when a step started, and runs the
-        rest again on the current code. `before` is the name of that step, or its position in
-        `describe(id).steps`. Repeating the call with one `new_id` returns the same job.
+        """Run a job again from one of its steps, as a new job on the current code. The new job
+        keeps the results that the original had when that step started. `before` is the name of
+        that step, or its position in `describe(id).steps`. Repeating the call with one `new_id`
+        returns the same job.
 
         Raises:
             ConfigError: there is no such step, or one with `idempotent=False` would run again

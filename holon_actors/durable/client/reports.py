@@ -67,7 +67,16 @@ class UnreadEvent:
 @wire_named("holon_actors.durable.reports.DurableJobDetails")
 @dataclass(frozen=True, slots=True)
 class DurableJobDetails:
-    """A durable job and its steps."""
+    """What `DurableEngine.describe` returns: a job's status, input and steps.
+
+    - `info`: the job's summary, with its `status`.
+    - `reason`: why the job is paused, as in `JobPaused`, or why no engine starts it.
+    - `step`: the step at which the job has paused or failed.
+    - `unread_events`: up to 100 events that the job has not received.
+    - `progress`: the last value of `flows.set_progress`.
+    - `engine`: the id of the engine that has the job.
+    - `parent`, `paused_child` and `forked_from`: the ids of related jobs.
+    """
 
     info: JobInfo
     steps: list[StepInfo]

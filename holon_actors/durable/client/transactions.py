@@ -3,6 +3,11 @@
 The call is *staged*: written as rows into the store's table, through the application's own
 connection to PostgreSQL. So the rows appear if and when that transaction commits. `staged_calls.py`
 then turns them into jobs, events and messages.
+
+A staged call uses no other connection, unless the store has yet to be created or located. A
+client's first call can locate the store through the application's connection only if that has the
+store's address and role. A restored copy counts as another database. After the commit, any client
+that may write to the store finds the job, even while no engine runs.
 """
 
 from __future__ import annotations

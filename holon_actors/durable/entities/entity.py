@@ -27,7 +27,9 @@ R = TypeVar("R")
 
 @message(name="holon.JobUpdate")
 class JobUpdate:
-    """A job that an entity has submitted with `notify=True` has finished or paused."""
+    """The message that tells an entity that its job has finished or paused. Ask for it with
+    `self.submit(flow, data, notify=True)`.
+    """
 
     id: str
     status: str  # "done", "failed", "cancelled" or "paused"
@@ -36,8 +38,10 @@ class JobUpdate:
 
 
 class Entity(Generic[S]):
-    """An actor with a key, whose state `S` is in a store. `S` is a dataclass or a pydantic model,
-    and each of its fields has a default.
+    """The base class for stored state that you address by a key, such as a cart or an account.
+
+    In `Entity[S]`, `S` is the class of the state: a dataclass or a pydantic model with a default
+    for each field.
 
     An entity handles one message at a time. All that a handler does through `state` and the methods
     of this class is committed together with its reply, or not at all if it raises.
@@ -45,6 +49,20 @@ class Entity(Generic[S]):
     The options of a subclass are `name` (in the store; by default that of the class), `version` (of
     the state, see `upgrade`) and `idle_timeout` (after which it is passivated, by default
     "2min"): `class Account(Entity[Balance], version=2)`.
+
+    Details of how the state is stored:
+
+    - If a turn assigns a public attribute that is not a field, Holon loads the state once more,
+      which is slower. The turn fails with `CodecError` unless the load gives the same value. This
+      also holds for the objects within the state. A change inside such an attribute, such as
+      `index.add(name)`, is not checked.
+    - An object that the state refers to twice stays one object. That is impossible in a set or in
+      two tuples. Holon then logs a warning, and `holon entities check` fails.
+    - An object in an `Any` field, a reply or an event needs a known class: a `@message`, or a class
+      that a hint or the entity's code names. With another class, the state is rejected, and a reply
+      or an event arrives as a dict.
+    - If a task or a callback changes the state between turns, Holon undoes the change with a
+      warning. It cannot detect a change from your own thread, or during a later async turn.
 
     Example:
         from dataclasses import dataclass
@@ -138,11 +156,30 @@ class Entity(Generic[S]):
 
     @classmethod
     def upgrade(cls, state: dict[str, Any], version: int) -> dict[str, Any]:
-        """Return a stored state of `version`, as plain values, in the form of `version + 1`.
+        """Convert a stored state from `version` to `version + 1`, and return it.
 
         It gets dicts in place of your classes. A value that it leaves alone or only renames keeps
         its classes. Holon calls it as often as needed at activation, and writes the result with the
         entity's next change.
+
+        Holon validates only the values that you change, or whose type hint has changed. Moving a
+        value within its list, dict or set is not a change, and neither is making a field optional.
+
+        A running engine does not report the following risks, so run `holon entities check` before
+        you deploy. It fails for the first three, and warns of the last:
+
+        - After any other move or change of a hint, validators run on the stored value again. A
+          validator that hashes a password would hash it twice.
+        - A new dict gets the class of its hint, so return an object where you need a subclass. A
+          dict that you change or copy keeps its stored class and private attributes.
+        - An object that the state refers to twice becomes two copies if you change its field.
+        - A value that a validator derives, such as a sum, is updated only if Holon can tell that it
+          is derived. Otherwise it keeps its stored value.
+
+        During a rolling deploy, an entity moves to a new host in three cases: its state has the new
+        version; a message comes from a process with the new version; or its host cannot decode a
+        message and another host has different message classes. While no such host runs, the old
+        host handles the message as usual.
         """
         raise NotImplementedError
 
@@ -151,6 +188,9 @@ class Entity(Generic[S]):
     def send(self, ref: EntityRef, message: object) -> None:
         """Send a message to an entity. It is applied exactly once, in order, or becomes a dead
         letter.
+
+        The message leaves when this turn commits. So it arrives before the asks of later turns, but
+        not before an ask in this turn.
         """
         require("send(ref)", ref, isinstance(ref, EntityRef), "a reference to an entity")
         check_id("send(ref.type)", ref.type)
@@ -191,6 +231,8 @@ class Entity(Generic[S]):
 
         Another job is one with another flow or input, or an unfinished one that would not notify
         this entity. Submitting the id of a finished job again repeats its update.
+
+        The job has no caller, unless you submit it within `with as_caller(...)`.
         """
         return self._turn("submit").submit(flow, data, id, notify=notify)
 
@@ -201,6 +243,9 @@ class Entity(Generic[S]):
     def delete(self) -> None:
         """Remove the state, the reminders and the history at the end of this turn. The next message
         reaches a new entity.
+
+        The ids of handled messages are still remembered. If the entity had events, the store also
+        keeps its key and its last event number, so that later events continue the numbering.
         """
         self._turn("delete").is_deleted = True
 

@@ -211,6 +211,19 @@ class EntityRef:
         `retention` of the engine. In a durable function an ask is a step: it has the step's
         idempotency key as its id, and no timeout unless you give one.
 
+        Reusing an id raises `KeyReused` if the message has other values or wire names, at any
+        depth. Private attributes count as values, unless the constructor derives or generates them.
+        An ask with the id of a send raises it too, because a send has no reply. The reverse is
+        safe: if an ask times out, you can `send` its message with the same id.
+
+        If you rename a message class and keep its wire name, its ids stay valid, and jobs that have
+        sent it continue. For an ask or a send that a job recorded under Holon 0.4.0 or older, the
+        wire name or an alias must end with the old class name, as `bank.Deposit` does.
+
+        An ask overtakes the stored messages of other senders once their backlog has lasted for a
+        second. It then waits only for the running turn, or for 50 ms. An ask that is cancelled
+        along with a message by `holon entities drop` is repeated.
+
         Raises the exception of the handler, which leaves the `id` free, or:
 
         - `AskTimeout`: the outcome is unknown. Retry with the same `id`.
@@ -259,6 +272,9 @@ class EntityRef:
         durable function a send is a step. For `connection`, see `DurableEngine.submit`.
 
         Raises `KeyReused`, `CodecError` and `StoreUnavailable`.
+
+        The id is remembered for the `retention` of the entity's host. If the sender has set a
+        longer `retention` that is not the default, that time applies.
         """
         if connection is not None and self._engine._driver is None:
             return self._stage(message, id, connection)
@@ -294,8 +310,10 @@ class EntityRef:
                     sends.note(inf)
 
     async def history(self, after: int = 0) -> AsyncIterator[tuple[int, Any]]:
-        """Yield the number and the value of each event that the entity has emitted, from the one
-        behind `after` to the newest. Events are numbered from 1. No entity host has to be running.
+        """Yield `(number, event)` for each event that the entity has emitted, oldest first.
+
+        Events are numbered from 1, and those up to `after` are skipped. No entity host has to be
+        running.
         """
         check_integer("history(after)", after, 0)
         async for numbered_event in self._engine._entities.router.history(self._name, after):

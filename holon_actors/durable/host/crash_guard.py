@@ -8,6 +8,10 @@ running. With `POISON_BLAMES` such crashes, the job is paused.
 
 Only such jobs pay for these commits, and only until they have got past the point of the crash. A
 job's *owner* is the engine that runs it, and its `Head` is the row with its state.
+
+Reading a job's input can run the user's code too: a `__post_init__` or a model validator, or the
+validation of an input that was submitted by the flow's name. The claim of such a job is committed
+first, at the cost of one more commit, so that a crash in that code is counted.
 """
 
 from __future__ import annotations

@@ -44,11 +44,19 @@ class _Task(Protocol):
 
 
 class Schedule:
-    """Creates a job at each time of a cron expression or an interval, while a `DurableEngine` has
-    it in `schedules`, or after `put_schedule` has stored it.
+    """Runs a flow as a job at regular times, given by a cron expression or an interval.
+
+    Declare it in the `schedules` of a `DurableEngine`, or store it with `put_schedule`.
 
     Each time has one job, with the id `NAME@2026-03-29T01:00:00Z`, however many engines run. There
     is none for a time before the schedule was first started or stored.
+
+    If engines declare different schedules with one name, the engine that started last decides. A
+    stored schedule waits while a running engine declares its name.
+
+    Missed times that get no job are logged and counted. Holon also warns if the due time replaces
+    the default of a parameter. A cron expression whose minute or hour starts with `*` follows
+    elapsed time when daylight saving changes the clocks.
 
     Example:
         from holon_actors import DurableEngine, Schedule

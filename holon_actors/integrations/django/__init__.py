@@ -1,8 +1,11 @@
 """A Django app: jobs in the project's database, a worker, and a backend for `django.tasks`.
 
 `jobs` is a `blocking.DurableEngine` that is a client of the project's store. In an `atomic()`
-block, its submits, events and sends take effect with the commit. `atomic` is such a block as a
-resource, for `@flow(transaction=atomic)`. Its value is Django's connection.
+block, its submits, events and sends take effect with the commit.
+
+`atomic` is a resource that runs a step in a transaction of Django: write
+`@flow(transaction=atomic)`. On PostgreSQL, the step's SQL then takes effect exactly once. The
+resource's value is Django's connection.
 """
 
 from typing import TYPE_CHECKING

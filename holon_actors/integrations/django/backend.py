@@ -29,8 +29,12 @@ from holon_actors.runtime import FlowExited
 
 
 class Backend(BaseTaskBackend):
-    """A `BACKEND` for the setting `TASKS`. It stores each call of a `@task` as a job, which
-    `manage.py holon_worker` runs.
+    """The backend that runs Django's tasks with Holon. It stores each enqueued `@task` as a job,
+    which `manage.py holon_worker` runs.
+
+    Example:
+        # settings.py
+        TASKS = {"default": {"BACKEND": "holon_actors.integrations.django.Backend"}}
     """
 
     task_class: Any

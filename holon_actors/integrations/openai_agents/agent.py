@@ -27,12 +27,24 @@ C = TypeVar("C")
 def durable(
     agent: agents.Agent[C], *, model_provider: agents.ModelProvider | None = None
 ) -> agents.Agent[C]:
-    """Return a copy of an agent whose model requests, tool calls and MCP calls are steps, if it
-    runs in a durable function. Elsewhere the copy runs as usual. The targets of its handoffs become
-    durable too.
+    """Return a copy of an agent that continues after a crash, without repeating finished calls.
+
+    In a durable function, its model requests, tool calls and MCP calls are steps. Elsewhere the
+    copy runs as usual. The targets of its handoffs become durable too.
 
     A tool's result keeps its class if the tool's return hint names it. A result that Holon cannot
     store is replaced by the text that the model gets for it.
+
+    Example:
+        from agents import Agent, Runner
+        from holon_actors import flow
+        from holon_actors.integrations.openai_agents import durable
+
+        agent = durable(Agent(name="helpdesk"))
+
+        @flow(durable=True)
+        async def answer(question: str) -> str:
+            return (await Runner.run(agent, question)).final_output
 
     Args:
         agent: an agent of openai-agents. It is not changed.

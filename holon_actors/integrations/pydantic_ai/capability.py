@@ -29,8 +29,22 @@ from holon_actors.integrations.pydantic_ai.threads import without_threads
 
 
 class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
-    """A capability with which each model request, tool call and MCP call of an agent is a step,
-    if the agent runs in a durable function. Elsewhere the agent runs as usual.
+    """Lets an agent of pydantic-ai continue after a crash, without repeating finished calls.
+
+    Add it to the agent's `capabilities`. In a durable function, each model request, tool call and
+    MCP call is then a step. Elsewhere the agent runs as usual. Its methods are hooks that
+    pydantic-ai calls.
+
+    Example:
+        from pydantic_ai import Agent
+        from holon_actors import flow
+        from holon_actors.integrations.pydantic_ai import HolonDurability
+
+        agent = Agent("test", name="helpdesk", capabilities=[HolonDurability()])
+
+        @flow(durable=True)
+        async def answer(question: str) -> str:
+            return (await agent.run(question)).output
 
     Args:
         model_options: options of `flow` for model requests, such as `{"retries": 3}`. A retry
