@@ -28,7 +28,7 @@ def _short_text(error: BaseException) -> str:
 
 @wire_named("holon_actors.actors.errors.ActorError")
 class ActorError(HolonError):
-    """Base of the errors of the actor kernel."""
+    """Base class of the errors of actors and their systems."""
 
 
 @wire_named("holon_actors.actors.errors.ActorStopped")
@@ -262,6 +262,10 @@ class SystemNotRunning(ActorError, RuntimeError):
     """The actor system has no running event loop, or a reference was unpickled where no actor
     system is active. Also raised by systems and engines in a process that was forked after they
     were started: create one in each process.
+
+    `HttpClient`, `RedisLock` and `RedisStore` do work after a fork, because they open new
+    connections. The child's lock or store counts as another owner. If the parent was connected
+    through Redis Sentinel or Cluster, it raises `ConfigError`.
     """
 
     @classmethod

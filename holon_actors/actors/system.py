@@ -78,7 +78,7 @@ class _Guardian(Actor):
 
 
 class ActorSystem(SystemBase):
-    """A tree of actors on one event loop.
+    """Runs actors on one event loop, and stops them at the end of its `async with` block.
 
     Use it as `async with ActorSystem("bank") as system:`. Leaving the block shuts it down. It binds
     itself to the event loop that runs at its first use. After that, any thread may call its
@@ -99,6 +99,9 @@ class ActorSystem(SystemBase):
     - `slow_handler`: a handler that blocks the event loop for more seconds is logged in a warning.
     - `max_actors`: limits the number of user actors, to guard against runaway spawning.
     - `rng`: the source of random decisions, such as jitter.
+
+    Engines, servers, clients and Raft members can share a system through their `system=`. Your
+    `supervision` neither restarts their actors nor counts their failures.
 
     Example:
         from holon_actors import Actor, ActorSystem
@@ -198,6 +201,22 @@ class ActorSystem(SystemBase):
         Raises what the constructor raises, `NameTaken`, `InvalidAddress`, `ConfigError`,
         `ActorLimitReached`, `UnpicklableActor`, `CodecError` for arguments that cannot be sent to
         another node, or `ActorStopped` if the system is shutting down.
+
+        With "thread", `spawn` blocks until the constructor returns. If the constructor needs the
+        event loop that `spawn` is blocking, `spawn` returns at once instead, and the supervisor
+        gets the constructor's exception.
+
+        With "process":
+
+        - Context variables and exceptions are passed on if they can be pickled.
+        - Log records go to the main process's handlers, at its levels. If the actor adds its own
+          handler to a logger, that logger's records stay in its process.
+        - Children run in the actor's process, or in their own. Their messages wait while a handler
+          blocks the parent's process.
+        - `self.system` is the spawning system. A call to it blocks the process, and copies its
+          arguments.
+        - One fork server starts all processes. It exits with the program, or five seconds after its
+          last system.
         """
         self._bind()
         options = spawning.options(name, mailbox, dispatcher, supervision)
@@ -223,6 +242,12 @@ class ActorSystem(SystemBase):
         `supervision` applies to the workers. The pool terminates with its last worker. With
         `size=PerNode(n)` and `dispatcher=Remote(...)`, each eligible host gets `n` workers. Raises
         the errors of `spawn`.
+
+        Equal keys reach the same worker. A key without `__eq__` is routed by its `repr`. A key with
+        `__eq__` needs `__hash__` or `__repr__`, or else `ActorFailed` is published.
+
+        A worker gets no new messages while it keeps failing to start, or once it has stopped for
+        good. If the whole pool restarts, its workers keep their mailboxes.
         """
         self._bind()
 
@@ -260,6 +285,10 @@ class ActorSystem(SystemBase):
         """Return the reference for an address, also on another node. Without such an actor, tells
         become dead letters and asks raise `ActorNotFound`. Raises `InvalidAddress` if the string is
         not a valid address.
+
+        An address without a uid reaches whichever actor is at that path, so you can watch it again
+        after `Terminated`. For a remote actor, `is_alive` stays False until you do, or until the
+        next reply.
         """
         self._bind()
         if isinstance(address, str):

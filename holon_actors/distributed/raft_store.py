@@ -34,7 +34,8 @@ class _Hold(NamedTuple):
 
 
 class RaftStore:
-    """An `IdempotencyStore` that survives the loss of servers, and of a minority of the group.
+    """An `IdempotencyStore` in a Raft group, so that several servers run a call only once. It
+    survives the loss of servers, and of a minority of the group.
 
     `MeshNode(..., idempotency_store=RaftStore(KeyValue.client(group)))`. `prefix` separates the
     keys of several services. Its methods raise the errors of `KeyValueStore`.

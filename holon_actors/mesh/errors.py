@@ -14,6 +14,9 @@ class MeshError(HolonError):
     """Base class for the errors of calls to services. `service` is the service's name, and
     `endpoints` lists the endpoints that were tried. `may_have_run` is False only if the call had no
     effect.
+
+    `may_have_run` is also True for an interrupted stream that had yielded an item, and for an error
+    from the flow's own call to another service.
     """
 
     may_have_run = False

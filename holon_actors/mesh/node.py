@@ -70,7 +70,7 @@ _running: WeakKeyDictionary[MeshNode, None] = WeakKeyDictionary()
 
 
 class MeshNode(FlowHost):
-    """Serves flows to routers, within `async with MeshNode(...) as node:`.
+    """Serves flows that other processes call by name, through a `Router`.
 
     - `name`: the service name, which replicas share. `instance` distinguishes them; by default it
       is host and port.
@@ -84,6 +84,15 @@ class MeshNode(FlowHost):
       shutdown, for routers with stale information.
     - `advertise`, `security`, `insecure`, `heartbeat`: as for `ActorSystem`.
     - `system`: a listening actor system to use. By default the node creates one.
+
+    If the node's own actor fails, its calls count as lost, and routers reconnect to its
+    replacement.
+
+    Example:
+        from holon_actors.mesh import MeshNode
+
+        async with MeshNode("status", port=0, flows={"ping": lambda: "pong"}) as node:
+            assert await node.call("ping") == "pong"
     """
 
     def __init__(

@@ -56,6 +56,13 @@ class Router(SystemUser, Startable):
       heartbeats.
     - `name`: the router's name, which must match the name in its key.
     - `system`: the actor system to use. By default the router starts and stops its own.
+
+    Example:
+        from holon_actors.mesh import MeshNode, Router, StaticDiscovery
+
+        async with MeshNode("math", port=0, flows={"double": lambda x: 2 * x}) as node:
+            async with Router(discovery=StaticDiscovery([node.endpoint])) as router:
+                assert await router.call("double", 21) == 42
     """
 
     def __init__(
@@ -138,6 +145,24 @@ class Router(SystemUser, Startable):
         Raises `ServiceNotFound`, `NoHealthyEndpoint`, `ServiceOverloaded`, `CallTimeout`,
         `FlowInputError` and `CodecError`. The first four have `may_have_run`. May be awaited on any
         event loop.
+
+        `ServiceNotFound` comes without a wait if calls have missed that name for five seconds. It
+        also does if all nodes of a `StaticDiscovery` are up and unchanged. After a `CodecError`
+        about a result, the flow has run.
+
+        With an `idempotency_key`, inputs and results are limited to 1 GiB, and to a million
+        elements per container.
+
+        Without a `version`, these rules choose among the versions:
+
+        - The version must have your input's parameters. If a node has several such versions, the
+          last registered wins.
+        - For a dict or list, a version with several parameters wins over a version with one,
+          whatever the weights and health of their nodes.
+        - If a node rejects the input's types or lacks its class, the router tries another version
+          or node.
+        - To choose among versions with different type hints, a node validates a copy of the input.
+          So pass `version` with large inputs.
         """
         loop = self.system.loop
         if asyncio.get_running_loop() is not loop:
@@ -182,6 +207,8 @@ class Router(SystemUser, Startable):
         The flow stops after its last item, or when you close the stream, for example with `async
         with contextlib.aclosing(router.stream(...)) as items`. A slow reader applies backpressure
         to the flow. Raises the same errors as `call`.
+
+        Items are copied, so a generator can refill one array.
         """
         return stream(self._caller, partial(self._start, service, data, **options))
 

@@ -69,6 +69,29 @@ def crash_test(
             its exception is raised unchanged.
         ConfigError: a fault is unknown, there are no points, a point is not reached, or an event
             loop is running.
+
+    Example:
+        from holon_actors import flow
+        from holon_actors.testing import crash_test
+
+        payments = {}
+
+        @flow
+        async def charge(order: str) -> None:
+            payments[order] = 10  # safe to repeat, unlike `+= 10`
+
+        @flow(durable=True)
+        async def checkout(order: str) -> None:
+            await charge(order)
+
+        def scenario(engine):
+            payments.clear()
+            engine.execute(checkout, "A7")
+
+        def is_paid_once(engine):
+            return payments == {"A7": 10}
+
+        crash_test(scenario, is_paid_once, faults=["crash"], flows=[checkout])
     """
     kinds = [faults] if isinstance(faults, str) else [*faults]
     for kind in kinds:

@@ -226,6 +226,10 @@ class RealWorldRefused(HolonError, RuntimeError):
     replacement that the message names.
 
     Attributes: `operation`, the rejected call, and `instead`, its replacement.
+
+    This error ends the run even if a function catches it, and so do `pytest.fail` and
+    `pytest.skip`. To expect the error, name its class in that function, as in
+    `pytest.raises(RealWorldRefused)`. Code that runs during an import may catch it too.
     """
 
     def __init__(self, operation: str, instead: str) -> None:

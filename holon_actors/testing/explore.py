@@ -80,8 +80,8 @@ def explore(
     again: str | None = None,
     **options: Any,
 ) -> Exploration:
-    """Run `scenario(sim)` under many seeds. Raises `SimulationFailure` for the first seed that
-    fails.
+    """Look for a bug by running `scenario(sim)` many times, each with another seed. Raises
+    `SimulationFailure` for the first seed that fails.
 
     Args:
         scenario: An async function with a `Simulation` as its argument.
@@ -104,6 +104,17 @@ def explore(
 
     Raises `ConfigError` for invalid options, and if an event loop is running in this thread.
     Warns of faults in a `FaultPlan` that no run had.
+
+    Example:
+        import asyncio
+        from holon_actors.testing import explore
+
+        async def scenario(sim):
+            queue = asyncio.Queue()
+            await asyncio.gather(queue.put("a"), queue.put("b"))
+            assert queue.qsize() == 2
+
+        explore(scenario, seeds=10)
     """
     reject_running_loop()
     name = getattr(scenario, "__name__", "scenario")

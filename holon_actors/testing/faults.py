@@ -84,7 +84,7 @@ _PROBABILITIES = (
 @wire_named("holon_actors.testing.faults.FaultPlan")
 @dataclass(frozen=True, kw_only=True, repr=False)
 class FaultPlan:
-    """The faults of a run. The default has none.
+    """Says which faults a simulation injects at random, and how often. The default has none.
 
     Fields that end in `_every_s` are the mean time between two events of that kind (None: never),
     those that end in `_lasts_s` the mean duration; both are exponentially distributed. Times are

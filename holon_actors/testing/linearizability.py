@@ -33,7 +33,7 @@ S = TypeVar("S")
 
 
 class Model(Protocol[S]):
-    """The behaviour of an object that is called by one client at a time.
+    """Describes the correct results of an object's calls, for `check_linearizable`.
 
     A model may also have a method `partition(call)`, which returns a hashable key. Calls with
     different keys must not influence each other, and each partition starts with `initial()`. Equal
@@ -76,7 +76,9 @@ class Verdict:
 
 
 def check_linearizable(history: Iterable[Operation], model: Model[Any]) -> Verdict:
-    """Check whether `history` is linearizable, with `model` as the correct behaviour.
+    """Check that concurrent calls returned what they could have returned one at a time.
+
+    `history` lists the calls, and `model` is the correct behavior.
 
     An operation comes before another one if its end is less than the other's start. At equal times
     both orders are tried, so that a coarse clock causes no false alarm. The operations of one
@@ -85,6 +87,14 @@ def check_linearizable(history: Iterable[Operation], model: Model[Any]) -> Verdi
 
     Raises `InvalidHistory` if an operation ends before it starts, overlaps another one of the same
     client, or is in the history twice. Errors of the model propagate.
+
+    Example:
+        from holon_actors.testing import Operation, check_linearizable
+        from holon_actors.testing.models import Register
+
+        write = Operation("ada", ("write", 1), result=None, start=0, end=1)
+        stale_read = Operation("bob", ("read",), result=0, start=2, end=3)
+        assert not check_linearizable([write, stale_read], Register(0))
     """
     operations = list(history)
     OperationHistory(operations)  # checks the whole history, as a client may use many partitions

@@ -43,7 +43,7 @@ class _ProbeActor(Actor):
 
 
 class Probe:
-    """An actor of `system` for use in a test. Without `name`, a name is generated.
+    """An actor whose messages a test can read and check. Without `name`, a name is generated.
 
     Attributes:
         ref: The reference of the probe, to be given to other actors.

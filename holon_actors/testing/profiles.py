@@ -22,8 +22,8 @@ def _check_delay(setting: str, value: object) -> None:
 @wire_named("holon_actors.testing.profiles.LinkProfile")
 @dataclass(frozen=True, kw_only=True, repr=False)
 class LinkProfile:
-    """The behaviour of one direction between two nodes. By default there are no faults: everything
-    arrives once and in order, after 0.1 to 1 ms.
+    """The delays and faults of the simulated network from one node to another. By default there are
+    no faults: everything arrives once and in order, after 0.1 to 1 ms.
 
     Frames that are sent together are lost, delayed or duplicated together. Times are virtual
     seconds, probabilities are from 0 to 1. Raises `ConfigError` for invalid values.
@@ -72,7 +72,7 @@ class LinkProfile:
 @wire_named("holon_actors.testing.profiles.LinkStatistics")
 @dataclass(frozen=True, kw_only=True)
 class LinkStatistics:
-    """The counts of one direction between two nodes, in sends.
+    """Counts what the simulated network did with the sends from one node to another.
 
     Invariant: sent + duplicated == delivered + dropped + waiting.
 

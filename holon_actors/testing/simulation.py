@@ -49,7 +49,8 @@ Scenario: TypeAlias = "Callable[[Simulation], Awaitable[T]]"
 
 
 class Simulation:
-    """A simulated run of a cluster. Can be used once.
+    """Runs a test with a virtual clock, network and disk, in an order that a seed determines. Can
+    be used once.
 
     Args:
         seed: Decides all random choices. The same seed gives the same run on the same version of
@@ -69,6 +70,16 @@ class Simulation:
         time_max: The virtual seconds after which the run fails with `TimeLimitReached`.
 
     Raises `ConfigError` for invalid values.
+
+    Example:
+        import asyncio
+        from holon_actors.testing import Simulation
+
+        async def scenario(sim):
+            await asyncio.sleep(3600)  # takes no real time
+            return sim.time()
+
+        assert Simulation(seed=7).run(scenario) == 3600
     """
 
     def __init__(

@@ -26,7 +26,7 @@ _DELIVERED_PER_TURN = 64
 
 
 class InprocHub:
-    """The `inproc://` endpoints of one process, or of one test.
+    """Connects nodes within one process through `inproc://` endpoints, without sockets.
 
     `room` is how many sends may wait in a channel. A larger value takes more memory when a receiver
     is slow.

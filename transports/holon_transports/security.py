@@ -21,7 +21,7 @@ __all__ = ["Curve"]
 @wire_named("holon_transports.security.Curve")
 @dataclass(frozen=True)
 class Curve:
-    """Encrypted links with peers that are known by their keys.
+    """The keys with which a node authenticates its peers and encrypts its traffic.
 
     `key` is this node's own `NAME.key_secret` file, `authorized` the directory with the `<system
     name>.key` files of the peers. The constructor reads both, and raises `KeyFileError`, a
@@ -37,6 +37,15 @@ class Curve:
       unreadable if a secret key leaks later.
     - **Verified names.** A connection belongs to the system after which the peer's key file is
       named. A peer cannot claim another name.
+
+    Example:
+        from holon_actors import ActorSystem, Curve
+        from holon_transports.keys import write_key_pair
+
+        write_key_pair("keys", "orders")  # or: holon keygen keys --name orders
+        security = Curve(key="keys/orders.key_secret", authorized="keys")
+        async with ActorSystem("orders", bind="tcp://127.0.0.1:0", security=security) as system:
+            print(system.endpoint)
     """
 
     key: str | os.PathLike[str]

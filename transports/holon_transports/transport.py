@@ -65,7 +65,7 @@ class WatchedChannel(Channel, Protocol):
 
 
 class Receiver(Protocol):
-    """The node above a transport, which the transport calls."""
+    """The callbacks through which a `Transport` hands over what it receives."""
 
     def received(self, channel: Channel, frames: list[Buffer]) -> None:
         """Receive frames. An accepted channel is passed here for the first time."""
@@ -88,7 +88,7 @@ class Receiver(Protocol):
 
 
 class Transport(Protocol):
-    """Carries frames between this node and others."""
+    """Carries frames, which are blocks of bytes, between this node and others."""
 
     def start(self, receiver: Receiver) -> None:
         """Start to deliver. Called once, on the running event loop, before all other methods."""

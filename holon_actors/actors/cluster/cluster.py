@@ -67,7 +67,7 @@ _logger = logging.getLogger("holon_actors.remote")
 
 
 class Cluster:
-    """The cluster membership of one system.
+    """Joins a system to other nodes and tracks which of them are alive, as `system.cluster`.
 
     The system is the only member until it joins another node, or another node joins it. A member
     that does not respond becomes `suspect` within about two heartbeats. It becomes `down` some
@@ -133,6 +133,12 @@ class Cluster:
         A membership belongs to the node that has made it, and only that node's `leave` ends it.
         Other nodes list it while that node is a member that they can reach. Views are eventually
         consistent, and their order may differ. `members` reads local memory.
+
+        - A reference that several nodes have added is listed once.
+        - While a node has left the cluster, only the node itself lists its memberships.
+        - A node can add an actor of another member. The membership then also disappears while the
+          node cannot reach that member. It ends if that member leaves or is down meanwhile.
+        - A change costs one message to each member. Unused groups cause no traffic.
         """
         return self._groups
 
@@ -149,6 +155,17 @@ class Cluster:
 
         Raises `ClusterUnreachable` if no seed responds in time, `ConfigError` if this system does
         not listen or the list is empty, and `InvalidAddress` if an endpoint is not valid.
+
+        A missing seed is contacted every three heartbeats. It returns, with the nodes that have
+        joined it meanwhile, if both of these hold:
+
+        - It has the same system name as before.
+        - It has called `join` with a seed that the contacting node has too. A seed that never calls
+          `join` returns once another node joins it. `holon node --join` does so by itself.
+
+        A node that has called `leave` stays out until it calls `join`. So does any other process
+        that gets a member's address. When that process joins, the members learn that its
+        predecessor is down.
         """
         self._system._bind()
         urls = [endpoint] if isinstance(endpoint, str) else list(endpoint)

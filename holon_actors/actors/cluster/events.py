@@ -14,7 +14,7 @@ from holon_actors.util.wire_names import wire_named
 @wire_named("holon_actors.actors.cluster.member.Member")
 @dataclass(frozen=True, slots=True, order=True)
 class Member:
-    """A member of the cluster: one incarnation of one node.
+    """A node of the cluster, as listed in `system.cluster.members`.
 
     - `name` is the name of the node's system.
     - `address` is the endpoint at which other nodes reach the member, such as

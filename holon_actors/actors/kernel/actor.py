@@ -169,11 +169,27 @@ class ReceiveTimer:
 
 
 class Actor:
-    """Base of all actors. Override `receive`, and hooks such as `started` as needed.
+    """An object that handles one message at a time, and the base class of your actors. Override
+    `receive`, and hooks such as `started` as needed.
 
     When the actor restarts, or stops with its parent, its current handler and its last hook are
     each cancelled after 10 seconds. `stop()` waits for them. `class Uploader(Actor, shutdown=60)`
     sets a limit for all of these, and `math.inf` none.
+
+    These rules apply when an actor does not stop in time:
+
+    - A thread is abandoned: it runs on, but can no longer reply or schedule. So is a handler that
+      ignores its cancellation for a second. After `kill()`, such a handler has the whole shutdown
+      time.
+    - A process that ignores the cancellation is terminated, without its last hook. The time of an
+      actor in a process includes its children.
+    - A hook that runs after a cancellation gets the shutdown time again, and at least a second.
+    - A handler may wait in `ask` or `send` for an actor that can restart only after this handler.
+      Holon cancels such a handler at once. In a thread or a process, the call raises `ActorStopped`
+      instead.
+
+    Each instance has its own context variables, which last from message to message. They start as
+    those of its system. Only the constructor runs in a copy of the context that calls `spawn`.
 
     Example:
         from holon_actors import Actor, ActorSystem

@@ -34,7 +34,7 @@ def check_name(name: str) -> str:
 @wire_named("holon_actors.actors.address.Address")
 @dataclass(frozen=True, slots=True)
 class Address:
-    """The address of an actor.
+    """Where an actor is, written as `holon://bank@127.0.0.1:7400/user/ada`.
 
     `uid` is None for the actor that has the path at the time of use. `endpoint` is None for a
     system that does not listen.

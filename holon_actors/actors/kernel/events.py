@@ -271,7 +271,7 @@ class Subscription:
 
 
 class Events:
-    """The events of one system."""
+    """Lets you subscribe to what happens in an actor system, as `system.events`."""
 
     __slots__ = ("_by_type", "_numbers", "_subscriptions", "_system")
 

@@ -58,8 +58,9 @@ class Group:
 
 
 class Groups:
-    """The groups of one system, or as `system.cluster.groups` of all members of its cluster. A
-    group exists while it has members or subscribers.
+    """Named sets of actors. `system.groups` has the groups of one system, and
+    `system.cluster.groups` those of its whole cluster. A group exists while it has members or
+    subscribers.
     """
 
     __slots__ = ("_groups", "_system", "_watcher")

@@ -43,7 +43,7 @@ def message(
 def message(
     cls: type[T] | None = None, /, *, name: str | None = None, aliases: Iterable[str] | None = None
 ) -> type[T] | Callable[[type[T]], type[T]]:
-    """Make a class a message: a frozen dataclass with slots and a wire name.
+    """Turn a class into a frozen dataclass, with slots, that can be sent to other processes.
 
     Messages can be sent to other nodes, which find the class by its wire name. The wire name is
     `name`, or module and qualified name of the class. Give a `name` to a class that may move to
@@ -51,6 +51,16 @@ def message(
     Raises `ConfigError` if another class has one of the names.
 
     A dataclass, a pydantic model, an enum or a named tuple stays as it is, and only gets the name.
+
+    Example:
+        from holon_actors import message
+
+        @message(name="library.BorrowBook")
+        class BorrowBook:
+            title: str
+            days: int = 14
+
+        assert BorrowBook("Emma").days == 14
     """
 
     def decorate(target: type[T]) -> type[T]:

@@ -66,7 +66,7 @@ _START_RETRY_S = 1.0
 @wire_named("holon.PerNode")
 @dataclass(frozen=True)
 class PerNode:
-    """The size of a pool that follows its hosts: `count` workers on each eligible one.
+    """A pool size of `count` workers on each node that can run them.
 
     Use it as `system.spawn_pool(Worker, size=PerNode(2), dispatcher=Remote())`. `pool.size` is the
     current total, and `resize` takes another `PerNode`.
@@ -117,6 +117,10 @@ class PoolRef(ActorRef[M_contra]):
         `size` is a `PerNode` if the pool was spawned with one, and else a number. Raises
         `ConfigError` if it is of the other kind or below 1, `ActorStopped` if the pool has stopped,
         and the errors of `spawn`.
+
+        A removed worker also finishes its stash and its deferred replies. It waits ten seconds for
+        its `pipe_to_self` work, and does not wait for its children. An actor in a process can
+        resize only the pools that it has spawned.
         """
         raise NotImplementedError
 

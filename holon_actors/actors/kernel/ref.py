@@ -26,7 +26,24 @@ R = TypeVar("R")
 
 
 class ActorRef(Generic[M_contra]):
-    """A reference to an actor that accepts messages of type `M`."""
+    """A handle through which you send messages to an actor, wherever it runs.
+
+    `spawn` returns it, and it stays valid when the actor restarts. `ActorRef[M]` accepts messages
+    of type `M`.
+
+    Example:
+        from holon_actors import Actor, ActorSystem
+
+        class Shouter(Actor):
+            def receive(self, text, sender):
+                return text.upper()
+
+        async with ActorSystem("market") as system:
+            ref = system.spawn(Shouter)
+            assert await ref.ask("apples") == "APPLES"
+            ref.stop()
+            assert await ref.wait_stopped() == "stopped"
+    """
 
     __slots__ = ()
 

@@ -12,7 +12,7 @@ from holon_actors.util.wire_names import wire_named
 
 
 class Signal:
-    """Base of all signals, to distinguish signals from messages."""
+    """Base class of the messages that Holon itself sends to an actor, such as `Terminated`."""
 
     __slots__ = ()
 
@@ -30,6 +30,9 @@ class Terminated(Signal):
 
     `reason` is "stopped", "failed", "killed", "not-found" (the actor had already terminated) or
     "node-lost" (its node is unreachable, and the actor may still be running).
+
+    From another node, it follows everything that the actor has sent with `tell` to the watcher's
+    node. That does not hold for "node-lost".
     """
 
     ref: ActorRef[Any]

@@ -16,7 +16,9 @@ from holon_actors.util.wire_names import wire_named
 @wire_named("holon_actors.actors.snapshot.SystemStatistics")
 @dataclass(frozen=True, slots=True)
 class SystemStatistics:
-    """Counts since the system was created. The system's own actors are not counted."""
+    """Counts of a system's actors, dead letters, late replies and failures since its creation. The
+    system's own actors are not counted.
+    """
 
     actors: int
     spawned: int

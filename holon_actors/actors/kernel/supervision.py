@@ -27,7 +27,14 @@ C = TypeVar("C")
 
 @wire_named("holon_actors.actors.supervision.Directive")
 class Directive(enum.Enum):
-    """The decision of a supervisor about a failed child."""
+    """The decision of a supervisor about a failed child.
+
+    - `RESUME` keeps the instance. That is impossible if its handler was abandoned, or if its
+      constructor failed. In the second case, the child stops.
+    - `RESTART` replaces the instance, and keeps the reference and the mailbox.
+    - `STOP` stops the child, and sends its parent `ChildFailed`.
+    - `ESCALATE` makes the parent fail. A top-level actor stops instead.
+    """
 
     RESUME = "resume"  # keep the instance and its state, and drop the message
     RESTART = "restart"  # make a new instance, with the same address and mailbox

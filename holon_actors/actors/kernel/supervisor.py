@@ -38,7 +38,7 @@ _SHUTDOWN_S = 5.0  # The time that a child has to stop, if nothing else sets a l
 @wire_named("holon_actors.actors.supervisor.Child")
 @dataclass(frozen=True, init=False)
 class Child:
-    """The specification of a child of a `Supervisor`.
+    """Tells a `Supervisor` how to create one of its children, and when to restart it.
 
     `restart` sets when the child is restarted: "permanent" whenever it terminates, "transient" only
     after a failure, "temporary" never. `shutdown` is the time in seconds that the child has to
@@ -118,6 +118,9 @@ class Supervisor(Actor):
 
     An error of a child's constructor is a failure of that child. A "permanent" child that stops or
     is killed restarts with the backoff and the limit of the strategy, without a call of `decide`.
+
+    The next child also starts early if a `started` hook asks a later sibling, which could not reply
+    otherwise.
 
     Example:
         from holon_actors import Actor, ActorSystem, Child, OneForAll, Supervisor

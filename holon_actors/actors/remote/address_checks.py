@@ -13,6 +13,8 @@ A *conversation* is all that belongs to one session with a peer, such as its pen
 opens a session with a HELLO packet, and the peer replies with a WELCOME. Each carries the sender's
 *greeting*: its name, endpoint and capabilities. The *advertised* endpoint is the one in the
 greeting.
+
+A doubtful link is checked every 2 to 32 heartbeats.
 """
 
 from __future__ import annotations

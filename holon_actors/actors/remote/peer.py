@@ -10,8 +10,10 @@ from holon_actors.util.wire_names import wire_named
 @wire_named("holon_actors.actors.remote.peer.Peer")
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """The system at an endpoint: name, endpoint in the addresses of its actors, and incarnation, a
-    number that grows with every start.
+    """Describes another node, as `ActorSystem.connect` found it.
+
+    `endpoint` is the endpoint in the addresses of its actors. `incarnation` is a number that grows
+    with every start of the node.
     """
 
     name: str

@@ -41,6 +41,16 @@ class LinkSettings:
     - `served_watches_max`: the maximum number of watches from one peer.
     - `links_max`: the maximum number of peers.
     - `openings_max`: the maximum number of links that are being opened at one time.
+
+    Holon's own tasks, results, calls and streams are counted apart from your messages, and are
+    never dropped at a full buffer.
+
+    For TCP on Linux, any byte shows that a peer is alive, so a packet may take 30 seconds. For
+    `ipc://` and on other systems, a whole frame must arrive every 1.1 heartbeats. There, a new link
+    with keys does not wait for a busy node.
+
+    A peer that has used up `busy_s` gets no more time until it has responded. The end of a busy
+    period of a minute or more is logged at WARNING.
     """
 
     heartbeat_s: float = HEARTBEAT_S

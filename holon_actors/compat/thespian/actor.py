@@ -142,7 +142,9 @@ class Actor:
 
 
 class ActorTypeDispatcher(Actor):
-    """Calls `receiveMsg_NAME(message, sender)`, where NAME is the class of the message, or the
+    """An actor with one method for each class of message.
+
+    It calls `receiveMsg_NAME(message, sender)`, where NAME is the class of the message, or the
     nearest of its base classes for which there is such a method.
 
     A method that returns `self.SUPER` passes the message on: to the method of the same name in a

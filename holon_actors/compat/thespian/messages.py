@@ -10,7 +10,7 @@ ThespianGeneration = (3, 10)
 
 
 class ActorSystemMessage:
-    """Base of the messages that are not the program's own."""
+    """Base class of the messages that Thespian itself defines, such as `WakeupMessage`."""
 
 
 class ActorExitRequest(ActorSystemMessage):

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 
 class ActorSystem:
-    """The actor system of the program. All objects created without `transientUnique` are one
-    system, until `shutdown`.
+    """Runs Thespian actors on Holon, with the methods of Thespian's `ActorSystem`. All objects
+    created without `transientUnique` are one system, until `shutdown`.
 
     - `systemBase`: "simpleSystemBase" (the default) runs all actors in one thread, the three
       "multiproc" bases run each in a process. A `holon_actors.blocking.ActorSystem` is a system
@@ -33,6 +33,17 @@ class ActorSystem:
     - `logDefs`: a dictionary for `logging.config.dictConfig`. Without one, logging stays as it is.
 
     Raises `ActorSystemStartupFailure`, and `UnsupportedByHolon` for a convention of systems.
+
+    Example:
+        from holon_actors.compat.thespian import Actor, ActorSystem
+
+        class Greeter(Actor):
+            def receiveMessage(self, name, sender):
+                self.send(sender, f"Hello, {name}")
+
+        system = ActorSystem(transientUnique=True)
+        assert system.ask(system.createActor(Greeter), "Ada") == "Hello, Ada"
+        system.shutdown()
     """
 
     _shared: ClassVar[Running | None] = None  # the system of all handles without `transientUnique`

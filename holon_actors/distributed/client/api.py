@@ -231,6 +231,21 @@ class JobApi:
         `retry_on` must be defined or imported on the worker. `result()` around the whole
         composition also returns `Err` for an input that the type hints reject.
 
+        When an id is submitted again, Holon compares the two jobs:
+
+        - If you passed the flow itself both times, it compares the validated arguments. So `[1, 2]`
+          can equal `{"b": 2, "a": "1"}`.
+        - If you passed a flow's name or `partition`, it compares the inputs as given. It does so
+          only if they have the same types and keys.
+        - It ignores the order of keys, the kind of a sequence, the type of a number, the job's
+          options and the flow's version. Two compositions differ if their flows do.
+        - It can compare plain data, dataclasses, pydantic models and numeric arrays, up to 100,000
+          values or 10 MB. For other inputs, such as iterators and tables, it compares only the
+          flows. The same holds if the first job had no `id`.
+
+        A result that is too large for the coordinators' Raft group stays on its worker. If that
+        worker is lost and the flow has `idempotent=False`, the job fails with `OutcomeUnknown`.
+
         Raises:
             KeyReused: the id belongs to a job that is known to have another flow or input.
         """
@@ -330,6 +345,14 @@ class JobApi:
     ) -> AsyncGenerator[LogLine, None]:
         """Yield the last lines that a job's tasks have logged or printed. With `follow`, also yield
         new lines until the job ends. Raises `JobNotFound`.
+
+        - Printed lines have the logger name "stdout" or "stderr".
+        - A job keeps 1,000 lines or 200,000 characters, and each line 4,000 characters. If tasks
+          write too quickly, a line says how many were dropped.
+        - After a failover of the coordinator, a running job's log starts empty.
+        - The log lacks the records of a logger with `propagate=False`.
+        - If a task starts threads, run them with `contextvars.copy_context().run` to include their
+          output.
         """
         details = await describe_job(self._contact, id)
         reader = LogReader()
@@ -368,6 +391,9 @@ class JobApi:
 
         If a task fails, an ordered map yields the results before it, and then raises the error.
         To continue after failures, map `flow.result()`.
+
+        If `items` itself raises, any map first yields the results of the earlier items. Mutable
+        items of an iterator are copied, so a generator can refill one array.
         """
         options = timeout, priority, hash_key, wait_for_workers
         job, check = self._job_of(served, *options, ordered=bool(ordered))

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class CoordinatorClient(SystemUser, Startable, JobApi):
-    """Runs flows on the workers of a cluster, with the same methods as `Coordinator`.
+    """Sends jobs to a coordinator in another process, with the same methods as `Coordinator`.
 
     `coordinators` lists the coordinators' addresses; one reachable coordinator is enough to find
     the leader. `security`, `insecure`, `heartbeat` and `name` are as for `ActorSystem`. `system` is

@@ -45,7 +45,9 @@ async def force_new_group(
     disk: Disk | None = None,
     rng: random.Random | None = None,
 ) -> tuple[ForcedGroup, ...]:
-    """Make the member `node_id` the only member of a new group, with all entries in its data
+    """Recover a Raft group that has lost its majority, from the data of one member.
+
+    The member `node_id` becomes the only member of a new group, with all entries in its data
     directory `data_dir` (or on `disk`). Uncommitted entries become committed. Without `group`, this
     applies to every group in the directory. The member must not be running. Afterwards, start it as
     usual and add other members. Pass `address` if the log has no address for the member, because it

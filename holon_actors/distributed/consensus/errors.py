@@ -181,6 +181,9 @@ class MemberStopped(RaftError, RuntimeError):
 class GroupMismatch(RaftError, ValueError):
     """A data directory or a member belongs to another group, or a data directory or a name belongs
     to another member. Correct the configuration.
+
+    If two members first started with different `members`, both stop. A member whose group already
+    works keeps running.
     """
 
     def __init__(self, group: str, member: str, reason: str) -> None:

@@ -75,7 +75,7 @@ class MemberFailed:
 @wire_named("holon_actors.distributed.consensus.events.EventsLost")
 @dataclass(frozen=True, slots=True)
 class EventsLost:
-    """`count` events before the next one were dropped, as they were not read in time."""
+    """The reader of `RaftGroup.watch` was too slow, so `count` events were dropped here."""
 
     count: int
 

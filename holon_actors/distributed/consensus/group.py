@@ -46,11 +46,9 @@ _CHANGE_S = 30.0
 
 
 class RaftGroup:
-    """A member of a Raft group, and access to the whole group.
+    """Runs one member of a Raft group, which keeps the same state in several processes.
 
-        members = {"a": "tcp://127.0.0.1:7501", "b": "tcp://127.0.0.1:7502", ...}
-        async with RaftGroup("a", members, Tally(), data_dir=path) as group:
-            await group.propose({"add": 1}, timeout=2.0)
+    Use it as `async with RaftGroup("a", members, Tally(), data_dir=path) as group:`.
 
     `members` maps the names of the initial members to their addresses. It only bootstraps the
     group: after that, the log determines the members, and only this member's own address is used. A
@@ -66,6 +64,28 @@ class RaftGroup:
     `LogLost`, `LogCorrupted`, `SnapshotCorrupted`, `StorageError` (`DiskLocked` if another process
     uses the directory) and `MissingExtra` (the directory has a compressed snapshot, and `zstandard`
     is not installed). In these cases the directory is left unchanged.
+
+    A relative `ipc://` path is made absolute when you create the group or a client.
+
+    A joining member needs only its own address in `members`. With the other addresses too, it
+    detects a lost data directory even while there is no leader.
+
+    A member stops if its disk, its state machine or the Raft algorithm fails. An ordinary exception
+    in `apply` fails only that command. After any other error the member's actor restarts, up to 20
+    times in five minutes, and clients retry.
+
+    Example:
+        from holon_actors.distributed.consensus import RaftGroup
+        from holon_actors.distributed.consensus.machines import Add, Counter
+        from holon_actors.testing import Simulation
+
+        async def main(sim):  # a real member has `data_dir` in place of `system` and `disk`
+            members = {"a": "sim://a"}
+            group = RaftGroup("a", members, Counter(), system=sim.node("a"), disk=sim.disk("a"))
+            async with group:
+                assert await group.propose(Add(2)) == 2
+
+        Simulation().run(main)
     """
 
     def __init__(
@@ -161,6 +181,8 @@ class RaftGroup:
         is set. That is safe as long as clock rates differ by no more than `lease_drift`. Raises
         `NoLeader`, `NotYet` (`query` had no result within the timeout), `QueryFailed`,
         `ProposalTooLarge`, `CodecError` and `MemberStopped`.
+
+        During a transfer of the leadership, a read with `lease` contacts the other members too.
         """
         return await self._calls.read(request, timeout, lease)
 

@@ -31,8 +31,7 @@ _HEARTBEAT_S = 0.5
 
 
 class RaftHost:
-    """Shared by members of several groups in one process, which then use the same connections and
-    disk syncs.
+    """Lets members of several Raft groups in one process share connections and disk syncs.
 
         async with RaftHost("a", "tcp://127.0.0.1:7501", data_dir=path) as host:
             orders = RaftGroup("a", members, Orders(), group="orders", host=host)

@@ -15,10 +15,31 @@ from holon_actors.errors import ConfigError
 
 
 class StateMachine:
-    """Base class of replicated state machines.
+    """Base class of the state that a Raft group replicates, and of the code that changes it.
 
     Override `apply`, `query`, `snapshot` and `restore`. They are called on the event loop, one at a
     time, and must be quick: a slow call blocks everything else in the process.
+
+    Example:
+        from holon_actors.distributed.consensus import StateMachine
+
+        class Total(StateMachine):
+            total = 0
+
+            def apply(self, amount):
+                self.total += amount
+                return self.total
+
+            def query(self, request):
+                return self.total
+
+            def snapshot(self):
+                return self.total
+
+            def restore(self, state):
+                self.total = state
+
+        assert Total().apply(2) == 2
     """
 
     __slots__ = ()

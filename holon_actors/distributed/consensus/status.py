@@ -7,10 +7,10 @@ from holon_actors.actors.kernel.message import message
 
 @message(name="holon.raft.MemberStatus")
 class MemberStatus:
-    """A member in the configuration. `voter` is True if it has a vote. `state` is how the leader
-    sends to it ("probe", "replicate" or "snapshot"), and `match` the index up to which its log is
-    durable and matches the leader's. Members that are not the leader do not know these values of
-    others: "" and -1.
+    """One member of a Raft group, as listed in `RaftStatus.members`. `voter` is True if it has a
+    vote. `state` is how the leader sends to it ("probe", "replicate" or "snapshot"), and `match`
+    the index up to which its log is durable and matches the leader's. Members that are not the
+    leader do not know these values of others: "" and -1.
     """
 
     name: str

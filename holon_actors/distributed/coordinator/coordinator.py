@@ -76,7 +76,7 @@ def read_coordinator(runner: JobRunner | None, readings: Readings) -> None:
 
 
 class Coordinator(SystemUser, Lifecycle, JobApi):
-    """Runs flows on workers for the duration of an `async with Coordinator(...)` block.
+    """Splits jobs into tasks and runs them on workers, within an `async with` block.
 
     - `workers`: the addresses of workers to connect to; `nodes` is an alias. With `bind`, other
       workers can connect to the coordinator.
@@ -107,6 +107,24 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
     - A process has one connection to Ray, so a coordinator for a second address raises `NoWorkers`.
       Within a task, use `ray://auto`.
     - With `ray://auto`, Ray also terminates the program after a minute without a head.
+
+    With keys, the expected peers are named "coordinator" and "worker". For another name, end the
+    address with `?peer=NAME`.
+
+    If one of Holon's own actors fails, a new actor replaces it. A worker's tasks are then retried
+    as if it had died, and other jobs continue as after a failover. After 20 restarts in five
+    minutes, a coordinator exits with 1.
+
+    Example:
+        from holon_actors import Coordinator, Worker, flow
+
+        @flow
+        def square(x: int) -> int:
+            return x * x
+
+        async with Worker(flows=[square], bind="tcp://127.0.0.1:0") as worker:
+            async with Coordinator([worker.endpoint]) as cluster:
+                assert await cluster.execute(square, [2, 3], each=True) == [4, 9]
     """
 
     def __init__(

@@ -13,7 +13,24 @@ _KEEP = ("keep", "keep_max", "keep_bytes_max")
 @wire_named("holon_actors.distributed.scheduling.settings.SchedulingSettings")
 @dataclass(frozen=True, kw_only=True)
 class SchedulingSettings:
-    """The limits of a scheduler, with times in seconds. Raises `ConfigError` for invalid values."""
+    """How a coordinator batches tasks and keeps results, for `Coordinator(settings=...)`. Times are
+    in seconds. Raises `ConfigError` for invalid values.
+
+    - `batch`: the work that is sent to a worker at once. `batch_max` limits its tasks, and
+      `batch_bytes_max` its input.
+    - `slice`: the work in one slice of a job with `partition`.
+    - `poison_threshold`: a task that has killed this many workers is not retried.
+    - `straggler_factor`: when a batch has taken this many times its usual time, another worker gets
+      a copy. That never happens before `straggler_min`.
+    - `keep`: how long the result of a submitted job can be read. Beyond `keep_max` results or
+      `keep_bytes_max` bytes, the oldest go sooner.
+
+    If a batch takes longer than a quarter of a second, its worker gives back the tasks that have
+    not started. With process isolation, it does so when the slow task ends.
+
+    Up to 64 tiny jobs, or 10 ms of work, wait at a worker for each slot. The coordinator takes them
+    back if they wait longer. Jobs with `idempotent=False` wait at the coordinator.
+    """
 
     # The work in one batch. Longer batches cost less, but are spread less evenly.
     batch: float = 0.05

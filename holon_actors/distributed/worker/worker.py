@@ -43,7 +43,7 @@ _QUEUED_PER_SLOT = 80  # a coordinator sends up to 64 short batches ahead for ea
 
 
 class Worker(FlowHost):
-    """Runs flows for coordinators, within `async with Worker(...)`.
+    """Runs the tasks that a coordinator sends it, within an `async with` block.
 
     - `flows`: the flows that the worker may run, as a mapping from names or as a list. It runs
       nothing else.
@@ -61,6 +61,21 @@ class Worker(FlowHost):
     - `name`: identifies the worker in errors and reports; by default host and process.
     - `advertise`, `security`, `insecure`, `heartbeat`: as for `ActorSystem`.
     - `system`: an actor system to use. By default the worker creates one.
+
+    The results of a batch of tasks are sent together. Each is recorded when the flow returns it, so
+    a flow can refill one array or dict. With process isolation, do not refill a container of 1,000
+    items or more in an attribute that is not a declared field.
+
+    Example:
+        from holon_actors import Coordinator, Worker, flow
+
+        @flow(requires="gpu")
+        def embed(text: str) -> int:
+            return len(text)
+
+        async with Coordinator(bind="tcp://127.0.0.1:0") as cluster:
+            async with Worker(flows=[embed], labels="gpu", join=[cluster.endpoint]):
+                assert await cluster.execute(embed, "hello") == 5
     """
 
     _store_advice = "a coordinator has none; use a DurableEngine, or holon worker --store"

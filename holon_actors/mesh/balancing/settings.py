@@ -16,7 +16,28 @@ from holon_actors.util.wire_names import wire_named
 @wire_named("holon_actors.mesh.balancing.settings.BalancerSettings")
 @dataclass(frozen=True, kw_only=True)
 class BalancerSettings:
-    """Limits of one balancer. Times are in seconds. Raises `ConfigError` if one is out of range."""
+    """When a router avoids a node and when it tries it again, for `Router(settings=...)`. Times are
+    in seconds. Raises `ConfigError` if one is out of range.
+
+    - `failures_max`: the failures in a row after which a node gets no calls.
+    - `rest`: the wait before the first trial call. It doubles up to `rest_max`.
+    - `refusal_rest`: the first wait for a node that is overloaded.
+    - `refusal_cost`: the least latency that a refused or failed call counts as.
+    - `latency_window`: how long a slow reply is remembered.
+    - `slow_start`: the time until a new node gets its full share of calls. It gets its share of
+      idempotency keys at once.
+    - `panic_share`: if a smaller share of the nodes is usable, all are used.
+    - `load_factor`: a node keeps its hash keys until its load is this many times the average.
+    - `zone`: the caller's zone, whose nodes are preferred.
+    - `eject_interval`: the time between two comparisons of the nodes' success rates. A comparison
+      needs `eject_endpoints_min` nodes with `eject_calls_min` calls each.
+    - `eject_time`: how long an outlier first gets no calls. `eject_share_max` is the largest share
+      of such nodes.
+
+    A slow node loses calls, but no other node gets more than twice its share for that reason.
+    Cancelled and rejected calls never make a node look fast, or an outlier. Timeouts at a busy node
+    do not count as failures.
+    """
 
     failures_max: int = 5  # failures in a row after which an endpoint is ejected
     rest: float = 1.0  # the length of the first ejection; it doubles with each failed probe

@@ -29,7 +29,7 @@ class NodeAddress:
 @wire_named("holon_actors.mesh.discovery.base.Change")
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Nodes that are new or changed, and the addresses that were removed."""
+    """An update from a `Discovery`: the new or changed nodes, and the removed addresses."""
 
     added: tuple[NodeAddress, ...] = ()
     removed: tuple[str, ...] = ()
@@ -42,6 +42,9 @@ class Discovery(Protocol):
 
     A discovery may also have the synchronous method `why_not_announced(node) -> str | None`. It
     returns None unless the node's last registration or renewal failed, and else the reason.
+
+    If most nodes disappear within ten seconds, the registry may have lost its data. So a router
+    keeps half of them for ten more seconds.
     """
 
     def watch(self) -> AsyncIterator[Change]:

@@ -34,6 +34,8 @@ class ZeroconfDiscovery:
     - `service_type`: separates the nodes of different systems in one network.
 
     Raises `ConfigError` if an argument is malformed, and `MissingExtra` without zeroconf.
+
+    A killed node stays listed for up to 75 minutes, but gets no calls.
     """
 
     def __init__(

@@ -120,7 +120,9 @@ def _text(label: str, bound: int) -> str:
 
 
 class Tape:
-    """The draws of a whole run, by name of the stream. Streams without draws are left out."""
+    """The recorded random choices of a run, which `Simulation.replay` repeats. Each source of
+    choices is a named stream. Streams without draws are left out.
+    """
 
     def __init__(self, streams: dict[str, tuple[Draw, ...]]) -> None:
         self.streams = streams

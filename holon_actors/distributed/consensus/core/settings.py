@@ -27,8 +27,9 @@ _COUNTS = (
 @wire_named("holon_actors.distributed.consensus.core.settings.CoreSettings")
 @dataclass(frozen=True, kw_only=True)
 class CoreSettings:
-    """The settings of the Raft core, for `RaftSettings(core=...)`. Times are in ticks, sizes in
-    bytes. Raises `ConfigError` for invalid values.
+    """The settings of elections and replication, for `RaftSettings(core=...)`. A tick lasts
+    `RaftSettings.tick_s`. Times are in ticks, sizes in bytes. Raises `ConfigError` for invalid
+    values.
 
     - `election_ticks`: the election timeout in ticks. A higher value causes fewer unnecessary
       elections but slows down failover. It must be greater than `heartbeat_ticks`. Each wait is

@@ -12,6 +12,9 @@ old segments as records are appended (`cleaning.py`).
 A *segment* is one file of the log, and a *record* is one write to it. An entry is *live* until it
 is truncated, or compacted into a snapshot. The *head* is the first segment with live entries, and
 the segments before it are *dead*.
+
+Space is preallocated 1 MiB at a time. While less than half of the log is live, the oldest segment's
+live records are copied forward, so that the segment can be deleted.
 """
 
 from __future__ import annotations

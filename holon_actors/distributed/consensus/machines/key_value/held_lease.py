@@ -185,8 +185,9 @@ class HeldLease:
 
 
 class HeldLock:
-    """Grants a lease for itself and acquires the lock with it. The end of the lease releases the
-    lock. If the lease may have been lost, the block is cancelled and raises `LockLost`.
+    """A lock for an `async with` block, from `KeyValueStore.lock`. It has a lease of its own. The
+    end of the lease releases the lock. If the lease may have been lost, the block is cancelled and
+    raises `LockLost`.
     """
 
     def __init__(self, store: Store, name: str, ttl: float, timeout_s: float | None) -> None:

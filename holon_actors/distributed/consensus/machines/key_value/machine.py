@@ -38,10 +38,27 @@ from holon_actors.errors import ConfigError
 
 
 class KeyValue(StateMachine):
-    """A store of keys and values, with leases, locks, and a history of the latest changes for
-    watches.
+    """A ready-made Raft state machine that stores keys and values, with leases and locks.
 
     All members of a group must have the same settings, as the history is part of the state.
+
+    It keeps a history of the last `history_max` changes for watchers. A bulk delete of other keys
+    does not make a watcher fall behind.
+
+    Example:
+        from holon_actors.distributed.consensus import RaftGroup
+        from holon_actors.distributed.consensus.machines import KeyValue
+        from holon_actors.testing import Simulation
+
+        async def main(sim):
+            members = {"a": "sim://a"}
+            group = RaftGroup("a", members, KeyValue(), system=sim.node("a"), disk=sim.disk("a"))
+            async with group:
+                kv = KeyValue.client(group)
+                await kv.put("color", "blue")
+                assert await kv.get("color") == "blue"
+
+        Simulation().run(main)
     """
 
     def __init__(self, *, history_max: int = 10_000, history_bytes_max: int = 64 << 20) -> None:

@@ -44,8 +44,8 @@ class Range:
 
 @message(name="holon.kv.Page")
 class Page:
-    """A page of items. `more`: there are further items after the last one. `revision` is the
-    store's.
+    """Some keys with their values, in order, from `KeyValueStore.page`. `more`: there are further
+    items after the last one. `revision` is the store's.
     """
 
     items: list[Item]
@@ -69,8 +69,8 @@ class GetLease:
 
 @message(name="holon.kv.LeaseInfo")
 class LeaseInfo:
-    """A lease. `ttl` and `remaining` are in seconds. `keys` and `locks` (held or waited for) are
-    sorted.
+    """The state of a lease, which ties keys and locks to a client that keeps renewing it. `ttl` and
+    `remaining` are in seconds. `keys` and `locks` (held or waited for) are sorted.
     """
 
     lease: int
@@ -101,9 +101,9 @@ class LockInfo:
 
 @message(name="holon.kv.GetTicket")
 class GetTicket:
-    """Read the state of a lease at a lock. The result is the fencing token if the lease holds the
-    lock, 0 if it is in line, else None. With `wait` the read waits for as long as the lease is in
-    line.
+    """Read whether a lease holds a lock, or waits for it. The result is the fencing token if the
+    lease holds the lock, 0 if it is in line, else None. With `wait` the read waits for as long as
+    the lease is in line.
     """
 
     name: str
@@ -129,8 +129,8 @@ class GetEvents:
 
 @message(name="holon.kv.Event")
 class Event:
-    """A change. `kind` is "put", "delete" or "expire" (the lease of the key ended). `value` is None
-    if the key was deleted.
+    """A change of one key, as `KeyValueStore.watch` yields it. `kind` is "put", "delete" or
+    "expire" (the lease of the key ended). `value` is None if the key was deleted.
 
     All changes of one command have the same revision.
     """

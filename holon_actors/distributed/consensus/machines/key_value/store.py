@@ -70,7 +70,7 @@ class Group(Protocol):
 
 
 class KeyValueStore:
-    """The keys and values of a group whose state machine is `KeyValue`.
+    """Reads and writes the keys of a Raft group. `KeyValue.client(group)` returns it.
 
     Every method raises the errors of `RaftGroup.propose` and `RaftGroup.read`, and
     `InvalidCommand`. Methods with a `lease` also raise `LeaseNotFound`. Each operation takes at
