@@ -31,8 +31,14 @@ class Control(control.Control):
     """Celery's remote control, for an application that uses Holon."""
 
     def revoke(
-        self, task_id: Any, destination: Any = None, terminate: bool = False, *_: Any, **__: Any
-    ) -> None:
+        self,
+        task_id: Any,
+        destination: Any = None,
+        terminate: bool = False,
+        *_: Any,
+        reply: bool = False,
+        **__: Any,
+    ) -> list[dict[str, Any]] | None:
         """Keep a task, or a list of tasks, from starting. `terminate` also stops a running one."""
         store = TaskStore.of(self.app)
         task_ids = list(map(str, maybe_list(task_id)))
@@ -42,14 +48,19 @@ class Control(control.Control):
             due_in_s = job.wake_at - state.read_at if job and job.wake_at else 0.0
             store.values.put(REVOKED + revoked_id, DISCARDED, max(due_in_s, 0.0) + _KEEP_S)
         for revoked_id in task_ids:
-            if self.app.backend.get_state(revoked_id) in states.READY_STATES:
-                continue
-            running_jobs = _running_jobs_of(store, revoked_id)
-            if not running_jobs:
-                self.app.backend.mark_as_revoked(revoked_id, "revoked")
-            elif terminate:
-                for job_id in running_jobs:
-                    self._terminate(store, job_id)
+            self._apply_revocation(store, revoked_id, terminate=terminate)
+        return [{"holon": {"ok": f"revoked {', '.join(task_ids)}"}}] if reply else None
+
+    def _apply_revocation(self, store: TaskStore, task_id: str, *, terminate: bool) -> None:
+        state = self.app.backend.get_state(task_id)
+        if state in states.READY_STATES:
+            return
+        running_jobs = _running_jobs_of(store, task_id)
+        if terminate:
+            for job_id in running_jobs:
+                self._terminate(store, job_id)
+        if not running_jobs and state in (states.PENDING, states.RETRY):
+            self.app.backend.mark_as_revoked(task_id, "revoked")
 
     def _terminate(self, store: TaskStore, job_id: str) -> None:
         message = store.jobs.describe(job_id).input
