@@ -238,9 +238,12 @@ class RaftError(HolonError):
 class OutcomeUnknown(RaftError, TimeoutError):
     """An operation was interrupted, and may or may not have taken effect.
 
-    A Raft group raises it if a command gets no response in time. The command may have been
-    applied, or may still be. Read the state before you send it again. `reason` describes what is
+    A Raft group raises it if no result of a command arrives in time. You also get it if the result
+    is too large to send, or if you have not imported the result's class. `reason` describes what is
     known.
+
+    A read cannot tell you that a retry is safe, because the command may still be applied after your
+    read. So put an id in the command, and let `apply` skip ids that it has seen.
 
     This is also the base class of `holon_actors.serving.OutcomeUnknown`, the error for a flow that
     may have run and must not be retried. `except holon_actors.OutcomeUnknown` catches both.

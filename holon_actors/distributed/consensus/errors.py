@@ -2,8 +2,8 @@
 
 - `NoLeader`: nothing was done. Retry.
 - `NotYet`: the state has no result for a read yet. Read again to wait longer.
-- `OutcomeUnknown`: the command may have been applied, or may still be. Read the state before a
-  retry.
+- `OutcomeUnknown`: the command may have been applied, or may still be. Retry only a command that is
+  safe to repeat, for example because `apply` skips ids that it has seen.
 - `CommandFailed`, `ProposalTooLarge`, `ChangeRefused`: the same request would fail again.
 - `MemberStopped`: this member is out of service until the cause is removed. The others go on.
 - `LogLost`: a cause of `MemberStopped`. Replace the member by a new one.
