@@ -199,6 +199,7 @@ nav:
           - gRPC: reference/grpc.md
           - Kafka: reference/kafka.md
           - Redis: reference/redis.md
+          - Celery: reference/celery.md
           - Django: reference/django.md
           - Agents: reference/agents.md
           - Service mesh: reference/mesh.md

@@ -57,6 +57,7 @@ EXTRAS = {
     "redis": {"redis": "redis"},
     "postgres": {"psycopg": "psycopg"},
     "django": {"django": "django"},
+    "celery": {"celery": "celery"},
     "agents": {"pydantic-ai-slim": "pydantic_ai"},
     "openai-agents": {"openai-agents": "agents"},
     "viz": {
@@ -87,6 +88,7 @@ USES = {
     "redis": "flows on Redis streams, and state shared between replicas",
     "postgres": "durable flows with their store in PostgreSQL",
     "django": "jobs in a Django project",
+    "celery": "running the tasks of a Celery application",
     "agents": "durable agents of pydantic-ai",
     "openai-agents": "durable agents of openai-agents",
     "viz": "`holon top`, `holon dashboard`, traces for OpenTelemetry",
