@@ -116,7 +116,8 @@ class DurableEngine:
 
     With flows, schedules or entities, it runs in a thread until its `with` block ends. Without
     them it is only a client: it connects on first use and needs no `with`. Any thread may call
-    it. In a forked process and after `shutdown`, every engine is a client.
+    it. In a forked process and after `shutdown`, every engine is a client. Another `with` block
+    starts an engine that has shut down again.
 
     Example:
         from holon_actors import blocking, flow
@@ -148,12 +149,16 @@ class DurableEngine:
         # The loop on which this engine runs jobs, which may be the given one. None for a client.
         self._own_loop: Loop | None = None
         if self._engine._has_work:
-            loop = self._own_loop = self._given_loop or Loop("durable")
-            try:
-                loop.run(self._engine.start())
-            except BaseException:
-                self._close_if_owned(loop)
-                raise
+            self._start()
+
+    def _start(self) -> None:
+        loop = self._own_loop = self._given_loop or Loop("durable")
+        try:
+            loop.run(self._engine.start())
+        except BaseException:
+            self._own_loop = None
+            self._close_if_owned(loop)
+            raise
 
     def _close_if_owned(self, loop: Loop) -> None:
         if loop is not self._given_loop:
@@ -385,6 +390,8 @@ class DurableEngine:
             self._close_if_owned(loop)
 
     def __enter__(self) -> Self:
+        if self._own_loop is None and self._engine._has_work:
+            self._start()
         return self
 
     def __exit__(

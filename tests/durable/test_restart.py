@@ -7,7 +7,7 @@ import pytest
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
-from holon_actors import flow
+from holon_actors import blocking, flow
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.runtime import EngineClosed
 
@@ -55,3 +55,11 @@ async def test_a_running_engine_cannot_start():
     async with DurableEngine(":memory:", [visit]) as engine:
         with pytest.raises(EngineClosed):
             await engine.start()
+
+
+def test_a_blocking_engine_runs_jobs_in_a_second_block():
+    engine = blocking.DurableEngine(":memory:", [visit], entities=[Page])
+    for count in (1, 2):
+        with engine:
+            assert engine.state == "running"
+            assert engine.execute(visit, "home") == count
