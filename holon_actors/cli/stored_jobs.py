@@ -291,8 +291,12 @@ class StoredJobs:
 
     async def check(self, file: DurableFile) -> None:
         """List the jobs that would not continue on the code of a file."""
+        # As on a worker, the flow of a schedule goes before an imported one with its name.
+        scheduled = (schedule.flow for schedule in file.schedules)
+        taken_names = {flow.meta.name for flow in scheduled if not isinstance(flow, str)}
+        flows = file.flows + [flow for flow in file.imported if flow.meta.name not in taken_names]
         with data_only_stdout():
-            report = await admin.check_jobs(self.engine._store, file.flows, file.schedules)
+            report = await admin.check_jobs(self.engine._store, flows, file.schedules)
         if self.as_json:
             click.echo(json_line(report))
         else:

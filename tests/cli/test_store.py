@@ -158,6 +158,13 @@ def test_check_lists_the_jobs_that_new_code_would_stop(holon, shop, write, monke
     assert holon("jobs", "--json", *STORE).out == before
 
 
+def test_check_knows_the_flows_that_a_worker_only_imports(holon, shop, write):
+    holon("submit", "order", "--input", 500, *STORE)
+    write("importer.py", "from shop import order\n")
+    ended = holon("jobs", "check", "importer.py", *STORE)
+    assert ended.code == 0, ended
+
+
 def test_export_saves_a_job_for_check_replay(holon, shop, write):
     holon("submit", "order", "--input", 500, "--id", "a", *STORE)
     assert holon("jobs", "export", "a", "a.json", *STORE).out == "exported a (queued) to a.json\n"

@@ -11,6 +11,7 @@ from holon_actors import current_call, flow, flows
 from holon_actors.cli.servers.durable_file import DurableFile, load_durable
 from holon_actors.durable import DurableEngine, Schedule
 from holon_actors.durable.claiming import leases
+from holon_actors.durable.inspection import check_jobs
 from holon_actors.util.flow_warnings import warn_once
 from tests.durable.kit import simulated
 
@@ -140,3 +141,47 @@ async def test_an_engine_logs_the_id_by_which_others_name_it(caplog):
     caplog.set_level(logging.INFO, "holon_actors.durable")
     async with DurableEngine(":memory:", [fetch]) as engine:
         assert f"engine {engine._runner.leases.engine_id} has started" in caplog.text
+
+
+@simulated
+async def test_a_flow_and_its_variant_are_children_of_one_job(world):
+    @flow(durable=True)
+    async def crawl(page: int) -> int:
+        try:
+            return await flows.child(fetch)(page)
+        except ConnectionError:
+            return await flows.child(fetch_patiently)(page)
+
+    await world.start(crawl)
+    assert await world.client.execute(crawl, 1) == 1
+
+
+@simulated
+async def test_a_variant_waits_for_the_worker_that_has_declared_its_original(world):
+    await world.stop(await world.start(fetch))
+    await start_importer(world, fetch)
+    job = await world.client.submit(fetch_patiently, 1)
+    await asyncio.sleep(20)
+    assert await world.status(job) == "queued"
+    await world.start(fetch)
+    assert await job == 1
+
+
+@pytest.mark.parametrize("use", ["child", "schedule"])
+@simulated
+async def test_the_job_of_a_variant_from_an_earlier_release_still_runs(world, use):
+    job = await world.client.submit("fetch", 1)
+    if use == "child":
+        await world.start(flow(flows.child(fetch_patiently), name="crawl"))
+    else:
+        await world.start(schedules=[Schedule(fetch_patiently, every="1h", input=1)])
+    with pytest.raises(ConnectionError):
+        await asyncio.wait_for(job, 20)
+
+
+@pytest.mark.parametrize("variant", [fetch_patiently, fetch_on_gpu])
+async def test_a_check_knows_the_variants_of_its_flows(variant, tmp_path):
+    async with DurableEngine(tmp_path / "jobs.db") as client:
+        await client.submit(variant, 1)
+    report = await check_jobs(tmp_path / "jobs.db", [fetch])
+    assert (report.checked, report.problems) == (1, [])

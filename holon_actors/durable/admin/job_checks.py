@@ -22,7 +22,7 @@ from holon_actors.durable.client import History, JobStore, load_history
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import check_job
-from holon_actors.durable.replay import Pause, Registry
+from holon_actors.durable.replay import Pause, Registry, variants_of
 from holon_actors.durable.rows import Head, Peers, keys, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
@@ -106,12 +106,14 @@ def registry_of(flows: Flows, schedules: Iterable[Schedule] = ()) -> Registry:
         if not isinstance(schedule.flow, str)
     ]
     all_flows = [entry.flow for entry in served] + [flow for flow, _ in scheduled]
-    registry = Registry((), {label for flow in all_flows for label in labels_of(flow)})
+    variants = [variant for flow in all_flows for variant in variants_of(flow).values()]
+    registry = Registry((), {label for flow in all_flows + variants for label in labels_of(flow)})
     for entry in served:
         registry.add(entry.name, entry.flow)
     for flow, name in scheduled:
         registry.adopt(flow, name)
     registry.find_fallbacks()
+    registry.declared_elsewhere.clear()  # A check knows no other engines.
     return registry
 
 

@@ -42,8 +42,13 @@ class Declarations:
     @property
     def next_end(self) -> float:
         """When the first imported flow becomes free, by the store's clock."""
-        ends = (self._until.get(name, math.inf) for name in self._registry.declared_elsewhere)
+        ends = (self._end_of(name, math.inf) for name in self._registry.declared_elsewhere)
         return min(ends, default=math.inf)
+
+    def _end_of(self, flow: str, default: float) -> float:
+        """Return when the last declaration that covers a flow ends."""
+        names = self._registry.declaring_names(flow)
+        return max((self._until[name] for name in names if name in self._until), default=default)
 
     async def update(self, departed: Sequence[Lease], now: float) -> bool:
         """Decide which imported flows are left to others, and return whether that has changed.
@@ -52,7 +57,7 @@ class Declarations:
         registry = self._registry
         if departed or now - self._read_at >= _READ_INTERVAL_S:
             await self._read_and_complete(departed, now)
-        declared = {name for name in registry.imported if self._until.get(name, 0.0) > now}
+        declared = {name for name in registry.imported if self._end_of(name, 0.0) > now}
         has_changed = declared != registry.declared_elsewhere
         registry.declared_elsewhere = declared
         return has_changed

@@ -10,7 +10,7 @@ Start with `program`, which ties the parts together, and `matching`, which pairs
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.replay.same_flows import defines_another, is_same_flow
-from holon_actors.durable.replay.variants import job_name_of
+from holon_actors.durable.replay.variants import job_name_of, variants_of
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
@@ -65,4 +65,5 @@ __all__ = [
     "single_step_of",
     "step_name",
     "step_names_in",
+    "variants_of",
 ]

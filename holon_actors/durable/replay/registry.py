@@ -24,7 +24,12 @@ from typing import Any
 from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.replay.same_flows import have_one_source, implements, is_same_flow
-from holon_actors.durable.replay.variants import job_name_of, variants_of, warn_of_unnamed_variant
+from holon_actors.durable.replay.variants import (
+    job_name_of,
+    original_of,
+    variants_of,
+    warn_of_unnamed_variant,
+)
 from holon_actors.durable.rows import Head, Peers, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -70,6 +75,8 @@ class Registry:
         # The imported flows that are left to engines which have stopped. A new one is in here until
         # the store was read: see `claiming/declarations.py`.
         self.declared_elsewhere: set[str] = set()
+        # For the variants of imported flows, the name of each one's original.
+        self._imported_originals: dict[str, str] = {}
         # Registered flows and fallbacks, including those that the engine lacks labels for.
         self._known: dict[tuple[str, str | None], AnyFlow] = {}
         # The first flow of each name and version that a job has started as a child.
@@ -121,6 +128,7 @@ class Registry:
         if variant_name != flow.meta.name:
             if self.is_unknown(variant_name):
                 self.add(variant_name, flow)
+            self._keep_earlier_jobs(flow)
             return variant_name
         if flow._is_function:
             for served in self.catalog:
@@ -178,11 +186,34 @@ class Registry:
         first = self._known.setdefault((name, version), flow)
         if self._may_run(first):
             self._fallbacks.setdefault(name, {}).setdefault(version, first)
+        if name != flow.meta.name:
+            self._keep_earlier_jobs(flow)
+
+    def _keep_earlier_jobs(self, variant: AnyFlow) -> None:
+        """Run the jobs of a variant from before 0.5.0, which have the name of its original."""
+        if self._may_run(variant):
+            self.add_fallback(original_of(variant))
 
     def add_imported(self, flow: AnyFlow) -> None:
         """Like `add_fallback`, but the name stays free for any other flow."""
         self._import_as(flow.meta.name, flow)
         self._add_variants(flow)
+        for name, variant in variants_of(flow).items():
+            # The engine of the original may be unable to run a variant with other labels.
+            if _own_labels(variant) == _own_labels(original_of(variant)):
+                self._imported_originals[name] = flow.meta.name
+
+    def declaring_names(self, name: str) -> list[str]:
+        """Return the names by which another engine may have declared a fallback or imported flow.
+        An engine that declares a flow also runs its variants.
+        """
+        original = self._imported_originals.get(name)
+        if original is None or not self.is_unknown(original):
+            return [name]
+        return [name, original]
+
+    def _is_registered_on(self, peers: Peers, name: str) -> bool:
+        return any(map(peers.has, self.declaring_names(name)))
 
     def _add_variants(self, flow: AnyFlow) -> None:
         for name, variant in variants_of(flow).items():
@@ -206,7 +237,7 @@ class Registry:
     def check_child(self, flow: AnyFlow) -> None:
         """Raise `ConfigError` if a child job of `flow` would run another flow of the same name."""
         self._check_name(flow)
-        first = self._children.setdefault((flow.meta.name, flow.meta.version), flow)
+        first = self._children.setdefault((job_name_of(flow), flow.meta.version), flow)
         if not is_same_flow(first, flow):
             raise _name_conflict(flow)
 
@@ -216,7 +247,7 @@ class Registry:
         A registered flow may stand in for one that it wraps or implements. In a test it may stand
         in for any flow that is defined elsewhere.
         """
-        existing = self._known.get((flow.meta.name, flow.meta.version), flow)
+        existing = self._known.get((job_name_of(flow), flow.meta.version), flow)
         if existing in self._names:
             if implements(existing, flow):
                 return
@@ -237,7 +268,9 @@ class Registry:
         """Return the flows of which the engine may run jobs."""
         if self._runnable_names is None:
             self._runnable_names = tuple(self._runnable)
-        fallbacks = (name for name in self.fallback_names if not peers.has(name))
+        fallbacks = (
+            name for name in self.fallback_names if not self._is_registered_on(peers, name)
+        )
         return self._runnable_names + tuple(fallbacks)
 
     def is_unknown(self, name: str) -> bool:
@@ -269,7 +302,9 @@ class Registry:
         """Like `flow_of`, for a name and the version of a key."""
         versions = self._runnable.get(name)
         if versions is None:
-            return None if peers.has(name) else self._fallback_for(name, version)
+            if self._is_registered_on(peers, name):
+                return None
+            return self._fallback_for(name, version)
         if len(versions) == 1:
             ((own_version, flow),) = versions.items()
             if peers.has_only(name, own_version):
@@ -290,7 +325,7 @@ class Registry:
 
 def _name_conflict(flow: AnyFlow) -> ConfigError:
     return ConfigError(
-        f"two different flows have the name {flow.meta.name!r}, so a job of one would run the"
+        f"two different flows have the name {job_name_of(flow)!r}, so a job of one would run the"
         " other: give each its own with flow(..., name=...), or pass what differs as input"
     )
 

@@ -38,6 +38,12 @@ def job_name_of(flow: AnyFlow) -> str:
     return name
 
 
+def original_of(flow: AnyFlow) -> AnyFlow:
+    """Return the flow that the name of a variant stands for."""
+    original, _ = _definitions_of(flow)
+    return original
+
+
 def variants_of(flow: AnyFlow) -> dict[str, AnyFlow]:
     """Return the variants that the module of a flow's function has, by their variables."""
     original, namesakes = _definitions_of(flow)
@@ -54,8 +60,7 @@ def warn_of_unnamed_variant(flow: AnyFlow) -> None:
         return
     flow.__dict__["_is_checked_as_variant"] = True
     name = flow.meta.name
-    original, _ = _definitions_of(flow)
-    if job_name_of(flow) != name or not _has_other_settings(flow, original):
+    if job_name_of(flow) != name or not _has_other_settings(flow, original_of(flow)):
         return
     # A worker's file may have `bill = billing.bill.with_meta(...)`, and so this very variant.
     modules = list(sys.modules.values())

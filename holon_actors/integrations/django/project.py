@@ -44,9 +44,6 @@ def load_project(
     for module in modules:
         with suppress(NoFlows):
             flows += flows_of_packages([module])
-    # Several modules may have the same flow, which is kept once.
-    by_identity = {(flow.meta.name, flow.meta.version, flow.body): flow for flow in flows}
-    flows = list(by_identity.values())
     file = replace(DurableFile.of(None, flows, modules), concurrency=default_concurrency())
     tasks = _flows_of_tasks(queues)
     schedules = [

@@ -189,3 +189,12 @@ def test_a_task_has_the_signals_and_exceptions_of_its_package(name, function, ho
         task.get_result("unknown")
     with pytest.raises(package.exceptions.TaskException):
         task.using(queue_name="unknown")
+
+
+def test_a_project_keeps_a_named_flow_beside_its_variant(tmp_path, monkeypatch):
+    (tmp_path / "pages.py").write_text(
+        "from holon_actors import flow\n@flow(name='render')\ndef draw(page): return page\n"
+        "alone = draw.with_meta(isolation='process')\n"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    assert {"render", "alone"} <= {job.meta.name for job in load_project(packages=["pages"]).flows}
