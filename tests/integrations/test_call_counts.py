@@ -88,7 +88,6 @@ async def test_http_counts_each_error_once_and_keeps_no_unknown_name():
             "double rejected": 2,
             "double invalid-input": 5,
             "double draining": 1,
-            "odd ok": 1,
             "odd failed": 1,
             "not-found": 2,
             "rejected": 1,
