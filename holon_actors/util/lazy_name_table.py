@@ -536,6 +536,7 @@ HOMES: dict[str, dict[str, str]] = {
         "single_step_of": "holon_actors.durable.replay.program",
         "step_name": "holon_actors.durable.replay.compiling",
         "step_names_in": "holon_actors.durable.replay.compiling",
+        "variants_of": "holon_actors.durable.replay.variants",
     },
     "holon_actors.durable.schedules": {
         "Schedule": "holon_actors.durable.schedules.schedule",

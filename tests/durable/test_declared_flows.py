@@ -16,11 +16,11 @@ from holon_actors.util.flow_warnings import warn_once
 from tests.durable.kit import simulated
 
 
-async def start_importer(world, imported):
+async def start_importer(world, imported, *own_flows):
     """Start a worker whose file only imports a flow."""
 
     async def start(system):
-        file = DurableFile([], [], [], imported=[imported])
+        file = DurableFile([*own_flows], [], [], imported=[imported])
         await file.engine(store=world.sim.store(), system=system).start()
 
     world.sim.node("importer", start=start)
@@ -52,6 +52,18 @@ async def test_a_job_waits_for_the_worker_that_has_declared_it(world, ending, im
 
     await asyncio.sleep(40)
     assert "has declared it before" in (await world.client.describe(job.id)).reason
+    await world.start(declared)
+    assert await job == "by its worker"
+
+
+@simulated
+async def test_a_child_job_waits_for_that_worker_too(world):
+    declared = world.step("bill", lambda _: "by its worker")
+    imported = world.step("bill", lambda _: "by the importer")
+    await world.stop(await world.start(declared))
+    await start_importer(world, imported, flow(flows.child(imported), name="order"))
+    job = await world.client.submit("order", 3)
+    await asyncio.sleep(90)
     await world.start(declared)
     assert await job == "by its worker"
 

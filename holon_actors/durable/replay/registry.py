@@ -230,9 +230,11 @@ class Registry:
     @property
     def fallback_names(self) -> list[str]:
         """The flows that the engine runs only while no engine has them registered."""
-        imported = [name for name in self.imported if name not in self.declared_elsewhere]
-        names = dict.fromkeys([*self._fallbacks, *imported])
-        return [name for name in names if name not in self._runnable]
+        return [
+            name
+            for name in self._fallbacks | self.imported
+            if name not in self._runnable and name not in self.declared_elsewhere
+        ]
 
     def check_child(self, flow: AnyFlow) -> None:
         """Raise `ConfigError` if a child job of `flow` would run another flow of the same name."""
@@ -314,9 +316,9 @@ class Registry:
 
     def _fallback_for(self, name: str, version: bytes) -> AnyFlow | None:
         """Return the fallback or imported flow with this version, or else any with this name."""
-        versions = self._fallbacks.get(name, {})
-        if name not in self.declared_elsewhere:
-            versions = self.imported.get(name, {}) | versions
+        if name in self.declared_elsewhere:
+            return None
+        versions = self.imported.get(name, {}) | self._fallbacks.get(name, {})
         for candidate, flow in versions.items():
             if keys.version(candidate, is_any=False) == version:
                 return flow

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any, NamedTuple, Protocol
@@ -23,11 +23,11 @@ from weakref import WeakKeyDictionary
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.calling.function_body import FunctionBody
-from holon_actors.flows.calling.stopping import stops
+from holon_actors.flows.calling.stopping import as_cleanup, stops
 from holon_actors.flows.injection.resource_set import current_resources
 from holon_actors.flows.inputs import Parameters
 from holon_actors.flows.resources import Resource, check_sync_needs
-from holon_actors.flows.running import current_step
+from holon_actors.flows.running import current_call, current_step
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.storage.app_connections import AppConnection, adapt, run_now
 
@@ -175,7 +175,10 @@ def _own_commit(label: str) -> Iterator[StepCommit]:
     if step is None or step.commit is None:
         if step is not None:
             _report_part_of_step(label)
-        yield StepCommit()
+        # Another function may call this flow to clean up after its own timeout, and that commits.
+        is_called_by_function = current_call().flow not in (None, label)
+        with as_cleanup() if is_called_by_function else nullcontext():
+            yield StepCommit()
         return
     token = current_step.set(step._replace(commit=None))
     try:

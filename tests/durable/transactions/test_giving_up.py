@@ -133,6 +133,24 @@ async def test_a_sync_flow_without_a_job_is_rolled_back_after_its_timeout(entrie
     assert entries() == []
 
 
+async def test_the_cleanup_of_a_function_that_has_timed_out_commits(entries):
+    may_return = threading.Event()
+
+    @flow(timeout=LIMIT_S)
+    def export():
+        try:
+            may_return.wait(60)
+        finally:
+            ledger.credit(5)
+
+    async with DurableEngine(":memory:", [export]) as engine:
+        with pytest.raises(FlowTimeout):
+            await engine.execute(export)
+        may_return.set()
+        await until(entries)
+    assert len(entries()) == 1
+
+
 @pytest.mark.parametrize("driver", ALL)
 async def test_the_step_of_a_cancelled_job_is_rolled_back(
     driver, entries, postgres_url, address, has_noticed
