@@ -1,4 +1,7 @@
-"""The two formats of a server's log on stderr."""
+"""The two formats of a server's log on stderr.
+
+A record of a Celery task's logger has the attribute `holon_task`, with the task's name and id.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,11 @@ class TextLines(logging.Formatter):
 
     def __init__(self) -> None:
         super().__init__("%(asctime)s %(levelname)s %(name)s: %(message)s")
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802  # The name in `logging`.
+        if hasattr(record, "holon_task"):
+            record.message = f"{record.holon_task}: {record.message}"
+        return super().formatMessage(record)
 
     def format(self, record: logging.LogRecord) -> str:
         return "\n  ".join(super().format(record).splitlines())
@@ -29,6 +37,8 @@ class JsonLines(logging.Formatter):
             "logger": record.name,
             "message": record.getMessage(),
         }
+        if hasattr(record, "holon_task"):
+            line["task"] = record.holon_task
         if record.exc_info:
             line["traceback"] = self.formatException(record.exc_info)
         elif record.exc_text:  # a record from a worker process has only the text

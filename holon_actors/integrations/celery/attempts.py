@@ -46,6 +46,8 @@ _log = logging.getLogger("holon_actors.celery")
 
 def run_attempt(worker: Worker, attempt: Attempt) -> Outcome:
     """Run a task once. Raises `TaskFailed`."""
+    for variable, value in worker.variables.items():
+        variable.set(value)
     message = attempt.message
     request = _request_of(worker, attempt)
     revocation = TaskStore.of(worker.app).values.get(REVOKED + message.id).data

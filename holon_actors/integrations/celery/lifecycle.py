@@ -10,13 +10,15 @@ import logging
 import os
 import socket
 from collections.abc import Iterator
+from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
 from typing import Any
 
-from celery import signals
+from celery import current_task, signals
 from celery.app.trace import setup_worker_optimizations
 from celery.app.utils import find_app
 from celery.result import denied_join_result
+from celery.utils.log import task_logger
 
 from holon_actors.integrations.celery.task_store import TaskStore
 
@@ -41,6 +43,8 @@ class Worker:
         self.hostname = f"celery@{socket.gethostname()}"
         self.concurrency = settings.concurrency
         self.pool_cls = "prefork" if settings.has_processes else "threads"
+        # The context variables that the setup of a task's process has set, with their values.
+        self.variables: dict[ContextVar[Any], Any] = {}
 
         store = TaskStore.of(self.app)
         # This sets up Django, and imports the tasks. The loader's `init_worker` makes the same two
@@ -51,6 +55,7 @@ class Worker:
         self.other_store = store.use_in_worker(settings.store_address)
         setup_worker_optimizations(self.app, self.hostname)
         self._send_init_signals()
+        task_logger.addHandler(_TaskNamer())
         self.channel: Any = self.app.connection_for_read().channel()
 
     def _send_init_signals(self) -> None:
@@ -67,6 +72,18 @@ class Worker:
         signals.celeryd_after_setup.send(sender=self.hostname, instance=self, conf=app.conf)
 
 
+class _TaskNamer(logging.NullHandler):
+    """Adds the running task to the records of `get_task_logger`, for Holon's log formats.
+
+    It is a handler because a logger's filters do not see the records of the loggers below it.
+    """
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        if current_task and current_task.request.id:
+            record.holon_task = f"{current_task.name}[{current_task.request.id}]"
+        return True
+
+
 def main_process(worker: Worker) -> Iterator[Worker]:
     """The resource of the worker's main process."""
     signals.worker_ready.send(sender=worker)
@@ -78,9 +95,15 @@ def main_process(worker: Worker) -> Iterator[Worker]:
 
 def task_process(settings: WorkerSettings) -> Iterator[Worker]:
     """The resource of a process that runs tasks."""
+    before_setup = copy_context()
     worker = Worker(settings)
     worker.app.loader.init_worker_process()
     signals.worker_process_init.send(sender=worker.hostname)
+    # A resource has a context of its own. But tasks expect what imports and signals have set in it,
+    # such as the rounding of `decimal` or Django's language.
+    for variable, value in copy_context().items():
+        if variable not in before_setup or before_setup[variable] is not value:
+            worker.variables[variable] = value
     try:
         # As in Celery, `get()` within a task raises an error instead of risking a deadlock.
         with denied_join_result():

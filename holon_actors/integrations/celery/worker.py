@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from celery import Task, signals
+from celery.app.defaults import DEFAULTS
 from celery.utils.time import rate
 
 from holon_actors import flows, needs
@@ -26,6 +27,8 @@ _REPLACED_SETTINGS = {
     "task_send_sent_event": "use Holon's dashboard and metrics",
     "worker_max_tasks_per_child": "use --max-tasks",
     "worker_max_memory_per_child": "use --max-tasks",
+    "worker_log_format": "use setup_logging, or --log-format",
+    "worker_task_log_format": "use setup_logging, or --log-format",
 }
 # What to use in place of each signal that is not sent.
 _REPLACED_SIGNALS = {
@@ -106,7 +109,8 @@ def warnings_of(worker: Worker) -> Iterator[str]:
     if worker.other_store is not None:
         yield f"the application publishes to {worker.other_store}, which is not this worker's store"
     for name, advice in _REPLACED_SETTINGS.items():
-        if app.conf.get(name):
+        value = app.conf.get(name)
+        if value and value != DEFAULTS[name]:
             yield f"Celery's setting {name} has no effect: {advice}"
     for name, advice in _REPLACED_SIGNALS.items():
         if getattr(signals, name).receivers:

@@ -36,6 +36,16 @@ def test_a_task_gets_its_headers_in_a_process_that_has_had_the_signals(shop):
     assert seen["signals"] == ["worker_init", "worker_process_init"]
 
 
+def test_a_task_has_the_context_variables_that_imports_and_signals_have_set(shop):
+    assert shop.task("format_price", "0.125").delay().get(WAIT_S) == "0.13 EUR"
+
+
+def test_a_line_of_a_task_logger_names_its_task(shop):
+    result = shop.task("warn", "low stock").delay()
+    wait_until(lambda: "low stock" in shop.log.read_text())
+    assert f"shop.tasks.warn[{result.id}]: low stock" in shop.log.read_text()
+
+
 def test_text_that_is_not_utf_8_stays_as_it_is(shop):
     assert shop.task("echo", "caf\udce9\0").delay().get(WAIT_S) == "caf\udce9\0"
 

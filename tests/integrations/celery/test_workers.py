@@ -69,10 +69,16 @@ def test_a_rollback_publishes_nothing_but_keeps_a_retry(store_url, tmp_path):
 def test_threads_run_a_backlog_by_priority_and_idle_settings_are_reported(shop):
     for priority in (1, 9, 5):
         shop.task("note", f"priority {priority}").apply_async(priority=priority)
-    worker = shop.start_worker(worker_pool="threads", worker_send_task_events=True)
+    idle_settings = {"worker_send_task_events": True, "worker_task_log_format": "%(message)s"}
+    worker = shop.start_worker("--log-format", "json", worker_pool="threads", **idle_settings)
     assert shop.task("surroundings").delay().get(WAIT_S)["pid"] == worker.pid
     assert shop.notes("priority") == ["priority 9", "priority 5", "priority 1"]
-    assert "worker_send_task_events has no effect" in shop.log.read_text()
+    for name in idle_settings:
+        assert f"{name} has no effect" in shop.log.read_text()
+
+    result = shop.task("warn", "low stock").delay()
+    result.get(WAIT_S)
+    assert f'"task": "shop.tasks.warn[{result.id}]"' in shop.log.read_text()
 
 
 def test_a_task_waits_while_no_new_process_can_import_the_application(shop, tmp_path):

@@ -1,14 +1,17 @@
 """The shop's tasks. They note what happens in the file SHOP_NOTES."""
 
+import decimal
 import os
 import sys
 import threading
 import time
 from contextlib import suppress
+from contextvars import ContextVar
 from pathlib import Path
 
 from celery import Task, signals
 from celery.exceptions import Reject, SoftTimeLimitExceeded
+from celery.utils.log import get_task_logger
 
 from holon_actors import flow
 from shop.celery import app
@@ -17,6 +20,9 @@ if Path(os.environ["SHOP_NOTES"]).with_name("broken").exists():
     raise ImportError("the deploy is incomplete")
 
 received_signals = []
+currency = ContextVar("currency", default="")
+decimal.getcontext().rounding = decimal.ROUND_HALF_UP
+logger = get_task_logger(__name__)
 
 
 @app.task
@@ -63,6 +69,21 @@ def add(a, b):
 @app.task
 def echo(value):
     return value
+
+
+@signals.worker_process_init.connect
+def set_currency(**_):
+    currency.set("EUR")
+
+
+@app.task
+def format_price(amount):
+    return f"{decimal.Decimal(amount):.2f} {currency.get()}"
+
+
+@app.task
+def warn(text):
+    logger.warning(text)
 
 
 @app.task
