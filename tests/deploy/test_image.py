@@ -31,8 +31,8 @@ def test_it_has_every_extra_that_a_command_can_ask_for() -> None:
     asked = {name for text in sources for name in re.findall(r'MissingExtra\(\s*"(\w+)"', text)}
     assert {"http", "grpc", "kafka", "redis", "viz"} <= asked
     offered = PROJECT["project"]["optional-dependencies"].keys()
-    # Only an application's own imports ask for these two.
-    assert asked - {"agents", "testing"} <= set(extras.split(",")) <= offered
+    # Only an application's own imports ask for these.
+    assert asked - {"agents", "celery", "testing"} <= set(extras.split(",")) <= offered
 
 
 def test_it_runs_as_the_user_of_the_pods() -> None:

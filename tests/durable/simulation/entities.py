@@ -429,7 +429,7 @@ class _Run:
             await asyncio.sleep(1.5)
             await hosts.stop("node-0")
         rows = self.referee.table.rows
-        left = [key for key in rows if key[:1] not in b"HSEND" and key != b"ve"]
+        left = [key for key in rows if key[:1] not in b"HSEND" and key[:2] not in (b"ve", b"vf")]
         heads = [EntityHead.of(r.value) for k, r in rows.items() if k[:1] == entity_layouts.HEADS]
         left += [head for head in heads if head.is_empty]
         assert not left, f"rows are left after the retention: {left}"

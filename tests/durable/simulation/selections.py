@@ -166,5 +166,6 @@ async def random_selections(sim):
         for node in scenario.nodes:
             await scenario.cluster.stop(node)
     scenario.referee.check()
-    left = [key for key in sim.store().table.rows if not key.startswith((keys.LEASES, b"ve"))]
+    of_engines = keys.LEASES, keys.LEASES_CHANGED, keys.DECLARED_FLOWS
+    left = [key for key in sim.store().table.rows if not key.startswith(of_engines)]
     assert not left, f"deleted jobs have left rows: {left}"
