@@ -126,10 +126,17 @@ def test_stores_that_cannot_be_copied_get_one_error_and_stay_as_they_are(holon, 
     assert "is not empty" in rejected("full.db", store_url)
     assert "is not empty" in rejected("full.db", store_url, "--restart")
     assert "TARGET: no other process" in rejected(store_url, ":memory:")
+    assert rows_in(store_url) == before
     with blocking.DurableEngine(store_url, [order]):
         assert f"(process {os.getpid()}): stop it" in rejected(store_url, "new.db")
-    assert rows_in(store_url) == before
     assert not Path("new.db").exists()
+
+
+def test_a_target_on_which_a_worker_has_only_started_counts_as_empty(holon):
+    with blocking.DurableEngine("new.db", [order]):
+        pass
+    assert holon("store", "copy", fill("old.db"), "new.db").code == 0
+    assert rows_in("new.db") == rows_in("old.db")
 
 
 @pytest.mark.parametrize(

@@ -81,7 +81,19 @@ class _Side:
         return await self.query(lambda queries: queries.totals())
 
     async def has_rows(self) -> bool:
-        return bool(await self.query(lambda queries: queries.value_sizes(b"", 1)))
+        """Return whether the store has data. A worker that has only started and stopped leaves the
+        names of its flows, which do not count.
+        """
+        declared = keys.under(keys.DECLARED_FLOWS)
+        (before,) = (await self.read(Range(b"", declared.start, 1))).rows
+        (after,) = (await self.read(Range(declared.end, _END, 1))).rows
+        return bool(before or after)
+
+    async def delete(self, rows: Sequence[Row]) -> None:
+        if rows:
+            first, *rest = rows
+            deletes = [row.key for row in rest]
+            await self.commit([Write(first.key, first.stamp, 1, None, deletes=deletes)])
 
     async def swap_format(self, expected: Format, new: Format) -> bool:
         return await self.query(lambda queries: queries.swap_format(expected, new)) == new
@@ -205,14 +217,16 @@ class StoreCopy:
             self.is_incomplete = False
             raise ConfigError(f"another copy into {target.name} has just started")
         if is_copy:
-            async for first, *rest in target.pages():
-                deletes = [row.key for row in rest]
-                await target.commit([Write(first.key, first.stamp, 1, None, deletes=deletes)])
+            async for rows in target.pages():
+                await target.delete(rows)
         elif await target.has_rows():
             # A client has written just before the mark. Remove the mark, so that a later `restart`
             # does not delete the client's rows.
             self.is_incomplete = not await target.swap_format(self._mark, target_format)
             raise not_empty
+        else:
+            (declarations,) = (await target.read(keys.under(keys.DECLARED_FLOWS))).rows
+            await target.delete(declarations)
 
     async def _copy(self, total: int) -> int:
         """Write all rows. Returns the number of their bytes."""
