@@ -41,6 +41,9 @@ REQUIREMENTS = {
     "pyzmq": "zmq",
     "rich": "rich",
 }
+WINDOWS_REQUIREMENTS = {"filelock": "filelock", "tornado": "tornado", "tzdata": "tzdata"}
+if not IS_POSIX:
+    REQUIREMENTS |= WINDOWS_REQUIREMENTS
 
 # For each extra, its distributions and the module to import for each of them.
 EXTRAS = {

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from holon_actors.cli import doctor_checks
-from holon_actors.cli.doctor_checks import EXTRAS, REQUIREMENTS, USES
+from holon_actors.cli.doctor_checks import EXTRAS, REQUIREMENTS, USES, WINDOWS_REQUIREMENTS
 
 ROOT = Path(__file__).parents[2]
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -21,7 +21,8 @@ def names(requirements):
 
 def test_every_requirement_and_extra_of_the_package_is_checked():
     extras = PYPROJECT["optional-dependencies"]
-    assert set(REQUIREMENTS) == names(PYPROJECT["dependencies"]) - names(extras["raft"])
+    checked = set(REQUIREMENTS | WINDOWS_REQUIREMENTS)
+    assert checked == names(PYPROJECT["dependencies"]) - names(extras["raft"])
     assert set(EXTRAS) == set(extras) - {"all", "dev", "bench", "search"}
     for extra, modules in EXTRAS.items():
         # Holon does not import anyio. The extras only bound the version that their libraries get.

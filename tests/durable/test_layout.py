@@ -18,7 +18,7 @@ ALLOWED = {
     "blocking": FOR_TOOLS,
     "cli": FOR_TOOLS | {f"{DURABLE}.testing"},
     "integrations": FOR_TOOLS | {f"{DURABLE}.codec"},  # an agent stores the results of its tools
-    "viz": FOR_TOOLS,
+    "viz": FOR_TOOLS | {f"{DURABLE}.testing"},  # the debugger runs a job on a store in memory
     "testing": FOR_TOOLS | {f"{DURABLE}.connection", f"{DURABLE}.testing"},
     "serving": {DURABLE, f"{DURABLE}.served"},
 }

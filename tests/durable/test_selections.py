@@ -17,7 +17,8 @@ async def statuses(world, **filters):
 
 
 async def rows_of_jobs(world):
-    return [key for key in await all_rows(world) if not key.startswith(keys.LEASES)]
+    of_engines = keys.LEASES, keys.DECLARED_FLOWS
+    return [key for key in await all_rows(world) if not key.startswith(of_engines)]
 
 
 @pytest.mark.parametrize("method", ["cancel_all", "resume_all", "delete_all"])

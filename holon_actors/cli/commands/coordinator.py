@@ -62,8 +62,7 @@ _YOUNG_OBJECTS = 50_000
     show_default=True,
     help="Load balancing strategy for assigning tasks to workers.",
 )
-# `holon cluster up` passes the name of its cluster.
-@click.option("--supervise", hidden=True)
+@click.option("--supervise", hidden=True, help="The local cluster whose dead workers to replace.")
 @wait_for_workers_option(option)
 @uvloop_option
 @cluster.peer_options

@@ -9,6 +9,7 @@ A job's own row is its *head*, and its *records* are the rows of its steps, wait
 
 from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.drivers import Driver, open_driver, set_open_driver
+from holon_actors.durable.client.expiring_values import ExpiringValues
 from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.history_format import History, history_text
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient
@@ -73,6 +74,7 @@ __all__ = [
     "Driver",
     "DurableJob",
     "DurableJobDetails",
+    "ExpiringValues",
     "FinalState",
     "History",
     "InvalidEvent",

@@ -15,7 +15,7 @@ from celery.backends.base import BaseBackend
 from celery.result import result_from_tuple
 from kombu.exceptions import EncodeError
 
-from holon_actors.durable.client.expiring_values import ExpiringValues
+from holon_actors.durable.client import ExpiringValues
 from holon_actors.flows import now
 from holon_actors.integrations.celery.chords import Chord
 from holon_actors.integrations.celery.task_store import GROUP, STATE, TaskStore

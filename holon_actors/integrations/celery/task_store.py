@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from holon_actors import blocking
 from holon_actors.durable import StoreUnavailable
-from holon_actors.durable.client.expiring_values import ExpiringValues
+from holon_actors.durable.client import ExpiringValues
 from holon_actors.errors import ConfigError
 from holon_actors.storage.addresses import store_at
 from holon_actors.util.libraries import django_app
