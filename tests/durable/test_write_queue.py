@@ -146,7 +146,7 @@ async def store_a_failed_job(store, pages=250, events=150):
 
 async def job_rows(store):
     (rows,) = (await store.read([EVERYTHING])).rows
-    return [row for row in rows if not row.key.startswith(keys.TIMERS)]
+    return [row for row in rows if not row.key.startswith((keys.TIMERS, keys.DECLARED_FLOWS))]
 
 
 @pytest.mark.system

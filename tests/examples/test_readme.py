@@ -11,7 +11,7 @@ from tests.examples.pages import DOCS, REPOSITORY
 README = (REPOSITORY / "README.md").read_text()
 
 
-def test_it_starts_with_a_job_that_survives_a_kill_and_then_with_celery():
+def test_its_first_screen_has_a_job_that_survives_a_kill_and_celery_follows():
     first_screen, second_section, *_ = README.split("\n## ")
     assert len(first_screen.splitlines()) <= 60
     assert "use_holon(app" in second_section

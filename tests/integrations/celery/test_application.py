@@ -1,5 +1,6 @@
 """Publishing, states and schedules, without a worker."""
 
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import UTC, datetime
@@ -136,6 +137,8 @@ def test_a_schedule_with_its_own_code_is_left_to_celery_beat(app_with):
 
 
 def test_only_eager_mode_works_without_a_store(monkeypatch):
+    # Another test may have imported the Django app, whose store would then be used.
+    monkeypatch.delitem(sys.modules, "holon_actors.integrations.django", raising=False)
     monkeypatch.delenv("HOLON_STORE", raising=False)
     with new_app(None, task_always_eager=True) as app:
 

@@ -131,8 +131,9 @@ class Driver:
         self._busy = False  # a wake-up is running
         self._scheduled = False  # `wake_later` has scheduled a wake-up
         self._closed = False
+        self._fd = self._events(zmq.FD)
         # The context is copied, as the caller may be running in it and it cannot be entered twice.
-        self._stop_watching = watch(loop, self._events(zmq.FD), self._wake, context.copy())
+        self._stop_watching = watch(loop, self._fd, self._wake, context.copy())
         self.wake_later()  # Messages may have come before the descriptor was watched.
 
     def close(self, linger_s: float) -> None:
