@@ -30,6 +30,7 @@ ASYNC_CLASSES = {
     "ActorSystem": actors.ActorSystem,
     "Cluster": actors.Cluster,
     "Coordinator": distributed.Coordinator,
+    "CoordinatorClient": distributed.CoordinatorClient,
     "Debugger": viz.Debugger,
     "DurableEngine": durable.DurableEngine,
     "DurableJob": durable.DurableJob,
@@ -57,6 +58,7 @@ LEFT_OUT = {
         "wait_reachable",
         "why_not_ready",
     },
+    "CoordinatorClient": {"wait_reachable"},  # each call waits for the coordinator
     "Engine": {"collapse"},  # deprecated
     "Execution": {
         # Deprecated.

@@ -77,7 +77,8 @@ def test_a_call_waits_for_a_node_that_was_busy_when_the_router_started() -> None
         sim.busy("a", 20.0)
         async with Router(discovery=StaticDiscovery(["sim://a"]), system=sim.node("c")) as router:
             with pytest.raises(NoHealthyEndpoint, match="the node is busy"):
-                await router.call("who", 0, timeout=2)
+                # The first attempt to connect may end just before the node counts as busy.
+                await router.call("who", 0, timeout=8)
             assert await router.call("who", 0) == "a"
 
     Simulation(1).run(scenario)
