@@ -10,7 +10,7 @@ A call that the replay lets start goes through `Operations` in up to three stage
 If the code stops waiting for a call, `withdraw` stops what the call has started.
 
 Two kinds of calls store other jobs, and must do so only once despite crashes: `Children` handles
-`flows.child`, and `SubmitOnce` handles `flows.submit`.
+`flows.child`, and the module `submit_once` handles `flows.submit`.
 
 A *call* is anything that the job's code waits for, and its *record* in the store holds its result.
 A *replay* runs the code again, and answers its calls from the records. A job's *head* is the row
@@ -24,7 +24,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from hashlib import blake2b
 from itertools import chain
 from typing import Any
@@ -33,23 +32,17 @@ from holon_transports.errors import CodecError
 
 from holon_actors.durable.client import (
     ID_MAX,
-    JobStore,
     NewJob,
-    SubmitOptions,
     cancelled_child,
-    check_flow_name,
     child_job,
-    new_job,
     renew_places,
     resume_tree,
-    with_origin_tags,
 )
 from holon_actors.durable.codec import dump_error, load_error, values
-from holon_actors.durable.connection import current_engine
-from holon_actors.durable.errors import StoreUnavailable
-from holon_actors.durable.host.journal import RECORDS_MAX, Journal
+from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun, Timeouts
+from holon_actors.durable.host.submit_once import SubmitOnce
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import (
     JobCall,
@@ -64,22 +57,17 @@ from holon_actors.durable.rows import (
     Event,
     Head,
     JobRecord,
-    JobRows,
     Outcome,
     child_nonce,
     keys,
-    pack,
-    unpack,
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowTimeout
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import WAIT_MAX_S
 from holon_actors.jobs import JobCancelled, JobNotFound
-from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.serving.errors import OutcomeUnknown
-from holon_actors.storage.store import ABSENT, Row, Write
-from holon_actors.typed_values.setting_checks import check_encodable
+from holon_actors.storage.store import Row
 
 # A step that was in flight during this many crashes is not run again, and its job is paused.
 POISON_CRASHES = 5
@@ -346,122 +334,6 @@ def _may_not_repeat(flow: Flow[Any, Any]) -> bool:
         if stage.meta.at_most_once or is_durable_function:
             return True
     return False
-
-
-class _Submitted(Exception):
-    """Another attempt has stored the job. The argument is its id."""
-
-
-class SubmitOnce:
-    """Stores the job of a `flows.submit` exactly once. It is one attempt of the step with the
-    idempotency key `step_key`.
-
-    The write that stores the job also puts a *receipt* among the rows of its submitter. That
-    outlives the job, and a later attempt of the step returns the id in it.
-
-    An engine that has lost the submitter may still have such a write in flight. So the receipt is
-    read after the row that guards the write, and that row has to exist: an absent one would be
-    absent again once the job is deleted. A *placeholder* is put there first: a job that is being
-    deleted, which readers ignore and any engine removes.
-    """
-
-    def __init__(self, journal: Journal, services: JobServices, step_key: str) -> None:
-        self._journal = journal
-        self._registry = services.registry
-        self._connection = services.connection
-        self._owner = journal.head.owner
-        self._receipt = keys.receipt(journal.head.id, journal.head.nonce, step_key)
-        self._has_receipt = False
-
-    async def store(self, submission: Submission) -> str:
-        """Return the id of the job. Raises what `DurableEngine.submit` raises for its arguments."""
-        try:
-            await self._check_receipt()
-            options = SubmitOptions.checked("flows.submit", **submission.options)
-            head = await self._create(self._job_of(submission, options), options)
-        except _Submitted as submitted:
-            job_id: str = submitted.args[0]
-            return job_id
-        if not self._has_receipt:  # the submit has returned a job that was there before
-            self._journal.rows.put(self._receipt, pack(head.id))
-        return head.id
-
-    def _job_of(self, submission: Submission, options: SubmitOptions) -> NewJob:
-        """Return the job to store. Its write will go through `_write`, which adds the receipt."""
-        rng = self._connection.rng
-        target = submission.target
-        # All attempts write the same row, so that a later one replaces an earlier placeholder.
-        job_id: Any = submission.options["id"] or blake2b(self._receipt, digest_size=16).hexdigest()
-        name = self._registry.name_of(target)
-        job = new_job(job_id, rng.randbytes(16), target, submission.data, name=name)
-        check_flow_name("flows.submit(flow)", job.head.flow)
-        check_encodable("flows.submit(id)", job_id)  # The id is stored as the step's result.
-        options.apply_to(job.head)
-        job.head.tags = with_origin_tags(options.tags, self._journal.head)
-        job.writer = self._write
-        return job
-
-    async def _create(self, job: NewJob, options: SubmitOptions) -> Head:
-        jobs: JobStore = current_engine.get()._jobs
-        while True:
-            with suppress(StoreUnavailable):  # A job outlasts an outage, so this retries.
-                return await jobs.create_as(job, options)
-
-    async def _check_receipt(self) -> None:
-        """Raise `_Submitted` if the step has a receipt, and `ExecutionCancelled` if this engine has
-        lost the submitting job.
-        """
-        submitter = self._journal.head
-        row_keys = [self._receipt, keys.head(submitter.id)]
-        receipt, row = await self._connection.get(row_keys)
-        if receipt is not None:
-            raise _Submitted(unpack(receipt.value)[0])
-        stored = None if row is None else Head.of(row.value)
-        is_owned = stored is not None and (stored.nonce, stored.owner) == (
-            submitter.nonce,
-            self._owner,
-        )
-        # The receipts of a lost job may have been deleted, so a missing one proves nothing.
-        if not is_owned or self._journal.is_fenced:
-            raise ExecutionCancelled("flows.submit")
-
-    async def _write(self, head: Head, write: Write) -> bool:
-        """Commit the write that stores the job, together with the receipt."""
-        if write.expected == ABSENT:
-            placeholder = _placeholder(head, write, self._connection.new_row_version())
-            if not await self._commit(placeholder):
-                return False
-            extra_rows = [key for key, _ in placeholder.puts]
-            write = write._replace(
-                expected=placeholder.stamp, deletes=[*write.deletes, *extra_rows]
-            )
-            try:
-                await self._check_receipt()
-            except (_Submitted, ExecutionCancelled):
-                await self._commit(write._replace(value=None, puts=(), deletes=extra_rows))
-                raise
-        else:
-            await self._check_receipt()
-        with_receipt = write._replace(puts=[*write.puts, (self._receipt, pack(head.id))])
-        self._has_receipt = await self._commit(with_receipt)
-        if not self._has_receipt:  # The write may have been applied although its response was lost.
-            await self._check_receipt()
-        return self._has_receipt
-
-    async def _commit(self, write: Write) -> bool:
-        return await self._connection.write(write)
-
-
-def _placeholder(head: Head, write: Write, row_version: int) -> Write:
-    """Return the write that creates the row which guards another write, without a job."""
-    deleted = replace(head, status="cancelled", expires_at=0.0, tags=None, span=None)
-    if write.key == keys.head(head.id):
-        return JobRows(deleted).write(row_version)
-    # The guard is the row of `if_queued`, which is deleted with the job that it names. So it names
-    # a placeholder with another id.
-    deleted.id = f"{head.id}-{row_version:x}"
-    puts = JobRows(deleted).puts(row_version)
-    return Write(write.key, ABSENT, row_version, pack(deleted.id), puts)
 
 
 class Operations:

@@ -1,7 +1,7 @@
 """Runs `flows.submit` as a step, so that a replay does not submit the job again.
 
 The step's result is the id of the new job. A replay matches the step by the flow, the input, the id
-and the key, so a change of its other options does not pause a job. `host.operations.SubmitOnce`
+and the key, so a change of its other options does not pause a job. `host.submit_once.SubmitOnce`
 stores the job.
 
 A *replay* runs a job's code again, and answers each step from its *record* in the store. The
