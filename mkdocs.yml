@@ -184,6 +184,7 @@ nav:
           - Dashboard: dashboard.md
           - Performance: performance.md
           - Upgrading: upgrading.md
+          - Upgrading from older releases: upgrading-older.md
           - Storage formats: storage-formats.md
           - Migration: migration.md
       - Command line:

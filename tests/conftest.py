@@ -16,6 +16,7 @@ from tests.hosts.network import Network, missing, refused
 from tests.support.fork_server import end_fork_server
 from tests.support.last_release import (
     COMMIT,
+    PREVIOUS,
     WITH_SERVICES,
     WITH_STORES,
     WITH_WORKERS,
@@ -116,6 +117,14 @@ def release_0_3_0(
 ) -> Release:
     """The last release without `Args`, like `last_release`."""
     return _unpacked(request, tmp_path_factory, WITHOUT_ARGS)
+
+
+@pytest.fixture(scope="session")
+def previous_release(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Release:
+    """The release before this version, for tests of mixed fleets and rollbacks."""
+    return _unpacked(request, tmp_path_factory, PREVIOUS)
 
 
 def _unpacked(

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 __all__ = [
+    "PREVIOUS",
     "THIS_VERSION",
     "WITHOUT_ARGS",
     "WITH_ARGS",
@@ -29,6 +30,8 @@ __all__ = [
 ]
 
 ROOT = Path(__file__).parents[2]
+# The release that every test of a mixed fleet runs beside this version. Each release moves it.
+PREVIOUS = "6afc23996161"  # 0.5.0
 COMMIT = "fa66e218fbd8"
 # The last release had no services and no workers. These commits of the main branch have them.
 WITH_SERVICES = "99266a4ab677"
