@@ -254,8 +254,8 @@ class DurableEngine:
         inputs, and the functions among the options, are evaluated in the calling thread.
         """
         connection = options.pop("connection", None)
-        submit = partial(self._engine._submit_all, flow_or_name, many_inputs(inputs, options))
-        stored = self._call_with(connection, submit)
+        many = many_inputs(flow_or_name, self._engine._registry, inputs, options)
+        stored = self._call_with(connection, partial(self._engine._submit_all, many))
         return [DurableJob(self, job) for job in stored]
 
     def job(self, id: str) -> DurableJob[Any]:  # noqa: A002  # the name that users expect

@@ -149,3 +149,29 @@ def test_a_damaged_record_among_others_is_an_error():
     of_another_class = data.replace(b"\x01\xa5sku-3", b"\x07\xa5sku-3")
     with pytest.raises(CodecError, match="not defined"):
         values.load(of_another_class)
+
+
+def nested_rows(count):
+    return [{"id": number, "tags": ["a", "b"], "to": {"zip": [number]}} for number in range(count)]
+
+
+@pytest.mark.parametrize(("dump", "load"), [(values.dump, values.load), (dumps, loads)])
+def test_rows_with_lists_and_dicts_take_no_call_for_each_item(dump, load):
+    assert load(dump(nested_rows(5))) == nested_rows(5)
+    assert calls_for_each_item(lambda rows: load(dump(rows)), nested_rows) < 0.5
+
+
+@pytest.mark.parametrize(("dump", "load"), [(values.dump, values.load), (dumps, loads)])
+@pytest.mark.parametrize("odd", [(1, 2), {1}, b"x", bytearray(b"x"), 2**70, {1: "a"}, {(1,): 2}])
+def test_a_value_deep_in_a_row_keeps_its_type(dump, load, odd):
+    rows = nested_rows(5)
+    rows[3]["to"]["zip"].append(odd)
+    assert repr(load(dump(rows))) == repr(rows)
+
+
+@pytest.mark.parametrize("dump", [values.dump, dumps])
+def test_a_row_that_contains_itself_is_rejected(dump):
+    rows = nested_rows(5)
+    rows[0]["tags"].append(rows[0])
+    with pytest.raises(CodecError):
+        dump(rows)

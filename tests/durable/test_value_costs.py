@@ -14,6 +14,7 @@ from holon_actors import Args, flow
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.codec import encode_input, input_digest, value_digest, values
 from holon_actors.durable.codec.copies import is_copy
+from tests.durable.kit import CountingStore
 
 WALKS = {
     values._dump.__code__: "dump",
@@ -170,3 +171,13 @@ def test_an_input_that_validation_or_binding_changes_keeps_its_own_digest(functi
 )
 def test_values_that_differ_in_a_part_or_in_their_shape_are_no_copies(first, second):
     assert not is_copy(first, second)
+
+
+async def test_the_inputs_of_an_iterator_cost_no_more_than_those_of_a_list():
+    client = DurableEngine(CountingStore())
+    await client.submit_many(echo_model, [MODEL])
+    with counted() as of_list:
+        await client.submit_many(echo_model, [MODEL] * 20)
+    with counted() as of_iterator:
+        await client.submit_many(echo_model, iter([MODEL] * 20))
+    assert of_iterator["calls"] < 1.2 * of_list["calls"]

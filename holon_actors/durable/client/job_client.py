@@ -40,7 +40,6 @@ from holon_actors.durable.client.new_jobs import (
     check_flow_name,
     check_id,
     filter_of,
-    flow_and_name,
     job_for,
     jobs_for,
     many_inputs,
@@ -459,24 +458,20 @@ class JobClient:
         `StoreUnavailable` some may be: repeat the call with the same ids.
         """
         connection = options.pop("connection", None)
-        return await self._submit_all(flow_or_name, many_inputs(inputs, options), connection)
+        many = many_inputs(flow_or_name, self._registry, inputs, options)
+        return await self._submit_all(many, connection)
 
-    async def _submit_all(
-        self, flow_or_name: Any, many: ManyInputs, connection: Any
-    ) -> list[DurableJob[Any]]:
-        flow, name = flow_and_name(flow_or_name, self._registry.name_of(flow_or_name))
+    async def _submit_all(self, many: ManyInputs, connection: Any) -> list[DurableJob[Any]]:
         if self._stages(connection):
             may_wait = not isinstance(connection, BlockingCall)
-            new = await jobs_for(flow, name, many, os.urandom, may_wait=may_wait)
+            new = await jobs_for(many, os.urandom, may_wait=may_wait)
             calls = [staged_submit(job, many.shared) for job in distinct_jobs(new)]
             await self._stage("submit_many", connection, calls)
             return [DurableJob(self, job.head.id, job.head) for job in new]
-        return await self._jobs.request(name, partial(self._store_all, flow, name, many))
+        return await self._jobs.request(many.name, partial(self._store_all, many))
 
-    async def _store_all(
-        self, flow: Flow[Any, Any] | None, name: str, many: ManyInputs
-    ) -> list[DurableJob[Any]]:
-        jobs = await jobs_for(flow, name, many, self._jobs.connection.rng.randbytes)
+    async def _store_all(self, many: ManyInputs) -> list[DurableJob[Any]]:
+        jobs = await jobs_for(many, self._jobs.connection.rng.randbytes)
         heads = await self._jobs.submit_many(jobs, many.shared, has_own_ids=many.has_own_ids)
         return [DurableJob(self, head.id, head) for head in heads]
 

@@ -56,7 +56,7 @@ from holon_actors.telemetry.application_spans import application_span
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.user_errors import add_note
-from holon_actors.util.values.item_copies import snapshot
+from holon_actors.util.values.item_copies import IMMUTABLE, is_flat, snapshot
 
 IfQueued = Literal["append", "skip", "replace"]
 Tags = str | Iterable[str]
@@ -349,7 +349,8 @@ def new_job(
     driver = open_driver()
     if driver is not None:
         driver.note_input(nonce, data)
-    encoded = encode_input(flow, data, is_valid=is_valid)
+    is_encoded = type(data) is values.EncodedInput
+    encoded = data if is_encoded else encode_input(flow, data, is_valid=is_valid)
     head = Head(
         id=job_id,
         nonce=nonce,
@@ -471,8 +472,10 @@ class JobFilters(SubmitFilters, total=False):
 class ManyInputs(NamedTuple):
     """The checked arguments of `submit_many`."""
 
+    flow: Flow[Any, Any] | None
+    name: str
     shared: SubmitOptions
-    # For each job: its input, its id if it is given one, and its options.
+    # For each job: its input, which may be encoded, its id if it is given one, and its options.
     jobs: list[tuple[Any, str | None, SubmitOptions]]
     has_own_ids: bool
 
@@ -486,7 +489,9 @@ def reject_connection(options: Mapping[str, Any]) -> None:
         )
 
 
-def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
+def many_inputs(
+    target: Any, registry: Registry, inputs: Any, options: Mapping[str, Any]
+) -> ManyInputs:
     """Read the inputs, and call the functions among the options. Raises `ConfigError`."""
     is_list = isinstance(inputs, Iterable) and not isinstance(inputs, str | bytes | Mapping)
     require("submit_many(inputs)", inputs, is_list, "a list with the input of each job")
@@ -499,18 +504,27 @@ def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
     # The results of the functions are checked for each input. Here a valid string stands for each.
     placeholders = {name: name for name in functions}
     shared = SubmitOptions.checked("submit_many", **{**options, **placeholders})
+    flow, name = flow_and_name(target, registry.name_of(target))
     jobs = []
     # A generator may change and yield the same object again, so its items are copied.
     may_refill = not isinstance(inputs, Collection)
     for index, data in enumerate(inputs):
         try:
-            stable = snapshot(data) if may_refill else data
-            stored = without_django_values(stable)
+            if may_refill and _is_copied_as_bytes(data):
+                stored = encode_input(flow, data)
+            else:
+                stored = without_django_values(snapshot(data) if may_refill else data)
             jobs.append((stored, *_options_of(data, shared, functions)))
         except Exception as error:
             _note_index(error, index)
             raise
-    return ManyInputs(shared, jobs, "id" in functions)
+    return ManyInputs(flow, name, shared, jobs, "id" in functions)
+
+
+def _is_copied_as_bytes(data: Any) -> bool:
+    """Return whether a snapshot would cost as much as encoding. A `TestEngine` needs the object."""
+    is_simple = type(data) in IMMUTABLE or (type(data) is dict and is_flat(data))
+    return not is_simple and open_driver() is None
 
 
 def job_for(
@@ -532,14 +546,11 @@ def job_for(
 
 
 async def jobs_for(
-    flow: Flow[Any, Any] | None,
-    name: str,
-    many: ManyInputs,
-    random_bytes: Callable[[int], bytes],
-    *,
-    may_wait: bool = True,
+    many: ManyInputs, random_bytes: Callable[[int], bytes], *, may_wait: bool = True
 ) -> list[NewJob]:
     """Return the jobs of a `submit_many`."""
+    flow = many.flow
+    name = many.name
     jobs = []
     for index, (data, job_id, options) in enumerate(many.jobs):
         try:

@@ -17,9 +17,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
-from holon_transports.codec._checks import ANYTHING, Check
+from holon_transports.codec._checks import ANYTHING, LEAVES, Check
 from holon_transports.codec._scripts import is_script_name
 from holon_transports.codec._shapes import Role, Shape
 from holon_transports.codec._states import received_shape
@@ -94,6 +95,12 @@ def maker_of(definition: Definition, role: Role | None = None) -> Maker:
         raise CodecError(
             f"a {definition.kind} was sent, a {shape.kind} is known here", message=name
         )
+    return _maker(name, definition, shape)
+
+
+@lru_cache(64)
+def _maker(name: str, definition: Definition, shape: Shape) -> Maker:
+    """Return a maker. It is cached, as each value of a cluster's job is a session of its own."""
     _check_fields(definition, shape)
     slots = [
         _Slot(field, shape.checks.get(field), shape.roles.get(field)) for field in definition.fields
@@ -183,15 +190,22 @@ def _by_name(name: str, shape: Shape, slots: list[_Slot]) -> Maker:
     size = len(slots)
     names = [slot.name for slot in slots]
     left_out = [slot.name for slot in slots if slot.left_out]
+    restore = shape.restore if tuple(names) == shape.field_names else None
 
     def make(decoder: Decoder, fields: Any, depth_left: int) -> Any:
         if type(fields) is not list or len(fields) != size:
             raise _wrong_count(name, fields, size)
-        _lift_fields(decoder, name, slots, fields, depth_left)
-        values = dict(zip(names, fields, strict=True))
-        for field in left_out:
-            del values[field]
+        # Most models have only leaves, followed by the names of their unset fields.
+        may_be_flat = restore is not None and depth_left > 1 and type(fields[-1]) is list
+        if not (may_be_flat and LEAVES.issuperset(map(type, fields[:-1] + fields[-1]))):
+            _lift_fields(decoder, name, slots, fields, depth_left)
         try:
+            value = None if restore is None else restore(fields)
+            if value is not None:
+                return value
+            values = dict(zip(names, fields, strict=True))
+            for field in left_out:
+                del values[field]
             return shape.build(values)
         except CodecError:
             raise

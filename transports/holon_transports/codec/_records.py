@@ -114,11 +114,15 @@ class Record:
             hidden = self._hidden_fields.to_store(value)
             if any(hidden):
                 notes[_NOT_SHOWN] = list(hidden)
-        if not all(map(contains, self._matching_types, map(type, items))):
+        if not self.has_declared_types(items):
             misfits = self.misfits(dict(zip(self.fields, items, strict=True)))
             if misfits:
                 notes = {_MISFITS: misfits, **notes}
         return [*items, notes or None]
+
+    def has_declared_types(self, items: list[Any]) -> bool:
+        """Return True if the types of these fields are enough to tell that none is a misfit."""
+        return all(map(contains, self._matching_types, map(type, items)))
 
     def read_for_callers(self, value: Any) -> list[Any]:
         """Like `read`, with a copy of each field that holds subclasses, as a caller gets it."""

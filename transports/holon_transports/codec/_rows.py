@@ -1,16 +1,15 @@
-"""Recognizes *rows*: a list of dicts from strings to simple values, such as a query's result.
+"""Recognizes *rows*: a list of JSON objects, such as a query's result.
 
 Msgpack packs and unpacks rows as they are. Checking them as a whole, with no Python code for each
 dict, makes the codec several times faster for such data.
 
-The values of rows are *simple*: None, bools, numbers and strings.
+The values of rows are *simple* (None, bools, numbers and strings), or lists and dicts of those.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_transports.codec._checks import LEAVES
 
@@ -20,25 +19,44 @@ SIMPLE = LEAVES - {bytes}
 # A list with fewer dicts than this is faster to handle one dict at a time.
 BULK_MIN = 3
 
-_ONLY_DICT = frozenset({dict})
+_PLAIN = SIMPLE | {list, dict}
 _ONLY_STR = frozenset({str})
+_LEVELS_MAX = 8  # This also ends the check of a value that contains itself.
 
 
-def are_rows(items: list[Any], cells_max: int) -> bool:
-    """Return whether `items` are rows, with at most `cells_max` values in all."""
-    return (
-        _ONLY_DICT.issuperset(map(type, items))
-        and sum(map(len, items)) <= cells_max
-        and SIMPLE.issuperset(map(type, cells_of(items)))
-        and _ONLY_STR.issuperset(map(type, keys_of(items)))
-    )
+class Level(NamedTuple):
+    """The contents of all dicts and lists at one depth."""
+
+    keys: list[str]
+    cells: list[Any]
 
 
-def cells_of(rows: list[Any]) -> Iterator[Any]:
-    """Return the values of all dicts."""
-    return chain.from_iterable(map(dict.values, rows))
+def levels_of_rows(items: list[Any], depth_left: int, cells_max: int) -> list[Level] | None:
+    """Return what `items` contain, or None unless they are rows with at most `cells_max` values in
+    all.
+    """
+    levels: list[Level] = []
+    cells = items
+    for _ in range(min(depth_left, _LEVELS_MAX)):
+        types = set(map(type, cells))
+        if types <= SIMPLE:
+            return levels
+        if not types <= _PLAIN:
+            return None
+        dicts = _cells_of_type(dict, cells, types)
+        lists = _cells_of_type(list, cells, types)
+        cells_max -= sum(map(len, dicts)) + sum(map(len, lists))
+        if cells_max < 0:
+            return None
+        keys = [*chain.from_iterable(dicts)]
+        if not _ONLY_STR.issuperset(map(type, keys)):
+            return None
+        cells = [*chain.from_iterable(map(dict.values, dicts)), *chain.from_iterable(lists)]
+        levels.append(Level(keys, cells))
+    return None
 
 
-def keys_of(rows: list[Any]) -> Iterator[Any]:
-    """Return the keys of all dicts, each as often as it occurs."""
-    return chain.from_iterable(rows)
+def _cells_of_type(cls: type, cells: list[Any], types: set[type]) -> list[Any]:
+    if cls not in types:
+        return []
+    return cells if len(types) == 1 else [cell for cell in cells if type(cell) is cls]

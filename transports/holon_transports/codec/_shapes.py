@@ -56,6 +56,7 @@ class Shape:
         checked: Whether the decoder checks the fields against their hints. If not, `build` does.
         hints: The hints of the fields, if they are not those of the class.
         subclasses: Whether an adapter also serves the subclasses that the same library defines.
+        restore: A faster `build` for all fields in their order. It returns None in unusual cases.
     """
 
     cls: type
@@ -68,6 +69,7 @@ class Shape:
     checked: bool = True
     hints: dict[str, Any] | None = None
     subclasses: bool = False
+    restore: Callable[[list[Any]], Any] | None = None
 
     @cached_property
     def roles(self) -> dict[str, Role]:

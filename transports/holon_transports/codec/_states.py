@@ -81,9 +81,30 @@ def _state_shape(cls: type, name: str, whole: bool) -> Shape:
     shape = shape_of(cls, name, whole=whole, constructed=False)
     state = _ModelState(shape) if is_model(cls) else _State(shape)
     if not state.may_derive:
-        return dataclasses.replace(shape, build=state.build)
+        return dataclasses.replace(shape, build=state.build, restore=_restorer(shape))
     fields = (*shape.fields, Field(_ATTRIBUTES, optional=True))
     return dataclasses.replace(shape, fields=fields, read=state.read, build=state.build)
+
+
+def _restorer(shape: Shape) -> Callable[[list[Any]], Any] | None:
+    """Return `Shape.restore` for a model that derives nothing."""
+    cls: Any = shape.cls
+    if not cls.__pydantic_complete__:
+        return None
+    record = record_of(cls)
+    if shape.field_names != (*record.fields, UNSET):
+        return None
+
+    def restore(fields: list[Any]) -> Any:
+        unset = fields[-1]
+        if type(unset) is not list or not record.has_declared_types(fields):
+            return None
+        model = record.bare(dict(zip(record.fields, fields[:-1], strict=True)))
+        if unset:
+            model.__pydantic_fields_set__.difference_update(unset)
+        return model
+
+    return restore
 
 
 class _State:

@@ -162,11 +162,11 @@ class StoredDecoder(Decoder):
         """Return the definition of a class. Raises `CodecError` if there is none."""
         return self._defined(class_id)
 
-    def _lift_in_bulk(self, packed: list[Any]) -> list[Any] | None:
+    def _lift_in_bulk(self, packed: list[Any], depth_left: int) -> list[Any] | None:
         """Also restore a list of flat records of one class, column by column."""
         class_id = _class_id_of(packed[0])
         if class_id is None:
-            return super()._lift_in_bulk(packed)
+            return super()._lift_in_bulk(packed, depth_left)
         record = self._unchanged_record(class_id) if len(packed) >= BULK_MIN else None
         if record is None or not record.may_be_flat:
             return None

@@ -27,7 +27,7 @@ from holon_transports.codec._extensions import Extensions
 from holon_transports.codec._lowering import LOWERERS
 from holon_transports.codec._marks import PACKED_MESSAGE
 from holon_transports.codec._records import KINDS, NOTES, record_of
-from holon_transports.codec._rows import BULK_MIN, SIMPLE, are_rows, cells_of, keys_of
+from holon_transports.codec._rows import BULK_MIN, SIMPLE, levels_of_rows
 from holon_transports.codec._scripts import script_name
 from holon_transports.codec._shapes import Field, Shape, is_serializable
 from holon_transports.codec.adapters import adapter_for
@@ -142,9 +142,12 @@ class StoredEncoder(Encoder):
         cls = type(items[0])
         if cls is not dict:
             return self._lower_flat_records(cls, items)
-        if not are_rows(items, self._bytes_left):
+        levels = levels_of_rows(items, depth_left, self._bytes_left)
+        if levels is None:
             return None
-        self._count(sum(map(len, keys_of(items))), cells_of(items))
+        for keys, cells in levels:
+            texts = [cell for cell in cells if type(cell) is str]
+            self._count(len(cells) + sum(map(len, keys)) + sum(map(len, texts)))
         return items
 
     def _lower_flat_records(self, cls: type, items: list[Any]) -> list[Any] | None:

@@ -22,7 +22,7 @@ from holon_transports.codec._definitions import Definition, Maker, definition_of
 from holon_transports.codec._frames import Unframer
 from holon_transports.codec._lifting import LIFTERS
 from holon_transports.codec._marks import Mark
-from holon_transports.codec._rows import are_rows
+from holon_transports.codec._rows import levels_of_rows
 from holon_transports.codec._run_builders import Builder, build_leaves, builder_of, one_by_one
 from holon_transports.codec._shapes import Role
 from holon_transports.codec.limits import Limits
@@ -183,7 +183,7 @@ class Decoder:
         self._descend(len(packed), depth_left)
         if LEAVES.issuperset(map(type, packed)):
             return packed
-        values = self._lift_in_bulk(packed) if depth_left > 1 else None
+        values = self._lift_in_bulk(packed, depth_left) if depth_left > 1 else None
         if values is not None:
             return values
         for index, item in enumerate(packed):
@@ -191,9 +191,9 @@ class Decoder:
                 packed[index] = self.lift(item, depth_left - 1)
         return packed
 
-    def _lift_in_bulk(self, packed: list[Any]) -> list[Any] | None:
+    def _lift_in_bulk(self, packed: list[Any], depth_left: int) -> list[Any] | None:
         """Return the values of a list that is not empty, or None if it needs a walk."""
-        if type(packed[0]) is dict and are_rows(packed, self.limits.items_max):
+        if type(packed[0]) is dict and levels_of_rows(packed, depth_left, self.limits.items_max):
             return packed
         return None
 

@@ -27,7 +27,7 @@ from holon_actors.util.values.lazy_items import with_lists
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._lowering import LOWERERS, LazyItemsFound, Lowerer, lowerer_for
 from holon_transports.codec._marks import PACKED, PACKED_MESSAGE, Code
-from holon_transports.codec._rows import SIMPLE, are_rows
+from holon_transports.codec._rows import SIMPLE, levels_of_rows
 from holon_transports.codec._shapes import Role, Shape, is_serializable
 from holon_transports.codec._states import sent_shape
 from holon_transports.codec.adapters import adapter_for, sent_name
@@ -251,7 +251,7 @@ class Encoder:
 
     def lower_in_bulk(self, items: list[Any], depth_left: int) -> list[Any] | None:
         """Lower a list that is not empty as a whole, or return None if that is not possible."""
-        if type(items[0]) is dict and depth_left > 1 and are_rows(items, self.limits.items_max):
+        if type(items[0]) is dict and levels_of_rows(items, depth_left, self.limits.items_max):
             return items
         return None
 
@@ -294,6 +294,9 @@ class Encoder:
         outer_role = self.role
         for index, field in enumerate(fields):
             if type(field) in SIMPLE or (type(field) is bytes and len(field) < self.buffer_min):
+                continue
+            # Most models have an empty list, that of their unset fields.
+            if type(field) is list and not field and depth_left > 1:
                 continue
             if outer_role is None and shape.roles:
                 self.role = shape.roles.get(shape.field_names[index])

@@ -13,6 +13,7 @@ An *extension* lets a higher layer store a type of its own, such as an exception
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from typing import Any
 
 import msgpack
@@ -139,6 +140,11 @@ def decode(
             raise CodecError(f"not msgpack: {error}") from error
         return scalar
 
+    # Without classes and marks, what msgpack unpacks is the value, at any depth.
+    if data[:2] == CLASSLESS:
+        with suppress(ValueError, TypeError):
+            return msgpack.unpackb(data, ext_hook=_reject_mark, max_ext_len=0)[1]
+
     # The fast path: a flat dataclass whose definition has been seen before.
     new_flat_definition = None
     if classes in _RESTORING and type(data) is bytes and len(data) <= _FLAT_BYTES_MAX:
@@ -172,6 +178,10 @@ def decode(
     if len(definitions_text) <= _KEPT_BYTES_MAX:
         _keep(_idle_decoders, key, decoder)
     return value
+
+
+def _reject_mark(code: int, data: bytes) -> None:
+    raise ValueError("this value needs a decoder")
 
 
 def _is_flat(decoder: StoredDecoder, cls: type) -> bool:
