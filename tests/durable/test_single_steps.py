@@ -98,6 +98,9 @@ async def stored_after(store, target):
         (flow(flows.retry(echo), name="retried"), None),
         (flow(flows.retry(take_last, delay=0), name="retried"), [1, 2]),
         (flow(count_aloud), 3),
+        (flow(echo, max_concurrency=1), 7),
+        (flow(count_aloud, max_concurrency=1), 3),
+        (flow(flows.retry(flow(take_last, max_concurrency=1), delay=0), name="retried"), [1, 2]),
         (flow(unstorable), None),
     ],
 )
@@ -231,7 +234,7 @@ async def test_a_step_with_an_impossible_isolation_fails_and_holds_up_no_other_j
             await first
 
 
-async def random_batches(sim):
+async def random_batches(sim, slots=40):
     """Engines also crash within the commit of a batch of claims, and notifications have faults."""
     started = Counter()
 
@@ -244,7 +247,7 @@ async def random_batches(sim):
 
     once, again = flow(work, name="once", idempotent=False), flow(work, name="again")
     referee = Referee(sim)
-    cluster = Cluster(sim, referee, [once, again], max_concurrency=40)
+    cluster = Cluster(sim, referee, [once, again], max_concurrency=slots)
     observe, kills = sim.store().table.commit, []
 
     def commit(writes):
@@ -299,3 +302,37 @@ def test_a_claim_without_the_start_of_its_step_is_found(monkeypatch):
     monkeypatch.setattr(job_runner.SingleStepRun, "_write", without_start)
     with pytest.raises(SimulationFailure, match="has started twice"):
         explore(random_batches, seeds=40, shrink_s=0, check_determinism=False)
+
+
+@pytest.mark.slow
+def test_engines_that_read_ahead_lose_no_job_and_start_none_twice():
+    async def with_few_slots(sim):
+        await random_batches(sim, slots=4)
+
+    explore(with_few_slots, seeds=runs(200, quick=4), shrink_s=0, check_determinism=False)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("limit", [None, 2])
+async def test_jobs_in_processes_need_no_program(limit, monkeypatch):
+    monkeypatch.setattr(job_run, "Program", None)
+    target = flow(lambda text: len(text), name="size", isolation="process", max_concurrency=limit)
+    store = CountingStore()
+    jobs = await DurableEngine(store).submit_many(target, ["abc"] * 20)
+    async with DurableEngine(store, [target], max_concurrency=2):
+        assert await asyncio.gather(*jobs) == [3] * 20
+
+
+@simulated
+async def test_a_step_keeps_its_own_limit_while_it_awaits_another_job(world):
+    events = []
+
+    @flow(max_concurrency=1)
+    async def outer(number):
+        events.append(("start", number))
+        await (await engine.submit("inner"))
+        events.append(("finish", number))
+
+    engine = world.engines[await world.start(outer, world.step("inner", seconds=0.2))]
+    await asyncio.gather(*await world.client.submit_many(outer, range(3)))
+    assert events == [(event, number) for number in range(3) for event in ("start", "finish")]

@@ -13,6 +13,7 @@ from holon_actors.durable.claiming.limits import LIMIT_WAIT_S, JobLimits, Reserv
 from holon_actors.durable.claiming.next_jobs import NextJobs, Poller
 from holon_actors.durable.claiming.plan import IDLE_POLL_S
 from holon_actors.durable.claiming.queues import FlowRanges, WaitListJobs
+from holon_actors.durable.claiming.read_ahead import ORDER_VALID_S
 from holon_actors.durable.claiming.slots import (
     CRASHES_TO_ISOLATE,
     POISON_BLAMES,
@@ -31,6 +32,7 @@ __all__ = [
     "CRASHES_TO_ISOLATE",
     "IDLE_POLL_S",
     "LIMIT_WAIT_S",
+    "ORDER_VALID_S",
     "POISON_BLAMES",
     "Capacity",
     "Claimer",

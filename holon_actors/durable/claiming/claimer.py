@@ -123,6 +123,11 @@ class Capacity:
             return max(self.free_slots, 1)
         return slots_due(self.load, priority, "held", self._max_concurrency)
 
+    @property
+    def has_blocked_jobs(self) -> bool:
+        """True while any job waits for limits of its own."""
+        return bool(self._blocked)
+
     def is_blocked(self, flow: str) -> bool:
         """Return whether enough jobs of a flow wait for limits already."""
         return self._blocked_by_flow[flow] >= self._max_concurrency

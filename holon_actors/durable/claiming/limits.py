@@ -85,6 +85,17 @@ class JobLimits:
                 return release
         return self._own_slots.take_free()
 
+    def take_free_permit(self, limit: Limit) -> Permit | None:
+        """Return a permit that holds a slot of a limit within this engine, if one is free."""
+        usage = self._usage_of(limit)
+        assert isinstance(usage.slots, Slots)
+        release = usage.slots.take_free()
+        if release is None:
+            return None
+        self.by_name[limit.name] = limit
+        usage.grants.append(self._connection.local_time())
+        return Permit(limit, release)
+
     async def take_slot(self, job: Head) -> Release:
         """Wait for a slot of the engine."""
         return self.take_free_slot(job) or await self._own_slots.acquire(job.priority, job.queue)
@@ -209,6 +220,11 @@ class Reservations:
     _on_grant: Callable[[], None]
     _waiting: dict[Reservation, list[asyncio.Task[None]]] = field(default_factory=dict)
     _granted: dict[Reservation, list[Release]] = field(default_factory=dict)
+
+    @property
+    def is_idle(self) -> bool:
+        """True if there is no reservation."""
+        return not (self._waiting or self._granted)
 
     def count(self, limit: Limit) -> int:
         """Return the number of reservations for a limit, with or without a slot."""

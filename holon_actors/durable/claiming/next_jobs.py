@@ -12,6 +12,8 @@ among them, and claims the chosen jobs. Offers come from three places (see `queu
 - A *turn* says that the queue of one key can start a job.
 - A *wait list* has the jobs that went back to the store to wait for a limit.
 
+While all offers only wait for the next free slot, `read_ahead` gets them instead.
+
 To *claim* a job is to become its owner. An engine has one *slot* for each step that may run at
 once, and a *reservation* waits in line for the next free slot. A *lease* is the row that shows that
 an engine is alive, and an *orphan* is a job whose owner has no lease. One engine at a time is *on
@@ -27,10 +29,10 @@ import zlib
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import chain, groupby, islice, zip_longest
-from operator import itemgetter
 from typing import NamedTuple, Protocol
 
 from holon_actors.durable.claiming.claimer import Claimer
+from holon_actors.durable.claiming.first_jobs import FirstJobs, QueueRange, RankedRow
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import JobLimits, Reservation, Reservations
 from holon_actors.durable.claiming.plan import (
@@ -51,6 +53,7 @@ from holon_actors.durable.claiming.queues import (
     WaitListJobs,
     WaitLists,
 )
+from holon_actors.durable.claiming.read_ahead import ReadAhead
 from holon_actors.durable.claiming.sharing import DEMAND_S
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.waking import StoppingJobs, Takeover, Timers
@@ -79,9 +82,9 @@ Work = Callable[[], Awaitable[float | Idle]]
 
 
 class QueueRead(NamedTuple):
-    """What one poll reads: the first `limit` rows of each flow's queue, markers and wait lists."""
+    """What one poll reads: the first `limit` jobs of the flows' queues, markers and wait lists."""
 
-    flows: dict[str, bytes]  # The prefix of each flow's queue, by the flow's name.
+    pages: list[QueueRange]
     limit: int
     # The range of the suspended flows. It is None if the poll reads no queue at all.
     suspended: Range | None
@@ -98,7 +101,7 @@ class QueueRead(NamedTuple):
         """All its ranges."""
         if self.suspended is None:
             return []
-        queues = [keys.under(prefix, self.limit) for prefix in self.flows.values()]
+        queues = [page.range for page in self.pages]
         return [self.suspended, *queues, *self.markers, *self.wait_lists, *self.gaps]
 
 
@@ -120,6 +123,7 @@ class NextJobs:
         limits: JobLimits,
         reservations: Reservations,
         wait_list_jobs: WaitListJobs,
+        poll_soon: Callable[[], None],
     ) -> None:
         self._claimer = claimer
         self._limits = limits
@@ -133,6 +137,9 @@ class NextJobs:
         self._wait_lists = WaitLists()
         self._keyed_jobs = KeyedJobs(claimer)
         self._ready_jobs = ReadyJobs(claimer, limits, wait_list_jobs.order)
+        self._first_jobs = FirstJobs(claimer)
+        self.read_ahead = ReadAhead(claimer, self._ready_jobs, limits.of_engine.size, poll_soon)
+        self._may_read_ahead = False  # True if that was right for the offers of the last poll.
         self._rate = ClaimRate()
         self._spread = 1.0  # How many rows to read for each free slot: see `next_spread`.
         # When a job without a key was last chosen. Those jobs take turns with the queues of keys.
@@ -140,10 +147,12 @@ class NextJobs:
 
     def plan_read(self, *, is_on_duty: bool) -> QueueRead:
         """Return what the next poll reads."""
+        self.read_ahead.start_poll(is_allowed=self._may_read_ahead)
         if self._claimer.capacity.is_draining:
-            return QueueRead({}, 0, None, [], [], [])
+            return QueueRead([], 0, None, [], [], [])
         reserved = self._reservations.count(self._limits.of_engine)
         limit = min(max(self._claimer.capacity.free_slots, 1) + 2 * reserved, _CLAIMS)
+        limit += self.read_ahead.size
         suspended = self._claimer.capacity.suspended
         names = self._claimer.flow_names()
         self._queues.set_flows(names)
@@ -165,9 +174,10 @@ class NextJobs:
             leases = self._claimer.leases
             index, engines = leases.peers.position_among(leases.engine_id, names)
             limit = min(limit * min(spread, engines), _ROWS_MAX)
+        skipped = len(self._claimer.unreadable.keys) + len(self.read_ahead.recent_claims)
         return QueueRead(
-            flows=flows,
-            limit=limit + len(self._claimer.unreadable.keys),
+            pages=self._first_jobs.plan(flows, limit + skipped),
+            limit=limit + skipped,
             suspended=suspended.next_range(),
             markers=self._keyed_jobs.ranges() if is_on_duty else [],
             wait_lists=self._wait_lists.ranges(max(limit, _WAIT_LIST_ROWS_MIN)),
@@ -191,9 +201,18 @@ class NextJobs:
             # queues.
             if capacity.suspended.observe(rows[0]) or in_gaps is None:
                 capacity.has_backlog = True
+                self.read_ahead.clear()
                 return True
             own_rows = rows[1 : -len(read.gaps)]
             offers, is_cut_off, has_more = await self._offers_in(read, own_rows, in_gaps)
+
+        is_batched = has_more or read.quick_turn is not None
+        is_worthwhile = self.read_ahead.is_worthwhile and not is_batched
+        self._may_read_ahead = is_worthwhile and self._need_only_slots(offers)
+        if self._may_read_ahead and self.read_ahead.size:
+            await self._read_ahead(offers, is_cut_off=is_cut_off)
+            return False
+        self.read_ahead.clear()
 
         granted = self._reservations.take_granted()
         try:
@@ -205,14 +224,41 @@ class NextJobs:
 
         capacity.has_backlog = is_cut_off or is_left
         lost = await self._ready_jobs.claim_all(chosen) + self._keyed_jobs.lost
-        engines = len(self._claimer.leases.holders) or 1
-        self._spread = next_spread(self._spread, len(chosen), lost, engines)
+        self._adjust_spread(len(chosen), lost)
         self._rate.note(self._claimer.connection.local_time(), len(chosen))
 
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
         expects_more = bool(chosen) and bool(capacity.has_backlog or offers.waiting)
         is_fruitful = bool(offers.turns) or expects_more
         return has_more or (may_go_on and is_fruitful)
+
+    def _adjust_spread(self, tried: int, lost: int) -> None:
+        engines = len(self._claimer.leases.holders) or 1
+        lost += self.read_ahead.take_lost()
+        self._spread = next_spread(self._spread, tried, lost, engines)
+
+    # --- reading ahead ---
+
+    def _need_only_slots(self, offers: _Offers) -> bool:
+        """Return whether there are jobs, and each free slot would simply go to the next one."""
+        capacity = self._claimer.capacity
+        if not offers.ready or offers.turns or offers.waiting or not capacity.takes_jobs:
+            return False
+        if self.has_blocked_flow or capacity.has_blocked_jobs or not self._reservations.is_idle:
+            return False
+        slots = self._limits.of_engine.size
+        plan = plan_claims(offers.ready, capacity.load, free=capacity.free_slots, slots=slots)
+        return not plan.reservations and all(job.is_plain for job in chain(*offers.ready.values()))
+
+    async def _read_ahead(self, offers: _Offers, *, is_cut_off: bool) -> None:
+        order = []
+        for source, jobs in offers.ready.items():
+            order += [(source.priority, job) for job in jobs]
+        count = self.read_ahead.size + max(self._claimer.capacity.free_slots, 0)
+        self._served_at = self._claimer.connection.now()
+        # The spread does not shrink here, as engines with the same order would collide at once.
+        self._adjust_spread(tried=0, lost=0)
+        await self.read_ahead.take_order(order[:count], has_more=is_cut_off or len(order) > count)
 
     # --- choosing ---
 
@@ -291,11 +337,17 @@ class NextJobs:
         """Return the jobs that may run here, whether the queues of flows have more, and whether
         there are further markers or wait lists.
         """
-        flow_count = len(read.flows)
-        by_flow = {**in_gaps, **dict(zip(read.flows, rows, strict=False))}
-        markers = rows[flow_count : flow_count + len(read.markers)]
+        page_count = len(read.pages)
+        rows_by_page = dict(zip(read.pages, rows, strict=False))
+        paged_flows = {page.flow for page in read.pages}
+        for flow, flow_rows in in_gaps.items():
+            if flow not in paged_flows:
+                # A gap has all rows of a flow, so their page is not full.
+                prefix = keys.queue(flow)
+                rows_by_page[QueueRange(flow, prefix, prefix, len(flow_rows) + 1)] = flow_rows
+        markers = rows[page_count : page_count + len(read.markers)]
         wait_lists, has_more = self._wait_lists.take(
-            read.wait_lists, rows[flow_count + len(read.markers) :]
+            read.wait_lists, rows[page_count + len(read.markers) :]
         )
         waiting = {}
         stored_turns: list[Row] = []
@@ -316,7 +368,7 @@ class NextJobs:
             key: list_rows for key, list_rows in waiting.items() if key not in left_to_others
         }
         first_waiting = [list_rows[0] for list_rows in waiting.values()]
-        ready, is_cut_off = await self._ready_in(read, by_flow, first_waiting)
+        ready, is_cut_off = await self._ready_in(read, rows_by_page, first_waiting)
 
         turn_rows = await self._keyed_jobs.next_turns(
             markers, stored_turns, is_quick=read.quick_turn is not None
@@ -333,40 +385,58 @@ class NextJobs:
         return offers, is_cut_off, has_more or self._keyed_jobs.has_more
 
     async def _ready_in(
-        self, read: QueueRead, by_flow: Mapping[str, Sequence[Row]], waiting: Sequence[Row]
+        self,
+        read: QueueRead,
+        rows_by_page: Mapping[QueueRange, Sequence[Row]],
+        waiting: Sequence[Row],
     ) -> tuple[dict[Source, list[ReadyJob]], bool]:
         """Return the jobs that need no turn of a key, and whether the queues have more.
-
-        `waiting` has the first row of each wait list. A job's *rank* is the end of its key: its
-        priority, then its time, and then its id.
+        `waiting` has the first row of each wait list.
         """
-        ranked: list[tuple[bytes, ReadyJob]] = []
-        cut_off = set()  # The priorities of which the read may have missed jobs.
+        first_pages = []  # Those of the flows whose jobs this engine takes now.
         is_left = False  # True if some jobs are left to other engines, or for later.
-        in_order: set[ReadyJob] = set()  # These jobs must be claimed in the order of their queue.
-        for flow, rows in by_flow.items():
-            prefix = read.flows.get(flow) or keys.queue(flow)
-            if not rows:
-                self._queues.note_empty(prefix)
+        ordered_flows = set()  # Their jobs must be claimed in the order of their queue.
+        for page, rows in rows_by_page.items():
+            if page.start != page.prefix:
                 continue
-            version_prefix = keys.with_next_text(rows[0].key, prefix)
-            limits = self.limited.limits_of(flow, version_prefix[len(prefix) :])
+            if not rows:
+                self._queues.note_empty(page.prefix)
+                continue
+            version_prefix = keys.with_next_text(rows[0].key, page.prefix)
+            limits = self.limited.limits_of(page.flow, version_prefix[len(page.prefix) :])
             top_priority = keys.priority_of(rows[0].key[len(version_prefix) :])
             if await self.limited.is_for_others(limits, top_priority):
                 is_left = True
             elif self.limited.is_behind(limits, top_priority, waiting):
                 is_left = self.has_blocked_flow = True
-            elif self._claimer.capacity.is_blocked(flow):
+            elif self._claimer.capacity.is_blocked(page.flow):
                 self.has_blocked_flow = True
             else:
-                first_jobs = await self._first_of_each_version(flow, prefix, rows, read.limit)
-                ranked += [(rank, job) for rank, job in first_jobs if self._is_unowned(job)]
+                first_pages.append(page)
                 if any(map(self.limited.needs_order, limits)):
-                    in_order.update(job for _, job in first_jobs)
-                if len(first_jobs) >= read.limit:
-                    cut_off.add(keys.priority_of(first_jobs[-1][0]))
+                    ordered_flows.add(page.flow)
 
-        ranked.sort(key=itemgetter(0))
+        ranked, cut_off = await self._first_jobs.find(first_pages, rows_by_page, read.limit)
+        ready = self._by_source(read, ranked, cut_off, ordered_flows)
+        return ready, is_left or cut_off is not None
+
+    def _by_source(
+        self,
+        read: QueueRead,
+        rows: Iterable[RankedRow],
+        cut_off: int | None,
+        ordered_flows: set[str],
+    ) -> dict[Source, list[ReadyJob]]:
+        """Return one source for each priority. The priority `cut_off` may have more jobs."""
+        ranked: list[tuple[bytes, ReadyJob]] = []
+        in_order: set[ReadyJob] = set()
+        for rank, flow, row in rows:
+            job = ReadyJob.of(row)
+            if self._is_unowned(job):
+                ranked.append((rank, job))
+            if flow in ordered_flows:
+                in_order.add(job)
+
         ready = {}
         for priority, equals in groupby(ranked, key=lambda pair: keys.priority_of(pair[0])):
             ranks, jobs = zip(*equals, strict=True)
@@ -374,43 +444,27 @@ class NextJobs:
             # If the read was cut off, this priority may have more jobs than were read. It then asks
             # for all free slots, so that a slot which was freed during the read does not go to a
             # lower priority.
-            job_count = max(len(jobs), self._claimer.capacity.free_slots * (priority in cut_off))
+            job_count = max(len(jobs), self._claimer.capacity.free_slots * (priority == cut_off))
             shared = own_share_first(jobs, lambda job: int.from_bytes(job.nonce[:4]), *read.share)
             # `own_share_first` has reordered all jobs. Those in `in_order` keep the positions that
             # they have got as a group, but fill these positions in their original order.
             by_age = (job for job in jobs if job in in_order)
             ordered = [next(by_age) if job in in_order else job for job in shared]
             ready[Source(priority, turn_at, None, job_count)] = ordered
-        return ready, is_left or bool(cut_off)
+        return ready
 
     def _is_unowned(self, job: ReadyJob) -> bool:
         """Return whether a queued job is neither in this engine's memory nor known to be
         unreadable.
         """
+        if job.id in self.read_ahead.recent_claims:
+            return False
         # A job that is both in memory and in the queue may have been taken over.
         if job.id in self._claimer.owned:
             self._claimer.owned[job.id].confirm_ownership()
             return False
         skipped = self._claimer.unreadable.keys
         return not skipped or keys.head(job.id) not in skipped
-
-    async def _first_of_each_version(
-        self, flow: str, prefix: bytes, rows: Sequence[Row], limit: int
-    ) -> list[tuple[bytes, ReadyJob]]:
-        """Return the first jobs of each version that this engine runs, each with its rank."""
-        ranked = []
-        while rows:
-            version_prefix = b""
-            for row in rows:
-                version_prefix = keys.with_next_text(row.key, prefix)
-                version = version_prefix[len(prefix) :]
-                if self._claimer.flow_for(flow, version) is not None:
-                    ranked.append((row.key[len(version_prefix) :], ReadyJob.of(row)))
-            if len(rows) < limit:
-                break
-            further = Range(keys.after(version_prefix), keys.after(prefix), limit)
-            (rows,) = (await self._claimer.read([further])).rows
-        return ranked
 
 
 def _sources_of(turns: Iterable[KeyTurn], share: tuple[int, int]) -> dict[Source, KeyTurn]:
@@ -550,6 +604,9 @@ class Poller:
             has_more |= await self._takeover.recover([*chain(*orphans)])
         has_more |= await self._timers.wake_jobs(timers)
         has_more |= await self._stopping_jobs.claim_all(stopping)
+        read_ahead = self._next_jobs.read_ahead
+        if timers or any(orphans):  # The queues were read before these jobs went back into them.
+            read_ahead.note_new_work()
         if not self._timers.is_catching_up:
             has_more |= await self._next_jobs.claim_next(queue, queued, self._timers.handled_until)
         self._connection.note_success(_NO_POLL)
@@ -557,13 +614,20 @@ class Poller:
             return 0.0
 
         has_work = any((timers, stopping, *orphans, *queued[1:]))
-        timer_prefixes: list[bytes] = [*_TIMED]
-        for watcher in self.watchers:
-            timer_prefixes += watcher.timers
         delay_s = self._delay_s(outlook, has_work)
+        refresh_in_s = read_ahead.refresh_in_s
+        if refresh_in_s is not None:
+            return min(delay_s, refresh_in_s)
         # This poll has not looked at everything, so the engine does not count as idle.
         if not is_on_duty:
             return min(delay_s, self._leases.rotation.wait_s(self._connection.now()))
+        return self._idle(delay_s)
+
+    def _idle(self, delay_s: float) -> Idle:
+        """Return the wait after a poll that has left nothing to do."""
+        timer_prefixes: list[bytes] = [*_TIMED]
+        for watcher in self.watchers:
+            timer_prefixes += watcher.timers
         # The demands of other engines expire without a write, so the poll has to look again.
         max_idle_s = DEMAND_S if self._next_jobs.limited.ranges() else math.inf
         # So do the declarations of flows.

@@ -176,6 +176,11 @@ class ReadyJob(NamedTuple):
         return cls(job_id, nonce, row.key, row.stamp, (flow, key))
 
     @property
+    def is_plain(self) -> bool:
+        """True for a job in the queue of its flow that no queue of a key has admitted."""
+        return self.admitted_by is None and self.row_key[:1] == keys.QUEUE
+
+    @property
     def place(self) -> bytes | None:
         """The key of the place that its admission has written."""
         if self.admitted_by is None:
@@ -232,6 +237,15 @@ class ReadyJobs:
                 gone += not write.result()
         return gone
 
+    def claim_read(self, ready: ReadyJob, head: Row) -> asyncio.Future[bool] | None:
+        """Start the claim of a job that needs no place, and whose head has been read. Returns None
+        if the job is left as it is.
+        """
+        job = self._claimer.unreadable.job_of(head)
+        if job is None or not _is_ready(job, ready, set()):
+            return None
+        return self._claim_one(job, Chosen(ready, needs_free_slot=True))
+
     def _claim_one(self, job: JobRows, chosen: Chosen) -> asyncio.Future[bool] | None:
         """Start the claim of a job, and return the future of its write, or None if the job is left
         as it is. A waiting job of a suspended flow is moved to the queue instead.
@@ -263,8 +277,7 @@ class ReadyJobs:
         job and left its other rows behind.
         """
         connection = self._claimer.connection
-        is_plain_queue_row = ready.admitted_by is None and ready.row_key[:1] == keys.QUEUE
-        if ready.row_version is None or is_plain_queue_row:
+        if ready.row_version is None or ready.is_plain:
             return None
         version = connection.new_row_version()
         write = Write(ready.row_key, ready.row_version, version, None)

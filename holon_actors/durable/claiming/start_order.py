@@ -74,7 +74,7 @@ class StartOrder:
 
     async def arrive(self, head: Head) -> None:
         """Let the jobs of a queue reach their first limits in the order of their claims."""
-        while True:
+        while head.id in self._loading:
             previous = self._claimed_before(head)
             if previous is None:
                 break
@@ -83,13 +83,18 @@ class StartOrder:
 
     def _claimed_before(self, head: Head) -> _Pending | None:
         """Return the nearest job of the same queue that was claimed earlier, and still loads."""
-        if head.id not in self._loading:
-            return None
         earlier = takewhile(lambda job: job.head.id != head.id, self._loading.values())
         for job in reversed(list(earlier)):
             if _is_starting_peer(job.head, head):
                 return job
         return None
+
+    def is_first(self, head: Head, limit: Limit) -> bool:
+        """Return whether a job would overtake no other of its queue if it passed a limit now."""
+        queue = limit.name, _queue_of(head)
+        if self._waiting.get(queue) or queue in self._granted:
+            return False
+        return self._claimed_before(head) is None
 
     def rank(self, head: Head, limit: str) -> None:
         """Give a job with a key its position among those that wait for a limit: behind the last one

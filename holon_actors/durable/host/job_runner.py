@@ -29,6 +29,7 @@ from itertools import compress
 from typing import Any, TypeVar
 
 from holon_actors.durable.claiming import (
+    ORDER_VALID_S,
     Capacity,
     Claimer,
     CrashedCode,
@@ -312,7 +313,7 @@ class JobRunner:
             running_steps=self._running_steps,
         )
         self.leases.capabilities[Peers.RETENTION] = retention_s
-        self.capacity = Capacity(max_concurrency, self.leases, self.poll_soon)
+        self.capacity = Capacity(max_concurrency, self.leases, self._fill_free_slot)
         self.leases.is_full = lambda: self.capacity.free_slots <= 0 < len(self.runs)
         steps = self.steps = StepSlots(
             connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency
@@ -366,7 +367,9 @@ class JobRunner:
         timers = Timers(claimer, self.retention_s, self._spans, self.report.job_stopped)
         limits = self.steps.limits
         reservations = Reservations(limits, self.tasks, self.poll_soon)
-        next_jobs = NextJobs(claimer, limits, reservations, self._services.wait_list_jobs)
+        wait_list_jobs = self._services.wait_list_jobs
+        next_jobs = NextJobs(claimer, limits, reservations, wait_list_jobs, self._trigger_poll)
+        self._read_ahead = next_jobs.read_ahead
         children = UnknownChildren(claimer)
         self.poller = Poller(connection, leases, takeover, timers, next_jobs, StoppingJobs(claimer))
         self.changed_jobs = ChangedJobs(claimer, self.report, self.engine, self.context)
@@ -399,8 +402,15 @@ class JobRunner:
         return [run for run in self.runs.values() if isinstance(run, JobRun)]
 
     def poll_soon(self) -> None:
-        """Poll for work without waiting for the next poll."""
+        """Poll for new work, before any job that was read ahead gets a slot."""
+        self._read_ahead.note_new_work()
+        self._trigger_poll()
+
+    def _trigger_poll(self) -> None:
         self._polling.trigger()
+
+    def _fill_free_slot(self) -> None:
+        self._read_ahead.note_free_slot(self.context)
 
     def _notification_wait_s(self) -> float:
         """Return how long this engine leaves a notification to the engine on duty.
@@ -409,6 +419,9 @@ class JobRunner:
         that on. Nor does it wait if the others leave the staged calls to it.
         """
         wait_s = 0.0 if self.poller.applies_staged_calls else self.leases.notification_wait_s()
+        if self.capacity.has_backlog and self.capacity.free_slots <= 0:
+            # A full engine can start no new job, so a poll for each submit would be wasted.
+            wait_s = max(wait_s, ORDER_VALID_S - self._read_ahead.poll_age_s)
         only_sleep = (run.operations.waits.has_only_timers for run in self._waiting)
         return wait_s if wait_s and all(only_sleep) else 0.0
 
@@ -472,8 +485,7 @@ class JobRunner:
             is_created = await connection.write(job.write(connection.new_row_version()))
             if is_created and flow is not None and head.wake_at is None:
                 self.capacity.has_backlog = True
-                if self.capacity.free_slots > 0:
-                    self.poll_soon()
+                self._note_queued(head)
             return is_created
         job.claim(self.id)
         created = self._start_after_claim(job, flow, job.given, connection)
@@ -487,6 +499,15 @@ class JobRunner:
             else:
                 connection.detach(created)
             raise
+
+    def _note_queued(self, head: Head) -> None:
+        """Let a job that this engine has queued compete for the next slot."""
+        # The queue of a key takes turns with the others of its priority, whatever their age.
+        priority = head.priority if head.key is None else head.priority + 1
+        self._read_ahead.note_new_work(priority)
+        outranks_steps = any(head.priority > running for running, _ in self.capacity.load)
+        if self.capacity.free_slots > 0 or outranks_steps:
+            self._trigger_poll()
 
     def claim(self, job: JobRows) -> asyncio.Future[bool] | None:
         """Take a job without an owner, if it is for this engine. The future is True if the claim
@@ -553,17 +574,25 @@ class JobRunner:
         head = job.head
         steps = self.steps
         single = single_step_of(flow)
-        if single is None or head.deadline or steps.stand_in or steps.is_in_process(single.step):
+        if single is None or head.deadline or steps.stand_in:
             return None
-        if self._services.note_start(head, job_input, flow) is not None:
+        permit = None
+        limit = steps.local_limit_of(single.step)
+        if limit is not None:
+            if self._services.wait_list_jobs.order.is_first(head, limit):
+                permit = steps.limits.take_free_permit(limit)
+            if permit is None:
+                return None
+
+        call = None
+        if self._services.note_start(head, job_input, flow) is None:
+            call = single.first_call(flow, head, job_input, self.context.copy())
+        free_slot = None if call is None else steps.limits.take_free_slot(head)
+        if call is None or free_slot is None:
+            if permit is not None:
+                steps.limits.give_back(permit)
             return None
-        call = single.first_call(flow, head, job_input, self.context.copy())
-        if call is None:
-            return None
-        free_slot = steps.limits.take_free_slot(head)
-        if free_slot is None:
-            return None
-        return SingleStepRun(self, self._services, job, flow, job_input, call, free_slot)
+        return SingleStepRun(self, self._services, job, flow, job_input, call, free_slot, permit)
 
     def _add(self, run: R) -> R:
         """Put a run into the table, and count it as using one slot."""

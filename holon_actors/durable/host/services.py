@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
@@ -41,7 +42,7 @@ from holon_actors.durable.codec import error_text, load_error
 from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.receipts import Receipts
-from holon_actors.durable.replay import JobCall, Pause, Registry, Step, defines_another
+from holon_actors.durable.replay import JobCall, Limit, Pause, Registry, Step, defines_another
 from holon_actors.durable.rows import Event, Head, JobInput, Outcome
 from holon_actors.errors import Rejected, see_manual
 from holon_actors.flows import Flow
@@ -71,6 +72,11 @@ class StandIn(Protocol):
         """Start an attempt of a step."""
 
 
+# For steps in worker processes that have no limit of their own: a process for each slot of the
+# engine would be too many.
+PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
+
+
 class StepSlots:
     """The `Engine` that runs steps, its slots, and the limits of single steps."""
 
@@ -86,6 +92,12 @@ class StepSlots:
         self.engine = engine
         self.stand_in: StandIn | None = None
         self.limits = JobLimits(connection, engine_id, tasks.spawn, max_concurrency)
+
+    def local_limit_of(self, step: Step) -> Limit | None:
+        """Return the limit of a step that has at most one of its own, and no global one."""
+        if step.limits:
+            return step.limits[0]
+        return PROCESSES if self.is_in_process(step) else None
 
     def is_in_process(self, step: Step) -> bool:
         """Return whether a step runs in a worker process."""

@@ -26,7 +26,7 @@ from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import count_job, record_of
 from holon_actors.durable.host.services import JobServices, Runner
 from holon_actors.durable.host.step_run import StartedStep
-from holon_actors.durable.replay import JobCall
+from holon_actors.durable.replay import JobCall, Permit
 from holon_actors.durable.rows import JobInput, JobRows, Outcome
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
@@ -38,7 +38,7 @@ T = TypeVar("T")
 
 class SingleStepRun:
     """A job whose only `call` is its `SingleStep.first_call`. `free_slot` frees that step's
-    slot.
+    slot of the engine, and `permit` holds that of the step's own limit, if it has one.
     """
 
     # These are set once the step has been called.
@@ -55,6 +55,7 @@ class SingleStepRun:
         job_input: JobInput,
         call: JobCall,
         free_slot: Release,
+        permit: Permit | None,
     ) -> None:
         self.head = rows.head
         self._runner = runner
@@ -64,6 +65,7 @@ class SingleStepRun:
         self._job_input = job_input
         self._call = call
         self._free_slot = free_slot
+        self._permit = permit
         self._state: Literal["starting", "running", "finishing", "gone"] = "starting"
         self._is_released = False  # True once the job has been asked to leave this engine.
         # The inbox markers that have come while the job was starting.
@@ -127,7 +129,7 @@ class SingleStepRun:
         execution = submit_valid(
             services.steps.engine, step.flow, call.value, step.isolation, has_time=has_time
         )
-        self._step = StartedStep(call, self._record, execution, sink, self._free_slot)
+        self._step = StartedStep(call, self._record, execution, sink, self._free_slot, self._permit)
         self._state = "running"
 
     def _take_result(self, _: object = None) -> None:
@@ -156,7 +158,7 @@ class SingleStepRun:
         self._output.close()
         # This breaks a reference cycle, so that no garbage collection is needed to free the input.
         self._step.output.call = None
-        self._free_slot()
+        self._free_slots()
         services.capacity.note_use(head, 0)
         services.leases.finished_steps.add(record.name)
 
@@ -175,6 +177,11 @@ class SingleStepRun:
         self._write().add_done_callback(self._unload, context=services.context)
         # The job's values are freed now, and not only after the commit.
         del self._step, self._call, self._output, self._job_input
+
+    def _free_slots(self) -> None:
+        self._free_slot()
+        if self._permit is not None:
+            self._permit.free_slot()
 
     def _unload(self, written: asyncio.Future[bool]) -> None:
         """Remove the job from memory, now that its last write was applied or rejected."""
@@ -205,7 +212,7 @@ class SingleStepRun:
 
     def _hand_over_unstarted(self) -> None:
         """Let a `JobRun` start the job from the beginning, as its step has not been called."""
-        self._free_slot()
+        self._free_slots()
         self._rows.discard(self._record)
         run = self._new_run()
         run.start(self._job_input, [], None, is_unread=True)
@@ -246,7 +253,7 @@ class SingleStepRun:
             self._hand_over().drop()
         elif self._state != "gone":
             if self._state == "starting":
-                self._free_slot()
+                self._free_slots()
             self._state = "gone"
             self._runner.remove(self)
 

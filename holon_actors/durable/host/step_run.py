@@ -22,7 +22,6 @@ shuts down.
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import replace
@@ -39,7 +38,7 @@ from holon_actors.durable.connection import Cancellable, StoreConnection
 from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.receipts import Committed, RolledBack
-from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.host.services import PROCESSES, JobServices
 from holon_actors.durable.host.step_transaction import StepTransaction
 from holon_actors.durable.host.waits import Waits
 from holon_actors.durable.replay import JobCall, Limit, Pause, Permit, Step, pause_for
@@ -69,10 +68,6 @@ _NO_WORK = ("timeout", "loop")
 _EXIT_CODES = (-SIGTERM, -SIGINT)  # The exit codes of a process that a shutdown signal has killed.
 
 T = TypeVar("T")
-
-# For steps in worker processes that have no limit of their own: a process for each slot of the
-# engine would be too many.
-_PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
 
 # A job with more records stays in memory while it waits for a limit, unless it blocks other jobs.
 # It would otherwise replay them all for each step.
@@ -190,6 +185,7 @@ class StartedStep(NamedTuple):
     execution: Execution[Any]
     output: StepOutput
     free_slot: Release
+    permit: Permit | None  # That of the step's own limit, if it has one.
 
 
 class RunningJob(Protocol):
@@ -297,8 +293,15 @@ class StepRun:
         self._output.call = self.call
         self._release = started.free_slot
         self._note_needs_slot()
-        outcome = partial(self._outcome_of, started.execution)
+        outcome = partial(self._outcome_of_adopted, started)
         self._task = self._services.tasks.spawn(self._perform(outcome), self._context)
+
+    async def _outcome_of_adopted(self, started: StartedStep) -> Any:
+        try:
+            return await self._outcome_of(started.execution)
+        finally:
+            if started.permit is not None:
+                started.permit.free_slot()
 
     @property
     def is_in_thread(self) -> bool:
@@ -576,10 +579,10 @@ class StepRun:
         """Return the step's own limits, in the order in which it passes them."""
         step = self._step
         if not step.limits and not self._crashes:
-            return [_PROCESSES] if self._services.steps.is_in_process(step) else []
+            return [PROCESSES] if self._services.steps.is_in_process(step) else []
         limits = [limit for limit in step.limits if limit.rate is None]
         if not limits and self._services.steps.is_in_process(step):
-            limits.append(_PROCESSES)
+            limits.append(PROCESSES)
         crashed = self._services.steps.limits.crashed.limit_after(self._crashes)
         if crashed is not None:
             limits.append(crashed)

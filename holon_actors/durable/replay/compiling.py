@@ -108,7 +108,7 @@ def step_names_in(flow: Flow[Any, Any]) -> list[str]:
 
 
 def only_step_of(flow: Flow[Any, Any]) -> Step | None:
-    """Return the step of a plain function, or of a `retry` of one, unless it has limits."""
+    """Return the step of a plain function, or of a `retry` of one, unless it has global limits."""
     inherited = _Inherited()
     if flow.body.kind == "retry" and not any(_limits_of(flow)):
         inherited = _inherited_by_parts(flow, inherited)
@@ -116,7 +116,8 @@ def only_step_of(flow: Flow[Any, Any]) -> Step | None:
     if not (isinstance(flow.body, FunctionBody) and _is_step(flow)):
         return None
     step = _step_of(flow, inherited)
-    return None if step.limits or step.has_transaction else step
+    has_other_limits = len(step.limits) > 1 or any(limit.is_global for limit in step.limits)
+    return None if has_other_limits or step.has_transaction else step
 
 
 def _is_step(flow: Flow[Any, Any]) -> bool:

@@ -559,7 +559,7 @@ class SingleStep(NamedTuple):
 
 
 def single_step_of(flow: Flow[Any, Any]) -> SingleStep | None:
-    """Return the step of a function, or of a `retry` of one, unless it has to wait for limits."""
+    """Return the step of a function, or of a `retry` of one, unless it has global limits."""
     attributes = vars(flow)
     if _CACHE not in attributes:
         step = only_step_of(flow)
