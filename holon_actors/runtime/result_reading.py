@@ -1,11 +1,15 @@
 """Reads a result that will be sent or stored, while the resources of its function are open.
 
-A row of an ORM cannot be read once its session has closed. So the results of a flow's *last
-functions* (see `flows.signatures.last_functions`) are read earlier, in one of two ways:
+A row of an ORM may be unreadable once its session has closed, and a result that cannot be sent has
+to roll its transaction back. So the results of a flow's *last functions* (see
+`flows.signatures.last_functions`) are read earlier, in one of two ways:
 
 - `EarlyEncoder` runs the protocol's encoder at once, and keeps the outcome for the server. That
   works for any value, but only for the whole result of a call, and in the server's process.
 - `RowCopier` replaces the rows in a result by copies, which can be encoded later and elsewhere.
+
+A resource may change the result as it closes, for example by giving it an id. So the result is read
+again afterwards. If that is no longer possible, the earlier outcome stands.
 """
 
 from __future__ import annotations
@@ -13,45 +17,194 @@ from __future__ import annotations
 import asyncio
 import inspect
 import sys
-from collections.abc import Callable
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import lru_cache
+from operator import is_
 from typing import Any
 
+from holon_actors.errors import ResultNotJson
 from holon_actors.flows import Flow
 from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.calling.result_hook import UnsendableResult, result_reader
+from holon_actors.flows.read_once.hints import SCALARS, is_simple
+from holon_actors.flows.read_once.search import INPUT_KINDS, attributes_of, kind_of, parts_of
 from holon_actors.flows.signatures.last_functions import last_functions
-from holon_actors.typed_values.orm_rows import fetched, rows_in, sessions_to_flush
-from holon_actors.typed_values.responses import sent_hint
+from holon_actors.runtime.row_sessions import RowSessions
+from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.orm_rows import fetched, is_mapped, is_query, rows_in
+from holon_actors.typed_values.responses import Response, sent_hint
 from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.util.libraries import has_orm
 
 
-class RowCopier:
-    """A `ResultReader` that copies rows into the classes that their function declares."""
+class _Reading:
+    """One result, and the `outcome` of passing it to `convert`."""
+
+    def __init__(self, result: Any, rows: list[Any], convert: Callable[[Any], Any]) -> None:
+        self.result = result
+        self.outcome: Any = result
+        self.sessions = RowSessions(rows) if rows else None
+        self.is_final = False  # True if the result is read only once.
+        # True while `convert` has only failed, perhaps because a new row still lacks its id.
+        self.is_postponed = False
+        self._convert = convert
+        self._values: list[Any] = []  # What a result with rows held when it was last read.
+
+    def plan(self, *, is_final: bool) -> set[Any]:
+        """Decide whether the result will be read again. Returns the sessions to flush first."""
+        value = self.result.value if type(self.result) is Response else self.result
+        is_read_once = isinstance(value, (Iterator, FileResponse))
+        self.is_final = is_final or is_read_once or type(value) in SCALARS
+        if self.sessions is None or not self.sessions.has_changes:
+            return set()
+        if not self.is_final and not _holds_input(self.result):
+            self.sessions.follow(_read_after_flush)
+        return self.sessions.to_flush()
+
+    def read(self) -> None:
+        """Read the result while the resources are open."""
+        if self.sessions is None:
+            self.outcome = self._convert(self.result)
+            return
+        try:
+            with self.sessions.without_autoflush():
+                self.outcome = self._convert(self.result)
+        except Exception as error:
+            if isinstance(error, ResultNotJson) or not self.sessions.awaits_flush:
+                raise
+            self.is_postponed = True
+        else:
+            self.is_postponed = False
+        if not self.is_final:
+            self._values = _values_in(self.result)
+
+    def read_again(self) -> None:
+        """Read the result after the resources have closed."""
+        if not self.is_postponed and not self._may_have_changed():
+            return
+        outcome = self._convert(self.result)
+        # Comparing two encodings takes far less time than the search for an iterator.
+        if self.sessions is None and outcome == self.outcome:
+            return
+        if not _holds_input(self.result):
+            self.outcome = outcome
+            self.is_postponed = False
+
+    def _may_have_changed(self) -> bool:
+        """Rows are read again only after a change, because that may repeat their queries."""
+        if self.sessions is None:
+            return True
+        if self.sessions.has_expired_rows:
+            return False
+        values = _values_in(self.result)
+        return len(values) != len(self._values) or not all(map(is_, values, self._values))
+
+
+class _Reader(ABC):
+    """What both kinds of `ResultReader` share."""
 
     def __init__(self, functions: frozenset[str]) -> None:
         self.functions = functions
+        # The readings whose resources have yet to close, by the id of the value that was passed on.
+        # Each entry has that value too, so that no other object gets its id.
+        self._open: dict[int, tuple[Any, _Reading]] = {}
 
-    def read(self, body: FunctionBody, result: Any) -> Any:
-        """See `ResultReader`."""
-        if not self._has_rows(body, result):
-            return result
-        _flush(result)
-        return _encoder_of(body).detached(result)
+    @abstractmethod
+    def _start(self, body: FunctionBody, result: Any) -> _Reading | None:
+        """Return the reading of a last function's result, or None if it needs none."""
 
-    async def read_async(self, body: FunctionBody, result: Any) -> Any:
+    @abstractmethod
+    def _passed_on(self, reading: _Reading) -> Any:
+        """Return the value that takes the place of the result."""
+
+    def _note_failure(self, result: Any, error: Exception) -> None:  # noqa: B027  # It is optional.
+        """Act on an error in reading a result. By default it is an error of the function."""
+
+    async def _run(self, read: Callable[[], None], result: Any) -> None:
+        await _where_django_allows(read)
+
+    def read(self, body: FunctionBody, result: Any, *, is_final: bool = False) -> Any:
         """See `ResultReader`."""
-        if not self._has_rows(body, result):
+        reading = self._start(body, result) if body.qualified_name in self.functions else None
+        if reading is None:
             return result
-        await _flush_async(result)
-        return await _where_django_allows(_encoder_of(body).detached, result)
+        for session in reading.plan(is_final=is_final):
+            session.flush()
+        try:
+            reading.read()
+        except Exception as error:
+            self._note_failure(result, error)
+            raise
+        return self._keep_open(reading)
+
+    async def read_async(self, body: FunctionBody, result: Any, *, is_final: bool = False) -> Any:
+        """See `ResultReader`."""
+        reading = self._start(body, result) if body.qualified_name in self.functions else None
+        if reading is None:
+            return result
+        for session in reading.plan(is_final=is_final):
+            flushing = session.flush()
+            if inspect.isawaitable(flushing):
+                await flushing
+        try:
+            await self._run(reading.read, result)
+        except Exception as error:
+            self._note_failure(result, error)
+            raise
+        return self._keep_open(reading)
+
+    def _keep_open(self, reading: _Reading) -> Any:
+        value = self._passed_on(reading)
+        if not reading.is_final:
+            self._open[id(value)] = value, reading
+        return value
+
+    def note_flush(self, session: Any) -> None:
+        """Read the results with rows of a session again. An error rolls the session back."""
+        for _, reading in list(self._open.values()):
+            if reading.sessions is not None and reading.sessions.follows(session):
+                reading.sessions.expire_outdated(session)
+                reading.read()
+
+    def finish(self, value: Any) -> Any:
+        """See `ResultReader`."""
+        _, reading = self._open.pop(id(value), (None, None))
+        if reading is None:
+            return value
+        with suppress(Exception):  # The result needs its resources, so the earlier outcome stands.
+            reading.read_again()
+        return self._passed_on(reading)
+
+    async def finish_async(self, value: Any) -> Any:
+        """See `ResultReader`."""
+        _, reading = self._open.pop(id(value), (None, None))
+        if reading is None:
+            return value
+        with suppress(Exception):  # The result needs its resources, so the earlier outcome stands.
+            await self._run(reading.read_again, reading.result)
+        return self._passed_on(reading)
+
+
+def _read_after_flush(session: Any, _flush_context: Any) -> None:
+    reader: object = result_reader.get()
+    if isinstance(reader, _Reader):
+        reader.note_flush(session)
+
+
+class RowCopier(_Reader):
+    """A `ResultReader` that copies rows into the classes that their function declares."""
+
+    def _start(self, body: FunctionBody, result: Any) -> _Reading | None:
+        rows = rows_in(result) if has_orm() else []
+        return _Reading(result, rows, _encoder_of(body).detached) if rows else None
+
+    def _passed_on(self, reading: _Reading) -> Any:
+        return reading.outcome
 
     def check(self, result: Any) -> None:
         """Do nothing, as an error in copying a row is an error of its function."""
-
-    def _has_rows(self, body: FunctionBody, result: Any) -> bool:
-        return body.qualified_name in self.functions and has_orm() and bool(rows_in(result))
 
 
 def copy_rows_of(flow: Flow[Any, Any]) -> None:
@@ -66,7 +219,7 @@ def _encoder_of(body: FunctionBody) -> ResultEncoder:
     return ResultEncoder(sent_hint(hint))
 
 
-class EarlyEncoder:
+class EarlyEncoder(_Reader):
     """A `ResultReader` for one call, which passes the result to `encode`. The result of an async
     function is encoded in a thread if it `is_large`.
     """
@@ -78,7 +231,7 @@ class EarlyEncoder:
         is_large: Callable[[Any], bool],
         clock: Callable[[], float],
     ) -> None:
-        self.functions = functions
+        super().__init__(functions)
         self._encode = encode
         self._is_large = is_large
         self._clock = clock
@@ -87,40 +240,29 @@ class EarlyEncoder:
         self._encoded: dict[int, tuple[Any, Any]] = {}
         self._error: Exception | None = None
 
-    def read(self, body: FunctionBody, result: Any) -> Any:
-        """See `ResultReader`."""
-        if body.qualified_name not in self.functions:
-            return result
-        _flush(result)
-        try:
-            self._keep_encoded(result)
-        except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
-            self._error = error
-        self.check(result)
-        return result
+    def _start(self, body: FunctionBody, result: Any) -> _Reading:
+        return _Reading(result, rows_in(result) if has_orm() else [], self._encode_timed)
 
-    async def read_async(self, body: FunctionBody, result: Any) -> Any:
-        """See `ResultReader`."""
-        if body.qualified_name not in self.functions:
-            return result
-        is_large = self._is_large(result)
-        if not is_large and not has_orm():
-            return self.read(body, result)
-        await _flush_async(result)
-        try:
-            if is_large:
-                await asyncio.to_thread(self._keep_encoded, result)
-            else:
-                await _where_django_allows(self._keep_encoded, result)
-        except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
-            self._error = error
-        self.check(result)
-        return result
-
-    def _keep_encoded(self, result: Any) -> None:
+    def _encode_timed(self, result: Any) -> Any:
         started = self._clock()
-        self._encoded[id(result)] = result, self._encode(fetched(result))
+        encoded = self._encode(fetched(result))
         self.took_s += self._clock() - started
+        return encoded
+
+    def _passed_on(self, reading: _Reading) -> Any:
+        if not reading.is_postponed:
+            self._encoded[id(reading.result)] = reading.result, reading.outcome
+        return reading.result
+
+    def _note_failure(self, result: Any, error: Exception) -> None:
+        self._error = error
+        self.check(result)
+
+    async def _run(self, read: Callable[[], None], result: Any) -> None:
+        if self._is_large(result):
+            await asyncio.to_thread(read)
+        else:
+            await _where_django_allows(read)
 
     def check(self, result: Any) -> None:
         """See `ResultReader`."""
@@ -138,28 +280,50 @@ class EarlyEncoder:
         return encoded
 
 
-def _flush(result: Any) -> None:
-    for session in sessions_to_flush(result):
-        session.flush()
+def _values_in(result: Any) -> list[Any]:
+    """Return all values in the containers and records of a result. Of a row or any other object,
+    only the attributes themselves are listed, as they may lead to the whole application.
+    """
+    values = []
+    visited = set()
+    pending = [result]
+    while pending:
+        value = pending.pop()
+        values.append(value)
+        cls: Any = type(value)
+        if cls in SCALARS or id(value) in visited:
+            continue
+        visited.add(id(value))
+        if is_mapped(cls):
+            values += vars(value).values()
+        elif cls is Response:
+            pending.append(value.value)
+        elif kind_of(cls) == "container":
+            pending += parts_of(value)
+        elif kind_of(cls) == "record":
+            pending += attributes_of(value).values()
+        elif not (is_simple(cls) or is_query(value) or isinstance(value, type)):
+            values += attributes_of(value).values()
+    return values
 
 
-async def _flush_async(result: Any) -> None:
-    for session in sessions_to_flush(result):
-        flushing = session.flush()
-        if inspect.isawaitable(flushing):
-            await flushing
+def _holds_input(result: Any) -> bool:
+    """Return whether a result has an iterator or a file, which the first reading uses up."""
+    classes = set(map(type, _values_in(result)))
+    return not INPUT_KINDS.isdisjoint(map(kind_of, classes))
 
 
-async def _where_django_allows(read: Callable[[Any], Any], result: Any) -> Any:
-    """Return `read(result)`. If that needs a query of Django, which is not allowed on an event
-    loop, it is repeated in the thread that has the call's connections.
+async def _where_django_allows(read: Callable[[], None]) -> None:
+    """Call `read`. If it needs a query of Django, which is not allowed on an event loop, it is
+    repeated in the thread that has the call's connections.
     """
     exceptions = sys.modules.get("django.core.exceptions")
     if exceptions is None:
-        return read(result)
+        read()
+        return
     try:
-        return read(result)
+        read()
     except exceptions.SynchronousOnlyOperation:
         from asgiref.sync import sync_to_async  # noqa: PLC0415  # It comes with Django.
 
-        return await sync_to_async(read)(result)
+        await sync_to_async(read)()

@@ -71,15 +71,17 @@ class ScopedCalls(FunctionCalls):
             scope = _Scope(function.flow, self._instances, stack)
             if has_django():
                 stack.enter_context(django_calls.as_request())
-            scope.resources.open(self._resources, stack)
-            result = call(value)
-            reader = result_reader.get()
-            if reader is None or function.body is None:
-                return result
-            if function.body.closes_resources:  # The result was read before those closed.
-                reader.check(result)
-                return result
-            return reader.read(function.body, result)
+            with ExitStack() as resources:
+                scope.resources.open(self._resources, resources)
+                result = call(value)
+                reader = result_reader.get()
+                if reader is None or function.body is None:
+                    return result
+                if function.body.closes_resources:  # The result was read before those closed.
+                    reader.check(result)
+                else:
+                    result = reader.read(function.body, result, is_final=not self._resources)
+            return reader.finish(result)
 
     async def call_async(self, function: RunningFunction, call: Call, value: Any) -> Any:
         running = self._call_async(function, call, value)
@@ -93,20 +95,20 @@ class ScopedCalls(FunctionCalls):
     async def _call_async(self, function: RunningFunction, call: Call, value: Any) -> Any:
         async with AsyncExitStack() as stack:
             scope = _Scope(function.flow, self._instances, stack)
-            await self._open_async(scope, stack)
-            result = await call(value)
-            reader = result_reader.get()
-            if reader is None or function.body is None:
-                return result
-            if function.body.closes_resources:  # The result was read before those closed.
-                reader.check(result)
-                return result
-            return await reader.read_async(function.body, result)
-
-    async def _open_async(self, scope: _Scope, stack: AsyncExitStack) -> None:
-        if has_django():
-            await stack.enter_async_context(django_calls.with_own_thread())
-        await scope.resources.open_async(self._resources, stack)
+            if has_django():
+                await stack.enter_async_context(django_calls.with_own_thread())
+            async with AsyncExitStack() as resources:
+                await scope.resources.open_async(self._resources, resources)
+                result = await call(value)
+                reader = result_reader.get()
+                if reader is None or function.body is None:
+                    return result
+                if function.body.closes_resources:  # The result was read before those closed.
+                    reader.check(result)
+                else:
+                    is_final = not self._resources
+                    result = await reader.read_async(function.body, result, is_final=is_final)
+            return await reader.finish_async(result)
 
     async def call_durable(self, function: RunningFunction, call: Call, value: Any) -> Any:
         # Under a probe, a direct call of a flow uses its compiled callable, and so comes here.
@@ -131,7 +133,9 @@ class ScopedCalls(FunctionCalls):
     ) -> AsyncGenerator[Any, Any]:
         async with AsyncExitStack() as stack, aclosing(items):
             scope = _Scope(flow, self._instances, stack)
-            await self._open_async(scope, stack)
+            if has_django():
+                await stack.enter_async_context(django_calls.with_own_thread())
+            await scope.resources.open_async(self._resources, stack)
             async for item in items:
                 yield item
 

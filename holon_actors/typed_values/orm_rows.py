@@ -182,24 +182,3 @@ def set_field(record: Any, name: str, value: Any) -> None:
         vars(record)[name] = value
     else:
         object.__setattr__(record, name, value)
-
-
-def sessions_to_flush(result: Any) -> set[Any]:
-    """Return the SQLAlchemy sessions that have yet to write a row of a result. Until they have, the
-    row lacks its generated values, such as its id.
-    """
-    if "sqlalchemy.orm" not in sys.modules:
-        return set()
-    inspect = sys.modules["sqlalchemy"].inspect
-    sessions = set()
-    for row in rows_in(result):
-        if not is_mapped(type(row)):
-            continue
-        state = inspect(row)
-        if not (state.modified or state.pending) or state.session is None:
-            continue
-        # A flow may change a stored row only for its response, and never commit. So a change is
-        # flushed only if the session is set up for rows that are read after a commit.
-        if state.pending or not state.session.expire_on_commit:
-            sessions.add(state.async_session or state.session)
-    return sessions

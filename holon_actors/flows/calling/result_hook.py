@@ -1,7 +1,8 @@
 """Lets a server read the result of a function before the function's resources close.
 
 The server puts a `ResultReader` into `result_reader`. The code that holds the innermost resources
-of a function passes the result to that reader. `runtime.result_reading` has the readers.
+of a function passes the result to that reader, and the code that holds the outermost ones lets it
+finish. `runtime.result_reading` has the readers.
 """
 
 from __future__ import annotations
@@ -18,11 +19,20 @@ class ResultReader(Protocol):
 
     functions: frozenset[str]  # the `qualified_name` of each function whose result it reads
 
-    def read(self, body: FunctionBody, result: Any) -> Any:
-        """Return the value to pass on for a function's result. Raises `UnsendableResult`."""
+    def read(self, body: FunctionBody, result: Any, *, is_final: bool = False) -> Any:
+        """Return the value to pass on for a function's result. Raises `UnsendableResult`.
 
-    async def read_async(self, body: FunctionBody, result: Any) -> Any:
+        `is_final` means that no resource closes before the value is sent, so no `finish` follows.
+        """
+
+    async def read_async(self, body: FunctionBody, result: Any, *, is_final: bool = False) -> Any:
         """Like `read`, for an async function."""
+
+    def finish(self, value: Any) -> Any:
+        """Return a value from `read`, with the changes that the resources have made in closing."""
+
+    async def finish_async(self, value: Any) -> Any:
+        """Like `finish`, for an async function."""
 
     def check(self, result: Any) -> None:
         """Raise `UnsendableResult` again if `read` has, for the resources further out."""

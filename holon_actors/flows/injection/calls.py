@@ -11,7 +11,7 @@ resource. A call is *stopped* once it was cancelled or has timed out (see `calli
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator, Mapping
 from contextlib import AsyncExitStack, ExitStack, aclosing, asynccontextmanager, contextmanager
 from inspect import isasyncgen, isgenerator
 from types import AsyncGeneratorType, GeneratorType
@@ -139,9 +139,7 @@ class _Injector:
     def _resources(self, shared: ResourceSet) -> CallResources:
         """Return the resources of a new call. They include what its engine has opened around it."""
         shared.was_used = True
-        running = running_function.get()
-        opened = running.opened if isinstance(running, RunningFunction) else None
-        return CallResources(shared, self._flow, dict(opened or {}))
+        return CallResources(shared, self._flow, dict(_opened_by_engine()))
 
     def call(self, /, *args: Any, **kwargs: Any) -> Any:
         shared = current_resources()
@@ -163,11 +161,13 @@ class _Injector:
                 result = self._started(args, kwargs, may_stop=may_stop)
                 if reader is not None:
                     result = reader.read(self._body, result)
-                if type(result) not in _GENERATORS:
-                    return result
-                return self._checked(result, _of_call(needed))
+                if type(result) in _GENERATORS:
+                    return self._checked(result, _of_call(needed))
         except UnsendableResult as unsendable:
             return unsendable.result
+        if reader is None or _opened_by_engine():
+            return result
+        return reader.finish(result)
 
     def _started(self, args: tuple[Any, ...], kwargs: Keywords, *, may_stop: bool) -> Any:
         """Call the function, unless its thread was cancelled while the resources opened."""
@@ -194,11 +194,13 @@ class _Injector:
                 result = await self._function(*args, **kwargs, **resources)
                 if reader is not None:
                     result = await reader.read_async(self._body, result)
-                if type(result) not in _GENERATORS:
-                    return result
-                return self._checked(result, _of_call(needed))
+                if type(result) in _GENERATORS:
+                    return self._checked(result, _of_call(needed))
         except UnsendableResult as unsendable:
             return unsendable.result
+        if reader is None or _opened_by_engine():
+            return result
+        return await reader.finish_async(result)
 
     def generate(
         self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords
@@ -225,6 +227,13 @@ class _Injector:
             async with aclosing(self._function(*args, **kwargs, **resources)) as items:
                 async for item in items:
                     yield item
+
+
+def _opened_by_engine() -> Mapping[Resource[Any], Any]:
+    """Return the resources that an engine has opened around the running function."""
+    running = running_function.get()
+    opened = running.opened if isinstance(running, RunningFunction) else None
+    return opened or {}
 
 
 def _of_call(needed: dict[str, Resource[Any]]) -> int:
