@@ -46,7 +46,7 @@ from holon_actors.typed_values.served_values import (
 from holon_actors.typed_values.to_json import in_order, plain
 from holon_actors.util.values.core_schemas import is_required, item_schemas
 from holon_actors.util.values.hidden_fields import shown_fields
-from holon_actors.util.values.lazy_items import makes_iterators, with_lists
+from holon_actors.util.values.lazy_items import makes_iterators, with_lists_for_sending
 
 Schema = Mapping[str, Any]
 Check = Callable[[Any], bool]
@@ -193,7 +193,8 @@ class ResultEncoder:
         # None means that results are written in the untyped way: nothing is declared, or pydantic
         # would write the same JSON.
         self._rules = rules if rules is not None and rules.needs_pydantic else None
-        # A result may be read twice, directly and then fitted, so its iterators become lists first.
+        # A result may be read twice, directly and then fitted, so pydantic's iterators become
+        # lists first. With any other iterator, it is only fitted.
         self._has_iterables = makes_iterators(self._schema)
         if self._rules is not None:
             self._to_json = self._rules.serializer().to_json
@@ -212,10 +213,11 @@ class ResultEncoder:
         rules = self._rules
         if rules is None:
             return _untyped_json(value)
+        is_read_once = False
         if self._has_iterables:
-            value = with_lists(value)[0]
+            value, is_read_once = with_lists_for_sending(value)
         try:
-            if self._is_direct(value):
+            if not is_read_once and self._is_direct(value):
                 text: bytes = self._to_json(value, by_alias=True, warnings="error")
                 return with_escapes(text) if rules.has_bytes else text
         except Exception:  # noqa: BLE001, S110  # `values` fits the result, or raises the cause.
@@ -228,11 +230,12 @@ class ResultEncoder:
             value = value.value
         if self._rules is None:
             return _untyped(value)
+        is_read_once = False
         if self._has_iterables:
-            value = with_lists(value)[0]
+            value, is_read_once = with_lists_for_sending(value)
         serializer, has_bytes = self._for_values
         try:
-            if self._is_direct(value):
+            if not is_read_once and self._is_direct(value):
                 dumped = serializer.to_python(value, mode="json", by_alias=True, warnings="error")
                 return without_marked(dumped) if has_bytes else dumped
         except Exception:  # noqa: BLE001, S110  # The fitted way succeeds, or raises the cause.

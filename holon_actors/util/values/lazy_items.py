@@ -51,6 +51,12 @@ def with_lists(value: Any) -> tuple[Any, bool]:
     return replacer.replaced(value), replacer.has_replaced
 
 
+def with_lists_for_sending(value: Any) -> tuple[Any, bool]:
+    """Like `with_lists`, but the flag says whether the value has iterators of other kinds."""
+    replacer = _Replacer()
+    return replacer.replaced(value), replacer.has_other_iterators
+
+
 def dump_model(model: Any, **options: Any) -> Any:
     """Return `model.model_dump(**options)`, with lists for its iterators, which are not used up."""
     cls: type = type(model)
@@ -65,6 +71,7 @@ class _Replacer:
 
     def __init__(self) -> None:
         self.has_replaced = False
+        self.has_other_iterators = False
         self._replacements: dict[int, tuple[Any, Any]] = {}  # by id: an object and its replacement
 
     def replaced(self, value: Any, *, is_field: bool = False) -> Any:
@@ -104,6 +111,7 @@ class _Replacer:
                 if new is not item:
                     value[key] = new
             return value
+        self.has_other_iterators |= isinstance(value, Iterator)
         self.replaced(getattr(value, "__pydantic_extra__", None))
         for name in _field_names(value):
             item = getattr(value, name, None)
