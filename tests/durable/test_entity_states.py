@@ -125,6 +125,13 @@ async def test_a_state_that_does_not_fit_is_left_alone_and_its_messages_wait(wor
     assert await ask(world, good) == {"line": LINE, "n": 1}
 
 
+@simulated
+async def test_an_ordinary_method_may_be_named_upgrade(world):
+    cls = entity(state(n=(int, 3)))
+    cls.upgrade = lambda self, plan: None
+    assert await ask(world, cls) == {"n": 3}
+
+
 def test_classes_that_cannot_work_are_rejected_at_once():
     plain = state(n=(int, 0))
     for classes, text in [

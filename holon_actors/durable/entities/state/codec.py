@@ -177,7 +177,9 @@ class EntityType:
         upgrade = getattr(cls.upgrade, "__func__", None)
         if self.version > 1 and upgrade is vars(Entity)["upgrade"].__func__:
             raise ConfigError(f"{where} has version={self.version}, but no classmethod `upgrade`")
-        if self.version == 1 and "upgrade" in vars(cls):
+        # Any other method of this name is the application's own, such as the upgrade of a plan.
+        converts_states = isinstance(vars(cls).get("upgrade"), classmethod | staticmethod)
+        if self.version == 1 and converts_states:
             raise ConfigError(
                 f"{where} defines `upgrade`, which is never called while its version is 1:"
                 f" write class {cls.__name__}(..., version=2), or remove the method"
