@@ -85,7 +85,10 @@ async def cancel_job(
     while True:
         head = job.head
         row_version = connection.new_row_version()
-        if head.status in FINISHED or head.stopping:
+        if head.status in FINISHED:
+            return head, False
+        if head.stopping:
+            await _queue_stranded(connection, job)
             return head, False
         if head.owner is not None and not life_cycle.has_no_effects(head):
             # An engine is running the job, so leave it a request instead of writing the job's row.
@@ -103,6 +106,28 @@ async def cancel_job(
         job = JobRows.of(row)
         if job.head.nonce != head.nonce:
             return head, False
+
+
+async def _queue_stranded(connection: StoreConnection, root: JobRows) -> None:
+    """Queue those jobs of a stopping tree that wait although their code was never cancelled.
+
+    An engine before 0.6.0 could leave a job in that state when it shut down.
+    """
+    pending = [root]
+    while pending:
+        job = pending.pop()
+        head = job.head
+        if not head.stopping or head.status != "waiting":
+            continue
+        records = await read_records(connection, head.id)
+        is_idle = head.owner is None and head.ready_at is None
+        if is_idle and not any(record.kind == "stop" for record in records):
+            job.enqueue(connection.now())
+            # If this write is rejected, something else has woken the job.
+            await connection.write(job.write(connection.new_row_version()))
+        children = [record.child for record in records if record.child and record.has_open_child]
+        rows = await connection.get([keys.head(child) for child in children])
+        pending += [JobRows.of(row) for row in rows if row is not None]
 
 
 # --- resuming ---

@@ -92,9 +92,9 @@ class Selections:
     async def cancel_all(self, selected: JobFilter, *, dry_run: bool = False) -> int:
         """Cancel first the jobs that have not started, so that none gets a place that is freed."""
         selection = await self._select(selected, _UNFINISHED, _UNFINISHED)
-        targets = [job for job in selection.topmost if not job.is_stopping]
+        targets = selection.topmost
         if dry_run:
-            return sum(selection.sizes[job.nonce] for job in targets)
+            return sum(selection.sizes[job.nonce] for job in targets if not job.is_stopping)
         changed = 0
         for is_in_progress in (False, True):
             group = [job for job in targets if job.is_in_progress == is_in_progress]

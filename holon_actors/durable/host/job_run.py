@@ -194,6 +194,7 @@ class JobRun:
         self.needing_slots = 0  # steps that hold a slot of the engine, or wait for nothing else
         self._flow = flow
         self._program: Program | None = None
+        self._has_missed_stop = False  # True if the code was closed just before its cancellation.
         self._large_results: LargeResults | None = None
         self._reading_results: asyncio.Task[None] | None = None
         # Only a job that has crashed has a guard, until it is past the point of the crash.
@@ -589,7 +590,7 @@ class JobRun:
         operations = self.operations
         waits = operations.waits
         self._awaits_commit = False
-        if self.head.stopping and program.stop_record is None and not program.code.has_returned:
+        if self._must_stop_code():
             return self._stop_code(program)
         if operations.results:
             self._deliver(program, operations.results.popleft())
@@ -604,6 +605,13 @@ class JobRun:
         if not operations.launch():
             return False
         return bool(operations.results) or self.is_closing
+
+    def _must_stop_code(self) -> bool:
+        """Return whether the job was cancelled or has timed out, and its code does not know yet."""
+        if not self.head.stopping:
+            return False
+        program = self._program
+        return program is None or (program.stop_record is None and not program.code.has_returned)
 
     def _stop_code(self, program: Program) -> bool:
         """Cancel the job's code. It first gets the results of the transactions that have committed,
@@ -744,6 +752,7 @@ class JobRun:
 
     def close_code(self) -> None:
         """Unwind the job's code."""
+        self._has_missed_stop |= self._must_stop_code()
         self._move("close", "released")
         if self._program is not None:
             self._program.close()
@@ -786,7 +795,8 @@ class JobRun:
         """
         operations = self.operations
         waits = self.operations.waits
-        is_behind = self._inbox.is_behind
+        # The request to stop has no marker any more, so nothing else would wake the job for it.
+        is_behind = self._inbox.is_behind or self._has_missed_stop or self._must_stop_code()
         has_work = operations.has_work or operations.is_busy
         if self._services.capacity.is_draining:
             # The next owner learns the flows of unregistered children by a replay.
