@@ -13,7 +13,8 @@ from hashlib import blake2b
 from itertools import chain
 from typing import Any
 
-from msgpack import ExtType, Packer
+from holon_transports.codec.packers import new_packer
+from msgpack import ExtType
 
 from holon_actors.durable.codec.histories import Piece
 
@@ -92,7 +93,7 @@ def _parts(content: Any) -> Iterator[bytes | memoryview]:
 
 
 def _packer() -> Any:
-    return Packer(default=_packable, unicode_errors="surrogatepass", buf_size=1024)
+    return new_packer(default=_packable, unicode_errors="surrogatepass", buf_size=1024)
 
 
 def _packable(value: int | PackedList) -> Any:

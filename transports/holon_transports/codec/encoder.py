@@ -21,8 +21,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from msgpack import Packer
-
 from holon_actors.util.values.lazy_items import with_lists
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._lowering import LOWERERS, LazyItemsFound, Lowerer, lowerer_for
@@ -32,6 +30,7 @@ from holon_transports.codec._shapes import Role, Shape, is_serializable
 from holon_transports.codec._states import sent_shape
 from holon_transports.codec.adapters import adapter_for, sent_name
 from holon_transports.codec.limits import Limits
+from holon_transports.codec.packers import new_packer
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.codec.run import RunKind, kind_of, kind_of_values
 from holon_transports.errors import CodecError
@@ -96,7 +95,7 @@ class Encoder:
 
     def _renew_packer(self) -> None:
         lower_int = partial(_lower_large_int, self.limits.int_max)
-        self._packer = Packer(default=lower_int, strict_types=True, buf_size=_PACKER_SIZE)
+        self._packer = new_packer(default=lower_int, strict_types=True, buf_size=_PACKER_SIZE)
 
     @property
     def classes(self) -> int:

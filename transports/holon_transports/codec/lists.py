@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from msgpack import Packer
-
 from holon_transports.codec._marks import CLASSLESS
 from holon_transports.codec._shapes import Role
 from holon_transports.codec.encoder import Encoder
 from holon_transports.codec.limits import Limits
+from holon_transports.codec.packers import new_packer
 
 _LIST_OF_ONE = CLASSLESS + b"\x91"  # what precedes the element of a list that has only one
 
@@ -51,5 +50,5 @@ class ListEncoder:
 
     def join(self, elements: list[bytes]) -> bytes:
         """Return the bytes of a list of encoded elements. They refer to `buffers`."""
-        header = Packer(buf_size=16).pack_array_header(len(elements))
+        header = new_packer(buf_size=16).pack_array_header(len(elements))
         return b"".join([self._definitions, CLASSLESS, header, *elements])

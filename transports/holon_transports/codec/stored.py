@@ -41,6 +41,7 @@ from holon_transports.codec._stored_encoder import (
     StoredEncoder,
     stored_name,
 )
+from holon_transports.codec.packers import new_packer
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
@@ -107,7 +108,7 @@ def encode(
         return None
     is_small_int = type(value) is int and value.bit_length() < 64
     if value is None or (is_small_int and size_max >= _SCALAR_BYTES_MAX):
-        packed: bytes = msgpack.Packer(buf_size=16).pack((0, value))
+        packed: bytes = new_packer(buf_size=16).pack((0, value))
         return packed
 
     key = (type(value), extensions, any_class, for_callers, REGISTRY.generation)
