@@ -66,14 +66,15 @@ def code_with(needed: Any, **options: Any) -> Any:
     return FlowCode.of(flow(lambda _, *, instance=needs(needed): instance, **options)).packed
 
 
-def test_another_run_of_a_script_finds_its_resource_open(run: Any) -> None:
+def test_another_run_of_a_script_opens_its_resource_again(run: Any) -> None:
     def code_of_run(number: int) -> Any:
         environment = os.environ | {"PYTHONHASHSEED": str(number)}
         environment["PYTHONPATH"] = f"{REPOSITORY}:{REPOSITORY / 'transports'}"
         command = [sys.executable, "-c", "\n" * number + SCRIPT]
         return pickle.loads(subprocess.check_output(command, env=environment))
 
-    assert run(code_of_run(1)) == run(code_of_run(2))
+    first = code_of_run(1)
+    assert run(first) == run(first) != run(code_of_run(1))
 
 
 @pytest.mark.parametrize("isolation", ["thread", "process"])
@@ -92,6 +93,13 @@ def test_jobs_that_take_turns_end_up_keeping_both_models(run: Any, tmp_path: Pat
     for checkpoint in "ab" * 5:
         assert run(codes[checkpoint]) == checkpoint
     assert log.read_text().count("+") == 4
+
+
+def test_three_jobs_that_take_turns_leave_two_models_open(run: Any, tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    for code in [code_with(model_of(checkpoint, log)) for checkpoint in "abc"] * 4:
+        run(code)
+    assert log.read_text().count("+") - log.read_text().count("-") == 2
 
 
 def test_two_resources_with_equal_code_have_two_instances(run: Any) -> None:

@@ -1,8 +1,9 @@
 """Identifies a resource in a cluster by the code and the values that are sent for it.
 
 Copies of a resource share one instance if they have the same *token*. In a program, the token
-stands for the resource object. A worker outlives the program, so here it is a digest of the pickled
-function. Another run of a script then finds its model open, and a changed global gives a new one.
+stands for the resource object. Here it is a digest of the pickled function, so that a changed
+global gives a new instance. The digest also covers the client's process: another run of a script
+loads its model again, because the model's file may have changed meanwhile.
 
 A resource of an importable module is sent by name and needs no token, because a worker closes all
 resources when it replaces a module.
@@ -19,6 +20,7 @@ from holon_actors.distributed.backend_pickles import backend_pickler
 from holon_actors.flows.pickled_names import Token, importable
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import Limit
+from holon_actors.util.forks import this_process
 
 _PREFIX = b"sha256:"
 
@@ -40,7 +42,8 @@ def reduce_resource(resource: Resource[Any]) -> tuple[Any, ...]:
     if build is importable or is_sent_by_value(resource):
         return build, arguments
     function, scope, own_token = arguments
-    digest = _PREFIX + sha256(_stable_pickler()().dumps(resource)).digest()
+    pickled = _stable_pickler()().dumps(resource)
+    digest = _PREFIX + sha256(this_process().encode() + pickled).digest()
     numbers = _numbers.setdefault(digest, {})
     number = numbers.setdefault(own_token, len(numbers))
     return build, (function, scope, (number, digest))
@@ -49,7 +52,7 @@ def reduce_resource(resource: Resource[Any]) -> tuple[Any, ...]:
 @cache
 def _stable_pickler() -> Any:
     class StablePickler(backend_pickler()):  # type: ignore[misc]  # cloudpickle has no types
-        """Leaves out what differs between two runs of a script. Its pickles cannot be loaded."""
+        """Leaves out what may differ for the same code. Its pickles cannot be loaded."""
 
         def persistent_id(self, value: Any) -> Any:
             if type(value) is str:

@@ -4,7 +4,8 @@ Resources with one name but different code or values are *versions* of that name
 starts, the idle versions that it replaces are closed, and so are the resources that need them.
 
 Two jobs that take turns with two versions would load one for each batch. So once both versions have
-been opened a second time, neither replaces the other while that one is in regular use.
+been opened a second time, neither replaces the other while that one is in regular use. A
+batch spares only the latest such version, so that two are idle when it ends.
 """
 
 from __future__ import annotations
@@ -74,6 +75,9 @@ class ResourceVersions:
         """Return what to close before a batch starts. Running batches have the `busy` versions."""
         idle = self._used_at.keys() - needed - busy
         replaced = {old for old in idle if any(self._replaces(new, old, now) for new in needed)}
+        for name in {version.name for version in needed}:
+            spared = [version for version in idle - replaced if version.name == name]
+            replaced.update(sorted(spared, key=self._used_at.__getitem__)[:-1])
         for version in idle:
             for dependency in with_dependencies(version.resource.needs.values()):
                 if Version(dependency, version.stage, version.pool) in replaced:
