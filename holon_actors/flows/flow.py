@@ -90,8 +90,8 @@ class Flow(fluent.Fluent, Generic[In, Out]):
       parser or a progress bar, and `itertools.count`, `itertools.cycle` and `itertools.repeat`.
     - Holon does not search where a hint such as `list[Order]` rules an iterator out. If you pass
       the same table many times, then after some million values it searches only what you append.
-    - The last 10,000 items can be replayed, within 32 MiB. An item that is not plain data, a
-      record, an array or a table counts as 64 KiB, so 512 such items can be replayed.
+    - The last 10,000 items can be replayed, within 32 MiB. An object counts with its direct
+      attributes, and as at least 64 KiB if it or one of them has `close`, `__exit__` or `fileno`.
     - A cursor cannot be replayed after a call such as `fetchall()`. An item cannot be replayed once
       an iterator or a file in it may have been read.
     - If a `tap` or a predicate seeks backwards in a file, the next stage starts there.

@@ -41,6 +41,37 @@ def twice(function):
     return flows.parallel(first=function, second=function) | (lambda both: [*both.values()])
 
 
+class Parcel:
+    def __init__(self, content):
+        self.content = content
+
+    def weigh(self):
+        return 1
+
+
+class Connection:
+    def close(self):
+        pass
+
+
+def count_items(items):
+    return sum(1 for _ in items)
+
+
+@pytest.mark.parametrize("again", [failing_once, twice])
+@pytest.mark.parametrize("item", [Parcel, lambda number: {"parcel": Parcel(Parcel(number))}])
+def test_many_small_objects_reach_the_second_reader(again, item):
+    assert again(count_items)(map(item, range(1_000))) == [1_000, 1_000]
+
+
+@pytest.mark.parametrize(
+    "item", [Connection, lambda: Parcel(Connection()), lambda: Parcel([bytes(2**16)])]
+)
+def test_large_objects_and_those_that_can_be_closed_are_not_all_kept(item):
+    with pytest.raises(FlowInputError):
+        twice(count_items)(item() for _ in range(600))
+
+
 @pytest.fixture
 def cursor():
     with closing(sqlite3.connect(":memory:")) as connection:

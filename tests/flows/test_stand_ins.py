@@ -165,8 +165,12 @@ def most_alive(make):
 
 
 @pytest.mark.slow
-def test_an_object_counts_as_64_kib_and_nothing_is_kept_beyond_the_limit():
-    items, counts = most_alive(Frame)
+def test_an_open_object_counts_as_64_kib_and_nothing_is_kept_beyond_the_limit():
+    class OpenFrame(Frame):
+        def close(self):
+            pass
+
+    items, counts = most_alive(OpenFrame)
     flows.retry(lambda frames: sum(1 for _ in frames))(items)
     assert 500 < max(counts) < 520
     assert counts[-1] <= 2

@@ -1,8 +1,8 @@
 """Estimates the memory that the items in a buffer take.
 
 Plain data and records count by their size, and arrays and tables by the size that they report.
-Any other object counts as `OBJECT_BYTES`, because it may hold something scarce, such as an open
-file.
+Any other object counts by its own size and that of its direct attributes. It counts as at least
+`OBJECT_BYTES` if it or one of them can be closed, because open files and sockets are scarce.
 
 `iterators.Buffer` keeps the items of an iterator for its next reader, and uses these sizes to stay
 within its limit. A *record* is a dataclass, a model or an object without methods.
@@ -25,6 +25,7 @@ from holon_actors.flows.read_once.search import attributes_of, kind_of, parts_of
 OBJECT_BYTES = 64 * 2**10
 _HEADER_BYTES = 40  # The overhead of a string or a number, which does not count as data.
 _SMALL_BYTES = 1_000  # a smaller value counts again in each item that has it
+_REPORTING_NAMES = ("estimated_size", "memory_usage", "nbytes", "getbands")
 
 
 class ItemSizes:
@@ -40,20 +41,26 @@ class ItemSizes:
             return getsizeof(item)
         self._latest = {}
         total = 0
-        pending = [item]
+        pending = [(item, False)]
         while pending:
-            value = pending.pop()
+            value, is_in_object = pending.pop()
+            cls: Any = type(value)
+            category = _category_of(cls)
+            if is_in_object and category is None:
+                # An object within an object is not entered, as it may lead to the whole program.
+                total += getsizeof(value, 0)
+                continue
             self._latest[id(value)] = value
             if id(value) in self._counted:
                 continue
             self._counted[id(value)] = value
-            size, parts = _size_and_parts(value)
+            size, parts = _size_and_parts(value, category)
             total += size
             for part in parts:
                 if type(part) in SCALARS and getsizeof(part) < _SMALL_BYTES:
                     total += max(getsizeof(part) - _HEADER_BYTES, 8)
                 else:
-                    pending.append(part)
+                    pending.append((part, is_in_object or category is None))
         return total
 
     def forget_earlier_items(self) -> None:
@@ -61,9 +68,8 @@ class ItemSizes:
         self._counted = self._latest
 
 
-def _size_and_parts(value: Any) -> tuple[int, Collection[Any]]:
-    cls: Any = type(value)
-    match _category_of(cls):
+def _size_and_parts(value: Any, category: str | None) -> tuple[int, Collection[Any]]:
+    match category:
         case "container":
             return getsizeof(value), list(parts_of(value))
         case "record":
@@ -72,8 +78,13 @@ def _size_and_parts(value: Any) -> tuple[int, Collection[Any]]:
             return getsizeof(value), gc.get_referents(value)
         case "simple":
             return getsizeof(value), ()
-        case _:
+        case "reporting":
             return _reported_size(value), ()
+        case _:
+            attributes = attributes_of(value).values()
+            classes: set[Any] = {type(value), *map(type, attributes)}
+            least = OBJECT_BYTES if any(map(_can_be_closed, classes)) else 0
+            return max(getsizeof(value, 0), least), attributes
 
 
 @lru_cache(1024)
@@ -85,7 +96,18 @@ def _category_of(cls: Any) -> str | None:
         return "simple"
     if issubclass(cls, Sequence | Mapping) and not hasattr(cls, "nbytes"):
         return "row"  # Database drivers have such classes for their rows.
-    return "record" if kind == "object" and is_holder(cls) else None
+    if kind == "object" and is_holder(cls):
+        return "record"
+    reports_size = any(hasattr(cls, name) for name in _REPORTING_NAMES)
+    return "reporting" if reports_size or cls.__module__ == "mmap" else None
+
+
+@lru_cache(1024)
+def _can_be_closed(cls: Any) -> bool:
+    if is_simple(cls):  # Before Python 3.13, a path has an `__exit__` that does nothing.
+        return False
+    # Only methods count, because `close` is also the name of a column in a table of prices.
+    return any(callable(getattr(cls, name, None)) for name in ("close", "__exit__", "fileno"))
 
 
 def _reported_size(value: Any) -> int:
@@ -103,7 +125,7 @@ def _reported_size(value: Any) -> int:
             return max(int(value.width * value.height * len(value.getbands())), OBJECT_BYTES)
     except Exception:  # noqa: BLE001  # The object may use such a name for another purpose.
         return OBJECT_BYTES
-    return max(getsizeof(value, 0), OBJECT_BYTES)
+    return OBJECT_BYTES
 
 
 def _is_mapped(value: Any) -> bool:
