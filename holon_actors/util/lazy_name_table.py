@@ -522,6 +522,7 @@ HOMES: dict[str, dict[str, str]] = {
         "Start": "holon_actors.durable.replay.matching",
         "Step": "holon_actors.durable.replay.calls",
         "Submission": "holon_actors.durable.replay.submissions",
+        "are_names_of_one_flow": "holon_actors.durable.replay.variants",
         "can_find_cleanup": "holon_actors.durable.replay.handler_depths:is_supported",
         "compiled": "holon_actors.durable.replay.compiling",
         "defines_another": "holon_actors.durable.replay.same_flows",

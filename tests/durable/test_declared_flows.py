@@ -84,6 +84,60 @@ async def test_a_declaration_ends_with_the_retention(world, leaves_rows, monkeyp
         assert await job == 3
 
 
+async def start_worker(world, own_flows, imported=(), target="app.py", **settings):
+    name = f"worker-{len(world.engines)}"
+
+    async def start(system):
+        file = DurableFile(own_flows, [], [], imported=imported, sources=[target])
+        world.engines[name] = file.engine(store=world.sim.store(), system=system, **settings)
+        await world.engines[name].start()
+
+    world.sim.node(name, start=start)
+    await asyncio.sleep(2)
+    return name
+
+
+@pytest.mark.parametrize("deploy", ["restart", "rolling", "crash"])
+@simulated
+async def test_a_worker_runs_a_flow_that_its_predecessor_has_declared(world, deploy):
+    order, bill = world.step("order"), world.step("bill")
+    predecessor = await start_worker(world, [order, bill])
+    if deploy == "restart":
+        await world.stop(predecessor)
+    elif deploy == "crash":
+        world.sim.crash(predecessor)
+    worker = await start_worker(world, [order], [bill])
+    if deploy == "rolling":
+        await world.stop(predecessor)
+    assert await asyncio.wait_for(world.client.execute("bill", 1), 60) == 1
+
+    await world.stop(worker)
+    await start_worker(world, [order], [bill])
+    assert await asyncio.wait_for(world.client.execute("bill", 2), 60) == 2
+
+
+@pytest.mark.parametrize("difference", ["target", "labels", "flows", "script"])
+@simulated
+async def test_a_worker_waits_for_any_other_engine_and_logs_that_once(world, difference, caplog):
+    order, bill = world.step("order"), world.step("bill")
+    logging.getLogger("holon_actors.durable").filters.clear()  # A simulation drops all records.
+    others = {
+        "target": lambda: start_worker(world, [order, bill], target="billing.py"),
+        "labels": lambda: start_worker(world, [order, bill], labels=["vault"]),
+        "flows": lambda: start_worker(world, [bill]),
+        "script": lambda: world.start(order, bill),
+    }
+    await world.stop(await others[difference]())
+    await world.stop(await start_worker(world, [order, bill]))  # A predecessor does not hide it.
+    await start_worker(world, [order], [bill])
+    job = await world.client.submit("bill", 1)
+    for _ in range(20):  # A simulation skips the checks of an idle engine.
+        await world.client.execute("order", 1)
+        await asyncio.sleep(1)
+    assert await world.status(job) == "queued"
+    assert caplog.text.count("if its file lists it in `holon_jobs`") == 1
+
+
 @flow
 async def fetch(page: int) -> int:
     if current_call().attempt == 1:

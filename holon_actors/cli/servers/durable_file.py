@@ -6,6 +6,7 @@ worker runs their jobs unless another engine has declared them.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any, cast
@@ -38,6 +39,7 @@ class DurableFile:
     resources: tuple[Resource[Any], ...] = ()  # the resources that have `autouse`
     concurrency: int | None = None  # in place of the engine's default
     imported: Sequence[Flow[Any, Any]] = ()  # the flows that the file only imports
+    sources: Sequence[str] = ()  # a worker's target and packages
 
     @classmethod
     def of(
@@ -73,7 +75,8 @@ class DurableFile:
             else:
                 advice = "give each its own with flow(..., name=...)"
                 notice(f"warning: several flows have the name {name!r}, so none runs: {advice}")
-        return replace(self, imported=imported)
+        sources = [os.path.normpath(target or ""), *sorted(packages)]
+        return replace(self, imported=imported, sources=sources)
 
     def engine(self, **settings: Any) -> DurableEngine:
         """Return an engine for the file, not yet started. Raises `ConfigError`."""
@@ -86,6 +89,7 @@ class DurableFile:
             resources=self.resources,
             **settings,
         )
+        engine._registry.worker_sources = list(self.sources)
         for flow in self.imported:
             engine._registry.add_imported(flow)
         return engine

@@ -25,7 +25,7 @@ from typing import Any, Protocol
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.plan import slots_due
-from holon_actors.durable.client import Unreadable, suspended_flows
+from holon_actors.durable.client import Unreadable, held_names
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, JobRows, keys, life_cycle
@@ -44,6 +44,8 @@ class SuspendedFlows:
     """
 
     def __init__(self) -> None:
+        # Adds the other names that the same flows have on this engine.
+        self.with_other_names: Callable[[Iterable[str]], set[str]] = set
         self._flows: set[str] = set()
         # The flows that this engine has suspended since the read of the current poll started.
         self._added: set[str] = set()
@@ -60,7 +62,7 @@ class SuspendedFlows:
 
     def add(self, flow: str) -> None:
         """Note a suspension that has just been stored."""
-        self._flows.add(flow)
+        self._flows |= self.with_other_names([flow])
         self._added.add(flow)
 
     def next_range(self) -> Range:
@@ -73,7 +75,7 @@ class SuspendedFlows:
         if not rows and not self._flows:
             return False
         before = self._flows
-        self._flows = {*suspended_flows(rows), *self._added}
+        self._flows = self.with_other_names([*held_names(rows), *self._added])
         return before != self._flows
 
 

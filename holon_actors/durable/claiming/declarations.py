@@ -7,12 +7,19 @@ restarts, because it may lack that worker's settings and secrets.
 
 While an engine lives, its *lease*, the row that shows that it is alive, lists its flows. The write
 that deletes the lease leaves a row for each of them, with the time until which it counts.
+
+A deploy may move a flow from a worker's file into a module that the file imports. The worker must
+not wait for its own *predecessor* then: an engine with the same target, imports and labels, which
+has declared another flow that the worker still declares. So the same write leaves a `_Declarer`.
+Each flow's own row remains for engines of 0.5.0, and is all that they write.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from hashlib import blake2b
+from typing import NamedTuple
 
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
@@ -24,10 +31,41 @@ _READ_INTERVAL_S = 10.0
 _DEFAULT_RETENTION_S = 7 * 86_400.0  # A lease of 0.3.0 does not name its engine's retention.
 
 
+class _Declarer(NamedTuple):
+    """An engine that has stopped. Engines that differ only in `until` share one row."""
+
+    until: float
+    sources: list[str]
+    labels: list[str]
+    flows: list[str]
+
+    @classmethod
+    def of(cls, lease: Lease, now: float) -> _Declarer:
+        """Return the declarer of a lease that ends now."""
+        sources = lease.capabilities.get(Peers.SOURCES, [])
+        return cls(_declared_until(lease, now), sources, lease.labels, _flows_of(lease))
+
+    def row(self) -> tuple[bytes, bytes]:
+        """Return its key and value. 0.5.0 takes them for those of a flow without a name."""
+        digest = blake2b(pack(self.sources, self.labels, self.flows), digest_size=16).digest()
+        return _key_of("") + digest, pack("", *self)
+
+    def is_predecessor_of(self, registry: Registry) -> bool:
+        """Return whether it was an earlier release of the worker that has this registry."""
+        if not self.sources or self.sources != registry.worker_sources:
+            return False
+        has_common_flow = not all(map(registry.is_unknown, self.flows))
+        return has_common_flow and self.labels == sorted(registry.labels)
+
+
 def declaration_rows(lease: Lease, now: float) -> list[tuple[bytes, bytes]]:
     """Return the keys and values that take the place of a lease which is deleted."""
-    until = _declared_until(lease, now)
-    return [(_key_of(name), pack(name, until)) for name in _flows_of(lease)]
+    declarer = _Declarer.of(lease, now)
+    has_declarer = Peers.SOURCES in lease.capabilities
+    rows = [(_key_of(name), pack(name, declarer.until, has_declarer)) for name in declarer.flows]
+    if rows and has_declarer:
+        rows.append(declarer.row())
+    return rows
 
 
 class Declarations:
@@ -69,10 +107,19 @@ class Declarations:
         stamps = {row.key: row.stamp for row in rows}
         self._until = {}
         for row in rows:
-            name, until, *_ = unpack(row.value)
-            self._until[name] = until
+            name, until, *details = unpack(row.value)
+            if not name and until <= now:
+                await connection.write(
+                    Write(row.key, row.stamp, connection.new_row_version(), None)
+                )
+            elif not name:
+                self._note(_Declarer(until, *details[:3]))
+            elif details[:1] != [True]:  # No `_Declarer` says who has declared this flow.
+                self._note(_Declarer(until, [], [], [name]))
 
         for lease in departed:
+            if _Declarer.of(lease, now).is_predecessor_of(self._registry):
+                continue
             until = _declared_until(lease, now)
             for name in _flows_of(lease):
                 if name in self._registry.imported and self._until.get(name, 0.0) <= now:
@@ -82,6 +129,11 @@ class Declarations:
                     stamp = connection.new_row_version()
                     await connection.write(Write(key, expected, stamp, pack(name, until)))
         self._read_at = now
+
+    def _note(self, declarer: _Declarer) -> None:
+        if not declarer.is_predecessor_of(self._registry):
+            for name in declarer.flows:
+                self._until[name] = max(declarer.until, self._until.get(name, 0.0))
 
 
 def _declared_until(lease: Lease, now: float) -> float:

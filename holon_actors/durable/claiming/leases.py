@@ -262,6 +262,7 @@ class Leases:
         connection = self._connection
         self._started_at = self._started_at or connection.ordered(connection.in_seconds(0))
         capabilities = self.capabilities | {Peers.FALLBACKS: registry.fallback_names}
+        capabilities[Peers.SOURCES] = registry.worker_sources
         if registry.declared_elsewhere:
             capabilities[Peers.LEFT_TO_OTHERS] = sorted(registry.declared_elsewhere)
         return Lease(

@@ -552,7 +552,8 @@ class KeyedJobs:
         meta = runnable.meta
         rate = None if meta.key_rate is None else parse_rate(meta.key_rate)
         burst = None if meta.global_rate is None else parse_rate(meta.global_rate).starts
-        return KeyLimits(meta.key_concurrency, rate, meta.global_concurrency or burst)
+        siblings = self._claimer.registry.siblings_of(flow, runnable)
+        return KeyLimits(meta.key_concurrency, rate, meta.global_concurrency or burst, siblings)
 
     async def next_turns(
         self, markers: Sequence[Sequence[Row]], turn_rows: Sequence[Row], *, is_quick: bool
@@ -703,7 +704,13 @@ class KeyedJobs:
         timers = (keys.time_of(row.key[1:]) for row in next(rows_by_range))
         due_before = next((due - 3e-6 for due in timers if due <= snapshot.now), math.inf)
         queues = [
-            KeyQueue(visit.flow, visit.key, [*islice(rows_by_range, len(own_ranges))], snapshot.now)
+            KeyQueue(
+                visit.flow,
+                visit.key,
+                [*islice(rows_by_range, len(own_ranges))],
+                snapshot.now,
+                visit.limits.siblings,
+            )
             for visit, own_ranges in zip(visits, ranges, strict=True)
         ]
 
@@ -722,6 +729,7 @@ class KeyedJobs:
             queue.admit(visit.jobs, visit.version, visit.limits, due_before)
             writes = queue.writes(visit.read_rows, connection.new_row_version())
             applied.append([self._claimer.write(write) for write in writes])
+            self.has_more |= queue.next_sibling is not None  # That sibling gets a marker.
         await asyncio.gather(*chain.from_iterable(applied))
         return [
             queue

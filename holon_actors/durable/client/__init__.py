@@ -14,7 +14,7 @@ from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.history_format import History, history_text
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient
 from holon_actors.durable.client.job_lists import JobFilter, Unreadable, measure_queue, position_of
-from holon_actors.durable.client.job_store import JobStore, suspended_flows
+from holon_actors.durable.client.job_store import JobStore, held_names
 from holon_actors.durable.client.job_streams import (
     Output,
     StreamPosition,
@@ -105,6 +105,7 @@ __all__ = [
     "export_job",
     "fence_receipt",
     "fork_job",
+    "held_names",
     "history_path",
     "history_text",
     "info_of",
@@ -126,7 +127,6 @@ __all__ = [
     "renew_places",
     "resume_tree",
     "set_open_driver",
-    "suspended_flows",
     "timestamp_of",
     "version_range",
     "why_held",

@@ -45,6 +45,7 @@ from holon_actors.durable.client.new_jobs import (
     many_inputs,
     name_of,
     reject_connection,
+    variable_of_variant,
 )
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, allow_imported, info_of
@@ -548,14 +549,18 @@ class JobClient:
         check_flow_name("suspend(flow)", name)
         jobs = self._jobs
         async with jobs.connection.time_limit():
-            return await jobs.set_suspended(name, is_suspended=True)
+            return await jobs.set_suspended(
+                name, is_suspended=True, variant=variable_of_variant(flow_or_name)
+            )
 
     async def unsuspend(self, flow_or_name: Any) -> bool:
         """Let engines start the jobs of a flow again. Returns False if it was not suspended."""
         name = name_of("unsuspend(flow)", flow_or_name, self._registry)
         jobs = self._jobs
         async with jobs.connection.time_limit():
-            return await jobs.set_suspended(name, is_suspended=False)
+            return await jobs.set_suspended(
+                name, is_suspended=False, variant=variable_of_variant(flow_or_name)
+            )
 
     async def suspended(self) -> list[str]:
         """Return the names of the suspended flows, sorted."""

@@ -67,8 +67,18 @@ def suspended_flows(rows: Sequence[Row]) -> list[str]:
     return sorted(unpack(row.value)[0] for row in rows)
 
 
-async def set_suspended(connection: StoreConnection, flow: str, *, is_suspended: bool) -> bool:
-    """Suspend a flow, or end that. Returns False if it was in that state already."""
+def held_names(rows: Sequence[Row]) -> set[str]:
+    """Return the names of the jobs that these rows hold back. A row may also name a variant."""
+    return {name for row in rows for name in unpack(row.value)[:2]}
+
+
+async def set_suspended(
+    connection: StoreConnection, flow: str, *, is_suspended: bool, variant: str | None = None
+) -> bool:
+    """Suspend a flow, or end that. Returns False if it was in that state already. `variant` is the
+    variable of a variant that the caller has registered as `flow`.
+    """
+    names = [flow] if variant in (None, flow) else [flow, variant]
     key = keys.SUSPENDED + keys.text(flow)
     has_tried = False
     while True:
@@ -78,7 +88,7 @@ async def set_suspended(connection: StoreConnection, flow: str, *, is_suspended:
         has_tried = True
         version = connection.new_row_version()
         if row is None:
-            write = Write(key, ABSENT, version, pack(flow))
+            write = Write(key, ABSENT, version, pack(*names))
         else:
             write = Write(key, row.stamp, version, None)
         if await connection.write(write):
@@ -318,9 +328,18 @@ class JobStore:
 
     # --- suspending ---
 
-    async def set_suspended(self, flow: str, *, is_suspended: bool) -> bool:
+    async def set_suspended(
+        self, flow: str, *, is_suspended: bool, variant: str | None = None
+    ) -> bool:
         """Suspend a flow, or end that. Returns False if it was in that state already."""
-        is_changed = await set_suspended(self.connection, flow, is_suspended=is_suspended)
+        is_changed = await set_suspended(
+            self.connection, flow, is_suspended=is_suspended, variant=variant
+        )
+        if variant is not None and not is_suspended:
+            # Another process may have suspended the variant under its other name.
+            (rows,) = (await self.connection.read([keys.under(keys.SUSPENDED)])).rows
+            for name in suspended_flows([row for row in rows if variant in held_names([row])]):
+                is_changed |= await set_suspended(self.connection, name, is_suspended=False)
         if is_suspended and self.runner is not None:
             self.runner.note_suspended(flow)
         self._poll_soon()

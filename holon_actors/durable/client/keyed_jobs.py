@@ -218,6 +218,8 @@ async def why_held(connection: StoreConnection, head: Head) -> str:
     if state.held_by == "key_concurrency" and places and head.needs_place:
         holder = unpack(places[0].value)[0]
         return "" if holder == head.id else f"key_concurrency: job {holder!r} holds a place"
+    if state.held_by == "sibling":
+        return "key_concurrency: a job of another variant of its flow comes first"
     if state.held_by == "window":
         return "an earlier job of its key waits for a limit"
     return "key_rate" if state.waits_for_rate else ""

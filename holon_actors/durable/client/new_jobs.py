@@ -30,7 +30,7 @@ from holon_actors.durable.client.drivers import open_driver
 from holon_actors.durable.client.job_lists import JobFilter
 from holon_actors.durable.codec import encode_input, value_digest, values
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.replay import Registry, compiled, job_name_of
+from holon_actors.durable.replay import Registry, are_names_of_one_flow, compiled, job_name_of
 from holon_actors.durable.rows import (
     Head,
     JobInput,
@@ -313,7 +313,8 @@ class NewJob(JobRows):
                 has_same_input = other_digests == [
                     value_digest(values.load_plain(self.given.value))
                 ]
-        return has_same_input and (other.flow, other.key) == (head.flow, head.key)
+        has_same_flow = are_names_of_one_flow(other.flow, head.flow)
+        return has_same_input and has_same_flow and other.key == head.key
 
     def check_same_as(self, other: Head) -> None:
         """Raise `KeyReused` unless a job with this one's id is the same."""
@@ -625,6 +626,13 @@ def name_of(setting: str, flow: object, registry: Registry) -> str:
     require(setting, flow, callable(flow), "a flow or the name of one")
     as_flow = to_flow(flow)
     return registry.registered_name(as_flow) or str(job_name_of(as_flow))
+
+
+def variable_of_variant(flow: object) -> str | None:
+    """Return the name that clients give to the jobs of a variant, or None for any other flow."""
+    if not isinstance(flow, Flow) or job_name_of(flow) == flow.meta.name:
+        return None
+    return job_name_of(flow)
 
 
 def _check_names(where: str, names: Iterable[str], typed_dict: type) -> None:

@@ -314,6 +314,7 @@ class JobRunner:
         )
         self.leases.capabilities[Peers.RETENTION] = retention_s
         self.capacity = Capacity(max_concurrency, self.leases, self._fill_free_slot)
+        self.capacity.suspended.with_other_names = registry.with_other_names
         self.leases.is_full = lambda: self.capacity.free_slots <= 0 < len(self.runs)
         steps = self.steps = StepSlots(
             connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency

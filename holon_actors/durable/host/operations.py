@@ -152,6 +152,7 @@ class Children:
         assert call.context is not None
         connection = self._services.connection
         now = connection.ordered(connection.now())  # children with a key start in this order
+        self._share_place_with_variants(run.head)
         try:
             job = call.context.copy().run(
                 child_job, run.head, job_id, call.subject, call.value, now
@@ -168,6 +169,18 @@ class Children:
             self._waits.add(call, job.head.nonce)
         self._creating[record] = None
         self._services.tasks.spawn(self._create(run, record, job, is_new=is_new))
+
+    def _share_place_with_variants(self, head: Head) -> None:
+        """Let descendants that are variants of a job's flow start in its place, as those of the
+        flow itself do. Otherwise they would wait for the job that waits for them.
+        """
+        if head.key is None:
+            return
+        registry = self._services.registry
+        flow = registry.flow_of(head, self._services.leases.peers)
+        siblings = () if flow is None else registry.siblings_of(head.flow, flow)
+        if siblings:
+            head.shared_places = sorted({*siblings, *(head.shared_places or ())})
 
     def _new_id(self, call: JobCall) -> str:
         """Return an id that no earlier attempt has had, whether of a retry or of a `resume`."""

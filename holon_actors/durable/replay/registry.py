@@ -25,6 +25,7 @@ from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.replay.same_flows import have_one_source, implements, is_same_flow
 from holon_actors.durable.replay.variants import (
+    family_of,
     job_name_of,
     original_of,
     variants_of,
@@ -75,6 +76,8 @@ class Registry:
         # The imported flows that are left to engines which have stopped. A new one is in here until
         # the store was read: see `claiming/declarations.py`.
         self.declared_elsewhere: set[str] = set()
+        # A worker's target and imports, by which it knows its predecessors.
+        self.worker_sources: list[str] = []
         # For the variants of imported flows, the name of each one's original.
         self._imported_originals: dict[str, str] = {}
         # Registered flows and fallbacks, including those that the engine lacks labels for.
@@ -127,7 +130,7 @@ class Registry:
         variant_name = job_name_of(flow)
         if variant_name != flow.meta.name:
             if self.is_unknown(variant_name):
-                self.add(variant_name, flow)
+                self.add(variant_name, self._stand_in_for(flow) or flow)
             self._keep_earlier_jobs(flow)
             return variant_name
         if flow._is_function:
@@ -164,6 +167,10 @@ class Registry:
         pending = [served.flow for served in self.catalog]
         for flow in pending:
             self._add_variants(flow)
+        for served in self.catalog:
+            # A sibling's job that no engine runs would hold up all later jobs of its key.
+            for name in self.siblings_of(served.name, served.flow):
+                self._import_as(name, family_of(served.flow)[name])
         visited = set()
         while pending:
             for stage in stages_of(pending.pop()):
@@ -183,11 +190,44 @@ class Registry:
         """Run jobs of a flow while no engine has it registered."""
         name = job_name_of(flow)
         version = flow.meta.version
-        first = self._known.setdefault((name, version), flow)
+        first = self._known.setdefault((name, version), self._stand_in_for(flow) or flow)
         if self._may_run(first):
             self._fallbacks.setdefault(name, {}).setdefault(version, first)
         if name != flow.meta.name:
             self._keep_earlier_jobs(flow)
+
+    def _stand_in_for(self, flow: AnyFlow) -> AnyFlow | None:
+        """Return the flow that a test has registered for a variant, under its original's name."""
+        if not self.is_in_test or not self.is_unknown(job_name_of(flow)):
+            return None
+        registered = self._runnable.get(flow.meta.name, {}).get(flow.meta.version)
+        if registered is None or job_name_of(flow) == flow.meta.name:
+            return None
+        has_same_function = registered.body.wrapped_function is flow.body.wrapped_function
+        is_real = has_same_function or implements(registered, original_of(flow))
+        return None if is_real else registered
+
+    def siblings_of(self, name: str, flow: AnyFlow) -> tuple[str, ...]:
+        """Return the other names whose jobs share the `key_concurrency` of those of `name`."""
+        if flow.meta.key_concurrency is None or name not in family_of(flow):
+            return ()
+        siblings = []
+        for other_name, defined in family_of(flow).items():
+            running = self._known.get((other_name, flow.meta.version), defined)
+            if other_name != name and running.meta.key_concurrency is not None:
+                siblings.append(other_name)
+        return tuple(siblings)
+
+    def with_other_names(self, names: Iterable[str]) -> set[str]:
+        """Return some names, and both names of each variant among them that is registered here
+        under the name of its original.
+        """
+        completed = set(names)
+        for flow, name in self._names.items():
+            pair = {name, job_name_of(flow)}
+            if name == flow.meta.name and pair & completed:
+                completed |= pair
+        return completed
 
     def _keep_earlier_jobs(self, variant: AnyFlow) -> None:
         """Run the jobs of a variant from before 0.5.0, which have the name of its original."""
@@ -290,10 +330,13 @@ class Registry:
         if not callable(flow):
             return None
         as_flow = to_flow(flow)
+        job_name_of(as_flow)  # This notes both names of a variant, for the check of a job's id.
         name = self.registered_name(as_flow)
         if name is None:
             self._check_name(as_flow)
             warn_of_unnamed_variant(as_flow)
+            if self._stand_in_for(as_flow) is not None:
+                self.add_fallback(as_flow)
         return name
 
     def flow_of(self, head: Head, peers: Peers) -> AnyFlow | None:

@@ -8,6 +8,9 @@
 A job stores only a name, and both flows are called "render". So the jobs of a variant go by its
 variable, "render_alone", as a worker's flows do. That holds for the variables in the module of the
 function, because every engine that has the function also has those.
+
+An engine with `flows=[render_alone]` registers the variant as "render", though, and before 0.5.0
+all its jobs had that name. So the jobs of one variant can have either name.
 """
 
 from __future__ import annotations
@@ -28,6 +31,10 @@ _SAME_NAME = (
     " worker"
 )
 
+# The two names of each variant that this process has seen. A submit may be compared with a stored
+# job long after the call, when only its name is left.
+_name_pairs: set[frozenset[str]] = set()
+
 
 def job_name_of(flow: AnyFlow) -> str:
     """Return the name under which the jobs of a flow are stored, unless it is registered."""
@@ -47,11 +54,37 @@ def original_of(flow: AnyFlow) -> AnyFlow:
 def variants_of(flow: AnyFlow) -> dict[str, AnyFlow]:
     """Return the variants that the module of a flow's function has, by their variables."""
     original, namesakes = _definitions_of(flow)
-    return {
+    variants = {
         variable: namesake
         for variable, namesake in namesakes.items()
         if _has_other_settings(namesake, original)
     }
+    _name_pairs.update(frozenset((flow.meta.name, variable)) for variable in variants)
+    return variants
+
+
+def are_names_of_one_flow(first: str, second: str) -> bool:
+    """Return whether two names of jobs are equal, or are the two names of a variant."""
+    return first == second or frozenset((first, second)) in _name_pairs
+
+
+def family_of(flow: AnyFlow) -> dict[str, AnyFlow]:
+    """Return a flow's original and all its variants, by the names of their jobs."""
+    family: dict[str, AnyFlow] | None = flow.__dict__.get("_family")
+    if family is None:
+        defined = _as_defined(flow)
+        family = {defined.meta.name: original_of(defined), **variants_of(defined)}
+        flow.__dict__["_family"] = family
+    return family
+
+
+def _as_defined(flow: AnyFlow) -> AnyFlow:
+    """Return a flow as its module has it. A worker has a copy with the name of the variable."""
+    function = flow.body.wrapped_function
+    module = sys.modules.get(getattr(function, "__module__", ""))
+    value: Any = getattr(module, "__dict__", {}).get(flow.meta.name)
+    is_source = issubclass(type(value), Flow) and value.body.wrapped_function is function
+    return value if is_source and value.meta.version == flow.meta.version else flow
 
 
 def warn_of_unnamed_variant(flow: AnyFlow) -> None:

@@ -27,6 +27,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.rows import keys, life_cycle
 from holon_actors.durable.rows.layouts import Head, Layout, pack, unpack
+from holon_actors.durable.rows.sibling_queues import SiblingQueues
 from holon_actors.flows.durations import Rate
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
@@ -41,6 +42,9 @@ _STARTING_MAX = 128
 # Bounds for the time after which a queue looks for starts that have left no marker.
 _CHECK_MIN_S = 0.1
 _CHECK_MAX_S = 600.0
+# The same for a queue that waits for a sibling, which an engine of 0.5.0 leaves no marker for.
+_SIBLING_CHECK_MIN_S = 1.0
+_SIBLING_CHECK_MAX_S = 60.0
 
 
 class KeyLimits(NamedTuple):
@@ -51,6 +55,7 @@ class KeyLimits(NamedTuple):
     # The size of a global limit that each job needs. At most this many jobs are starting at once,
     # or engines would race for that limit.
     window: int | None = None
+    siblings: tuple[str, ...] = ()  # The other flows that share the places: see `sibling_queues`.
 
     @property
     def stored(self) -> list[float | None]:
@@ -65,7 +70,7 @@ class QueueState(Layout):
     """
 
     next_row: bytes | None = None  # the key of its turn, or of the marker for a later time
-    held_by: str | None = None  # "key_concurrency", "key_rate" or "window"
+    held_by: str | None = None  # "key_concurrency", "key_rate", "window" or "sibling"
     # When the queue last admitted a job.
     served_at: float = 0.0
     paced_until: float = 0.0  # when its starts so far would be over at an even pace
@@ -141,8 +146,16 @@ class KeyQueue:
     and commit the `writes`.
     """
 
-    def __init__(self, flow: str, key: str, rows: Sequence[Sequence[Row]], now: float) -> None:
-        state_rows, continuing, sharing, new, *places = rows
+    def __init__(
+        self,
+        flow: str,
+        key: str,
+        rows: Sequence[Sequence[Row]],
+        now: float,
+        siblings: Sequence[str] = (),
+    ) -> None:
+        state_rows, continuing, sharing, new, *places = rows[:5]
+        self._siblings = SiblingQueues(flow, key, siblings, rows[5:]) if siblings else None
         self.flow = flow
         self.key = key
         self.admitted: list[DueJob] = []
@@ -170,6 +183,8 @@ class KeyQueue:
         ]
         if limits.places:
             ranges.append(keys.under(keys.places(flow, key), limits.places))
+        if limits.siblings:
+            ranges += SiblingQueues.ranges(flow, key, limits.siblings, _NEW, limits.places)
         return ranges
 
     @property
@@ -217,6 +232,8 @@ class KeyQueue:
         # A queue without a row admits nothing yet. Its write expects the row to be absent, which
         # would also hold if another engine had created, used and deleted the row in the meantime.
         attempts = 0 if self._row_version == ABSENT else jobs
+        if self._siblings is not None and not self._siblings.has_permit:
+            attempts = 0
         for _ in range(attempts):
             section = self._next_section(limits)
             if section is None:
@@ -247,12 +264,28 @@ class KeyQueue:
         is_full = self._places >= (limits.places or math.inf)
         sharing_limit = by_rate or self._by_window(self._sharing, limits)
         new_limit = "key_concurrency" if is_full else by_rate or self._by_window(self._new, limits)
+        if not is_full and self._waits_for_sibling(limits):
+            new_limit = "sibling"
         sections = (
             (self._continuing, None),
             (self._sharing, sharing_limit),
             (self._new, new_limit),
         )
         return [(jobs, held_by) for jobs, held_by in sections if jobs]
+
+    def _waits_for_sibling(self, limits: KeyLimits) -> bool:
+        """Return whether a sibling has the next new job, or the remaining places."""
+        if self._siblings is None:
+            return False
+        is_full = self._places + self._siblings.places >= (limits.places or math.inf)
+        return is_full or self.next_sibling is not None
+
+    @property
+    def next_sibling(self) -> str | None:
+        """The sibling whose first new job comes before all of this queue's."""
+        if self._siblings is None:
+            return None
+        return self._siblings.ahead_of(self._new[0].row_key if self._new else None)
 
     def _by_window(self, jobs: deque[DueJob], limits: KeyLimits) -> str | None:
         """Return "window" if too many jobs are starting ahead of the first of `jobs`, else None."""
@@ -290,6 +323,10 @@ class KeyQueue:
             if not held_by:
                 due = max(due, paced_until)
             state.next_row = keys.timed_key_marker(due, self.flow, self.key)
+        elif "sibling" in held_by:
+            age_s = self._now - self._new[0].due_at
+            due = self._now + min(max(age_s, _SIBLING_CHECK_MIN_S), _SIBLING_CHECK_MAX_S)
+            state.next_row = keys.timed_key_marker(due, self.flow, self.key)
         elif not held_by and paced_until > self._now:
             state.next_row = keys.timed_key_marker(paced_until, self.flow, self.key)
 
@@ -302,9 +339,11 @@ class KeyQueue:
         """
         state = self._state
         is_needed = state.next_row is not None or state.held_by is not None
+        sibling = self.next_sibling
+        puts = [] if sibling is None else [key_marker_for(sibling, self.key, row_version)]
         if self._row_version == ABSENT and not is_needed:
-            return [Write(row.key, row.stamp, row_version, None) for row in read_rows]
-        puts = []
+            deletions = [Write(row.key, row.stamp, row_version, None) for row in read_rows]
+            return deletions + [Write(key, ABSENT, row_version, value) for key, value in puts]
         if state.next_row is not None:
             value = pack(self.flow, self.key) if self.turn is None else pack(*self.turn)
             puts.append((state.next_row, value))
@@ -319,16 +358,11 @@ class KeyQueue:
             deletes.append(job.row_key)
         state_key = keys.key_queue(self.flow, self.key)
         value_or_none = state.packed() if is_needed else None
-        return [
-            Write(
-                state_key,
-                self._row_version,
-                row_version,
-                value_or_none,
-                [*dict(puts).items()],
-                deletes,
-            )
-        ]
+        puts = [*dict(puts).items()]
+        write = Write(state_key, self._row_version, row_version, value_or_none, puts, deletes)
+        if self._siblings is not None:
+            write = self._siblings.with_permits(write, admits=bool(self._placed))
+        return [write]
 
     @staticmethod
     def removal(state_rows: Sequence[Row], markers: Sequence[Row], row_version: int) -> list[Write]:
@@ -337,6 +371,7 @@ class KeyQueue:
         for row in state_rows:
             next_row = QueueState.of(row.value).next_row
             deletes = [] if next_row is None else [next_row]
+            deletes.append(keys.QUEUE_PERMITS + row.key.removeprefix(keys.KEY_QUEUES))
             writes.append(Write(row.key, row.stamp, row_version, None, deletes=deletes))
         return writes
 

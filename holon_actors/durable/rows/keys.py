@@ -28,7 +28,8 @@ first byte shows what a row is for:
     v d LIMIT SIZE | v r STEP         demands for global limits, and the state of `global_rate`
     v s FLOW | v p FLOW               the flows that take secrets, and those that are suspended
     v c NAME ...                      values that belong to no job, see `expiring_values`
-    v f FLOW                          the flows of engines that have stopped, see `declarations`
+    v k FLOW KEY                      the permit of a queue, see `sibling_queues`
+    v f FLOW | v f "" DIGEST          the flows of engines that have stopped, see `declarations`
     i TIME ... | v b | v t            calls from applications' transactions, see `staged_rows`
     c NAME                            the schedules that engines declare
     r NAME | y ...                    stored schedules, see `schedule_rows`
@@ -62,6 +63,7 @@ LISTS = b"l"
 KEY_MARKERS = b"n"
 OWNED = b"o"
 QUEUE = b"q"
+QUEUE_PERMITS = b"vk"
 RANKS = b"vo"
 SCHEDULES = b"c"
 SECRET_FLOWS = b"vs"
@@ -269,6 +271,11 @@ def backlog(flow: str, key: str | None = None) -> bytes:
 def places(flow: str, key: str) -> bytes:
     """Return the prefix of the places of a queue. The nonce of a job follows it."""
     return b"h" + text(flow) + text(key)
+
+
+def queue_permit(flow: str, key: str) -> bytes:
+    """Return the key of the row that lets a queue with siblings admit a job."""
+    return QUEUE_PERMITS + text(flow) + text(key)
 
 
 def key_queue(flow: str, key: str) -> bytes:

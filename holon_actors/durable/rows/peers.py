@@ -22,6 +22,7 @@ class Peers:
     RETENTION = "retention"  # The engine's retention, in seconds.
     FALLBACKS = "fallbacks"  # The flows that the engine runs while no engine has them registered.
     LEFT_TO_OTHERS = "left"  # The flows that it imports, but leaves to engines that have stopped.
+    SOURCES = "sources"  # A worker's target and imports, or an empty list. It is new in 0.6.0.
     FULL = "full"  # The engine had no free slot at its last renewal.
     DRAINING = "draining"  # The engine is shutting down, and takes no further job.
 

@@ -58,7 +58,9 @@ def load_project(
         return replace(file, flows=tasks, entities=[])
     warn_of_skipped_modules(modules)
     file = file.with_imported(None, modules)
-    return replace(file, flows=file.flows + tasks)
+    # A deploy may add an app, so the modules of tasks are not what identifies this worker.
+    sources = ["django", *sorted(packages), *sorted(queues or ())]
+    return replace(file, flows=file.flows + tasks, sources=sources)
 
 
 def _flows_of_tasks(queues: Collection[str] | None) -> list[Flow[Any, Any]]:
