@@ -15,11 +15,7 @@ from hypothesis import HealthCheck, settings
 from tests.hosts.network import Network, missing, refused
 from tests.support.fork_server import end_fork_server
 from tests.support.last_release import (
-    COMMIT,
     PREVIOUS,
-    WITH_SERVICES,
-    WITH_STORES,
-    WITH_WORKERS,
     WITHOUT_ARGS,
     Release,
     unpack_release,
@@ -80,42 +76,10 @@ def _zero_copy_helper() -> None:
 
 
 @pytest.fixture(scope="session")
-def last_release(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Release:
-    """The last release, for child interpreters. Skips where the repository has no history."""
-    return _unpacked(request, tmp_path_factory, COMMIT)
-
-
-@pytest.fixture(scope="session")
-def earlier_version(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Release:
-    """An earlier version with workers, like `last_release`."""
-    return _unpacked(request, tmp_path_factory, WITH_WORKERS)
-
-
-@pytest.fixture(scope="session")
-def earlier_mesh(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Release:
-    """The first version with services, like `last_release`."""
-    return _unpacked(request, tmp_path_factory, WITH_SERVICES)
-
-
-@pytest.fixture(scope="session")
-def release_0_2_0(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Release:
-    """The first release with durable jobs and entities, like `last_release`."""
-    return _unpacked(request, tmp_path_factory, WITH_STORES)
-
-
-@pytest.fixture(scope="session")
 def release_0_3_0(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Release:
-    """The last release without `Args`, like `last_release`."""
+    """The last release without `Args`, for tests that its data opens."""
     return _unpacked(request, tmp_path_factory, WITHOUT_ARGS)
 
 

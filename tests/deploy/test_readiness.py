@@ -67,9 +67,9 @@ async def test_a_worker_whose_key_is_unknown_says_so(tmp_path: Path) -> None:
 
 
 async def test_a_coordinator_of_an_earlier_release_makes_a_worker_ready(
-    earlier_version: Release,
+    previous_release: Release,
 ) -> None:
-    with running("coordinator", "--bind=tcp://127.0.0.1:0", version=earlier_version) as old:
+    with running("coordinator", "--bind=tcp://127.0.0.1:0", version=previous_release) as old:
         async with Worker(flows=[double], join=[old.said["address"]]) as worker:
             await until(lambda: worker.ready)
             old.process.kill()

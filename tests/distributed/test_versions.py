@@ -20,9 +20,9 @@ FLOWS = Path(__file__).with_name("cluster_flows.py")
 
 
 @pytest.mark.parametrize("older", ["coordinator", "worker"])
-def test_a_cluster_works_while_it_is_upgraded(older: str, earlier_version: Release) -> None:
+def test_a_cluster_works_while_it_is_upgraded(older: str, previous_release: Release) -> None:
     def version(part: str) -> Release:
-        return earlier_version if part == older else THIS_VERSION
+        return previous_release if part == older else THIS_VERSION
 
     async def use(address: str) -> None:
         async with CoordinatorClient([address]) as client:
@@ -63,8 +63,8 @@ def test_a_cluster_works_while_it_is_upgraded(older: str, earlier_version: Relea
         assert coordinator.end()[0] == 0
 
 
-def test_a_mesh_serves_calls_while_it_is_upgraded(earlier_mesh: Release) -> None:
-    older = Started("node", str(SERVED), "--port", "0", version=earlier_mesh)
+def test_a_mesh_serves_calls_while_it_is_upgraded(previous_release: Release) -> None:
+    older = Started("node", str(SERVED), "--port", "0", version=previous_release)
     try:
         address = older.said["address"]
         newer = Started("node", str(FLOWS), "--port", "0", "--discovery", address)

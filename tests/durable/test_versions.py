@@ -1,4 +1,4 @@
-"""Workers and commands of 0.2.0 on a store that they share with this version."""
+"""Workers and commands of the previous release on a store that they share with this version."""
 
 import asyncio
 import sys
@@ -7,21 +7,20 @@ from contextlib import asynccontextmanager
 import pytest
 
 from holon_actors import __version__
-from holon_actors.durable import DurableEngine, Schedule
+from holon_actors.durable import DurableEngine
 from tests.durable import either_version
 from tests.durable.either_version import Notebook, around_event, version
 
 pytestmark = pytest.mark.system
 
-OLD = "0.2.0"
-
 
 class OldCommands:
-    """The command line of 0.2.0, for one store."""
+    """The command line of the previous release, for one store."""
 
     def __init__(self, release, store):
         self._release = release
         self._store = store
+        self.version = release.version
 
     async def _start(self, *arguments):
         return await asyncio.create_subprocess_exec(
@@ -48,8 +47,8 @@ class OldCommands:
 
 
 @pytest.fixture
-def old(release_0_2_0, store_url):
-    return OldCommands(release_0_2_0, store_url)
+def old(previous_release, store_url):
+    return OldCommands(previous_release, store_url)
 
 
 @pytest.fixture
@@ -67,32 +66,15 @@ async def until_waiting(client, job):
         await asyncio.sleep(0.02)
 
 
-async def test_an_old_worker_runs_plain_jobs_behind_those_that_it_skips(old, client, store_url):
-    many = [None] * 300  # more than it reads at once
-    skipped = [
-        *await client.submit_many(version, many, tags=["a"]),
-        *await client.submit_many(version, many, key="a", delay=0.01),
-        await client.submit(version, key="b", if_queued="skip"),
-    ]
-    await client.put_schedule(Schedule(version, name="stored", cron="* * * * * *"))
-    await client.suspend(version)
-    async with old.worker():
-        assert await client.execute(version, delay=0.01) == OLD
-        assert await client.count(status="queued") == await client.count() - 1 == len(skipped)
-        await client.unsuspend(version)
-        async with new_engine(store_url):
-            assert set(await asyncio.gather(*skipped)) == {__version__}
-
-
-async def test_old_commands_list_plain_jobs_and_change_no_other(old, client):
+async def test_old_commands_list_and_cancel_new_jobs(old, client):
     await client.submit(version, id="plain")
     await client.submit(version, id="tagged", tags=["a"])
     code, listed = await old.run("jobs")
     assert (code, "plain" in listed) == (0, True)
     assert (await old.run("jobs", "cancel", "plain"))[0] == 0
-    assert (await old.run("jobs", "cancel", "tagged"))[0] != 0
+    assert (await old.run("jobs", "cancel", "tagged"))[0] == 0
     statuses = {job.id: job.status for job in await client.jobs()}
-    assert statuses == {"plain": "cancelled", "tagged": "queued"}
+    assert statuses == {"plain": "cancelled", "tagged": "cancelled"}
 
 
 async def test_jobs_and_entities_move_between_the_versions(old, client, store_url):
@@ -107,19 +89,18 @@ async def test_jobs_and_entities_move_between_the_versions(old, client, store_ur
     await client.send_event(from_new.id, "go")
     await notebook.send("second", id="once")
     async with old.worker():
-        assert await from_new == [__version__, OLD]
+        assert await from_new == await with_key == [__version__, old.version]
         from_old = await client.submit(around_event)
         await until_waiting(client, from_old)
         await notebook.ask("third", timeout=60)
     await notebook.send("second", id="once")
     await client.send_event(from_old.id, "go")
     async with new_engine(store_url) as engine:
-        assert await from_old == [OLD, __version__]
-        assert await with_key == [__version__, __version__]
+        assert await from_old == [old.version, __version__]
         assert await engine.ref(Notebook, "a").ask("fourth") == [
             f"first on {__version__}",
-            f"second on {OLD}",
-            f"third on {OLD}",
+            f"second on {old.version}",
+            f"third on {old.version}",
             f"fourth on {__version__}",
         ]
     assert await client.delete_all(flow=around_event) == 3

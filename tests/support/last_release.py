@@ -2,13 +2,14 @@
 
 Tests use it to check that nodes and files of both versions work together. A program for a child
 interpreter is a module of the tests with a function `main()`. Both versions can run the same one,
-as the tests always come from the working tree. The fixture `last_release` has the release.
+as the tests always come from the working tree. The fixture `previous_release` has the release.
 """
 
 from __future__ import annotations
 
 import io
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -22,9 +23,6 @@ __all__ = [
     "THIS_VERSION",
     "WITHOUT_ARGS",
     "WITH_ARGS",
-    "WITH_SERVICES",
-    "WITH_STORES",
-    "WITH_WORKERS",
     "Release",
     "unpack_release",
 ]
@@ -32,11 +30,7 @@ __all__ = [
 ROOT = Path(__file__).parents[2]
 # The release that every test of a mixed fleet runs beside this version. Each release moves it.
 PREVIOUS = "6afc23996161"  # 0.5.0
-COMMIT = "fa66e218fbd8"
-# The last release had no services and no workers. These commits of the main branch have them.
-WITH_SERVICES = "99266a4ab677"
-WITH_WORKERS = "88bf088ac38e"
-WITH_STORES = "6b85196b7e23"  # 0.2.0
+# Older releases only write data for this version to read.
 WITHOUT_ARGS = "983f458f7255"  # 0.3.0
 WITH_ARGS = "369581eec087"  # 0.4.0
 
@@ -46,6 +40,13 @@ class Release:
     """A version of the packages, in a folder."""
 
     folder: Path
+
+    @property
+    def version(self) -> str:
+        """Its `__version__`."""
+        source = (self.folder / "holon_actors" / "__init__.py").read_text()
+        (version,) = re.findall(r'^__version__ = "(.+)"', source, re.MULTILINE)
+        return str(version)
 
     @property
     def environment(self) -> dict[str, str]:
@@ -80,7 +81,7 @@ class Release:
 THIS_VERSION = Release(ROOT)
 
 
-def unpack_release(into: Path, commit: str = COMMIT) -> Release | None:
+def unpack_release(into: Path, commit: str = PREVIOUS) -> Release | None:
     """Unpack a version, by default the last release, in a folder, unless it is there already.
     Returns None if the history of the repository does not have it, as in a source archive or a
     shallow clone.

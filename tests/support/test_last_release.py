@@ -25,8 +25,11 @@ def _folders(release: Release) -> set[Path]:
     return {Path(file).parent.parent for file in files}
 
 
-def test_a_child_interpreter_runs_the_last_release(last_release: Release) -> None:
-    assert _folders(last_release) == {last_release.folder, last_release.folder / "transports"}
+def test_a_child_interpreter_runs_the_last_release(previous_release: Release) -> None:
+    assert _folders(previous_release) == {
+        previous_release.folder,
+        previous_release.folder / "transports",
+    }
 
 
 def test_a_child_interpreter_runs_this_version() -> None:

@@ -1,5 +1,5 @@
 """The groups of a cluster over real sockets: in the blocking API, in the process of an actor, and
-beside a node of 0.3.0.
+beside a node of the previous release.
 """
 
 import asyncio
@@ -67,18 +67,20 @@ def main():
     asyncio.run(stay_a_member(sys.argv[1]))
 
 
-async def test_a_node_of_an_older_release_stays_a_member_and_logs_nothing(release_0_3_0):
+async def test_a_node_of_an_older_release_stays_a_member_and_logs_nothing(previous_release):
     async with ActorSystem("one", **NODE) as one:
         first = one.spawn(Printer)
-        command = release_0_3_0.command(__name__, f"tcp://{one.endpoint}")
+        command = previous_release.command(__name__, f"tcp://{one.endpoint}")
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        old = await asyncio.create_subprocess_exec(*command, env=release_0_3_0.environment, **pipes)
+        old = await asyncio.create_subprocess_exec(
+            *command, env=previous_release.environment, **pipes
+        )
         try:
             await until(lambda: len(one.cluster.members) == 2)
             second = one.spawn(Printer)
             assert (await second.ask("look"))[1] == [first, second]
             (member,) = [each for each in one.cluster.members if each.name == "old"]
-            assert member.version == "0.3.0"
+            assert member.version == previous_release.version
             await one.connect(member.address, 30)
         finally:
             output, _ = await old.communicate(b"\n")

@@ -20,8 +20,8 @@ async def serve(seeds: list[str]) -> None:
 
 
 def main() -> None:
-    if "--old" not in sys.argv:
-        import tests.actors.placement.kit  # noqa: F401  # older releases cannot
+    import tests.actors.placement.kit  # noqa: F401  # It has the classes to host.
+
     asyncio.run(serve([each for each in sys.argv[1:] if each.startswith("tcp://")]))
 
 

@@ -12,7 +12,7 @@ from tests.actors.placement.kit import Do, Work, Worker
 async def serve(hosts: list[str]) -> None:
     async with ActorSystem("home", attach=False, ask_timeout=60) as system:
         ref = system.spawn(Worker, dispatcher=Remote(*hosts))
-        # A newer host would report this handler to a newer home.
+        # The host reports this long handler to the home.
         await ref.ask(Do("tell_self", Work(0, 1.2)))
         while await asyncio.to_thread(sys.stdin.readline):
             pid, *_ = await ref.ask(Do("locate"))

@@ -29,10 +29,7 @@ from tests.actors.placement.kit import JOURNAL, Do, Work, Worker, handled
 from tests.actors.test_tracing import tracing
 from tests.support.last_release import (
     THIS_VERSION,
-    WITH_ARGS,
-    WITHOUT_ARGS,
     Release,
-    unpack_release,
 )
 from tests.support.waiting import until
 
@@ -167,39 +164,14 @@ async def test_an_actor_survives_the_kill_of_its_host() -> None:
 
 
 @pytest.mark.system
-async def test_an_older_release_stays_a_member_and_hosts_nothing(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    release = unpack_release(tmp_path, WITHOUT_ARGS)
-    if release is None:
-        pytest.skip(f"the history of the repository does not have {WITHOUT_ARGS}")
-    async with (
-        ActorSystem("home", bind="tcp://127.0.0.1:0", attach=False) as home,
-        host_process(release, "--old", f"tcp://{home.endpoint}") as (old, url),
-    ):
-        ref = home.spawn(Worker, dispatcher=Remote())
-        await until(lambda: f"{url} runs a release before 0.4.0" in caplog.text)
-        async with host_process(THIS_VERSION, url) as (new, _):
-            assert (await ref.ask(Do("locate"), 60))[0] == new.pid  # type: ignore[index]
-            assert url in [each.address for each in home.cluster.members if each.state == "alive"]
-            assert await old.communicate(b"") == (b"", b"")
-
-
-@pytest.fixture
-def release_0_4(tmp_path: Path) -> Release:
-    release = unpack_release(tmp_path, WITH_ARGS)
-    if release is None:
-        pytest.skip(f"the history of the repository does not have {WITH_ARGS}")
-    return release
-
-
-@pytest.mark.system
 @pytest.mark.parametrize("is_upgrade", [True, False])
-async def test_actors_move_between_hosts_of_0_4_and_of_this_version(
-    release_0_4: Release, is_upgrade: bool, monkeypatch: pytest.MonkeyPatch
+async def test_actors_move_between_hosts_of_both_versions(
+    previous_release: Release, is_upgrade: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(decisions, "PROBATION_S", 0.0)
-    before, after = (release_0_4, THIS_VERSION) if is_upgrade else (THIS_VERSION, release_0_4)
+    before, after = (
+        (previous_release, THIS_VERSION) if is_upgrade else (THIS_VERSION, previous_release)
+    )
     async with (
         ActorSystem("home", bind="tcp://127.0.0.1:0", attach=False, ask_timeout=60) as home,
         host_process(before, f"tcp://{home.endpoint}") as (first, first_url),
@@ -219,15 +191,17 @@ async def test_actors_move_between_hosts_of_0_4_and_of_this_version(
 
 
 @pytest.mark.system
-async def test_a_home_of_0_4_moves_its_actor_between_newer_hosts(release_0_4: Release) -> None:
+async def test_an_older_home_moves_its_actor_between_newer_hosts(previous_release: Release) -> None:
     async with (
         host_process(THIS_VERSION) as (first, first_url),
         host_process(THIS_VERSION) as (second, second_url),
     ):
         hosts = {first.pid: first, second.pid: second}
-        command = release_0_4.command("tests.actors.placement.old_home", first_url, second_url)
+        command = previous_release.command("tests.actors.placement.old_home", first_url, second_url)
         pipes: Any = dict.fromkeys(("stdin", "stdout"), asyncio.subprocess.PIPE)
-        home = await asyncio.create_subprocess_exec(*command, env=release_0_4.environment, **pipes)
+        home = await asyncio.create_subprocess_exec(
+            *command, env=previous_release.environment, **pipes
+        )
         try:
             while hosts:
                 home.stdin.write(b"where\n")

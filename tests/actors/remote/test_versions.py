@@ -13,12 +13,10 @@ import pytest
 import holon_actors
 from holon_actors import ActorSystem
 from tests.actors.remote import visitor
-from tests.support.last_release import THIS_VERSION, Release, unpack_release
+from tests.support.last_release import THIS_VERSION, Release
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
-
-SECOND_RELEASE = "938fbbad141b"  # also 0.1.0
 
 
 class Other:
@@ -65,15 +63,7 @@ async def _running(release: Release) -> AsyncIterator[Other]:
         transport._transport.close()
 
 
-@pytest.fixture(scope="module")
-def second_release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    release = unpack_release(tmp_path_factory.mktemp("release"), SECOND_RELEASE)
-    if release is None:
-        pytest.skip(f"the history of the repository does not have {SECOND_RELEASE}")
-    return release
-
-
-@pytest.fixture(params=["last_release", "second_release", "this_version"])
+@pytest.fixture(params=["previous_release", "this_version"])
 def release(request: pytest.FixtureRequest) -> Release:
     this = request.param == "this_version"
     found: Release = THIS_VERSION if this else request.getfixturevalue(request.param)
@@ -125,7 +115,7 @@ async def test_nodes_that_meet_through_the_other_node_learn_all_versions_without
     here: ActorSystem, other: Other, release: Release, caplog: pytest.LogCaptureFixture
 ) -> None:
     ours = holon_actors.__version__
-    expected = {"here": ours, "late": ours, "other": ours if release is THIS_VERSION else None}
+    expected = {"here": ours, "late": ours, "other": release.version}
 
     def versions(system: ActorSystem) -> dict[str, str | None]:
         return {member.name: member.version for member in system.cluster.members}

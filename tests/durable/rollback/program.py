@@ -221,6 +221,11 @@ async def fan_out(at):
     await asyncio.gather(*(LIMITED[0](at + "a") for _ in range(3)))
 
 
+@part(True, a=1)
+async def variant_child(at):
+    return await flows.child(work_variant)(at + "a") == Receipt(at + "a")
+
+
 @part(30)
 async def no_input(at):
     return await with_default()
@@ -253,7 +258,12 @@ async def nightly(days: int | None = 30) -> int | None:
 
 job = flow(run_parts, name="job", durable=True)
 ordered = flow(run_parts, name="ordered", durable=True, key_concurrency=1, key_rate="20/s")
-FLOWS = {each.meta.name: each for each in (job, ordered, nightly, with_default, *LIMITED)}
+FLOWS = {each.meta.name: each for each in (job, ordered, work, nightly, with_default, *LIMITED)}
+# Engines know these variants only through their originals.
+job_variant = job.with_meta(key_rate="50/s")
+ordered_variant = ordered.with_meta(key_rate="40/s")
+work_variant = work.with_meta(max_concurrency=2)
+TARGETS = FLOWS | {"job_variant": job_variant, "ordered_variant": ordered_variant}
 
 
 # --- the process ---
@@ -263,7 +273,7 @@ async def _call(engine, call: dict[str, Any]) -> None:
     if "message" in call:
         await engine.ref(Ledger, call["key"]).send(call["message"], id=call["id"])
     else:
-        target = call["flow"] if call["by_name"] else FLOWS[call["flow"]]
+        target = call["flow"] if call["by_name"] else TARGETS[call["flow"]]
         options = call["options"]
         if "at" in options:
             options["delay"] = datetime.fromtimestamp(options.pop("at"), UTC)

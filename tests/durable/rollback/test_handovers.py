@@ -43,6 +43,8 @@ class Model:
         parts, self._unused = self._unused[:3], self._unused[3:]
         parts.sort(key=lambda name: name == "cancel")
         key = self.rng.choice([None, None, "a", "b"])
+        flow = ("ordered" if key else "job") + self.rng.choice(["", "_variant"])
+        queue = flow, key  # 0.5.0 keeps no order between a flow and its variant.
         results = [PARTS[name].result for name in parts]
         self.results[job_id] = "cancelled" if "cancel" in parts else results
         # A job that fails or pauses may lose its place.
@@ -51,10 +53,10 @@ class Model:
             prefix = f"{job_id}:{at}."
             effects = {prefix + effect: times for effect, times in PARTS[name].effects.items()}
             self.effects.update(effects)
-            self.orders[job_id if may_stop or key is None else key] += effects
+            self.orders[job_id if may_stop or key is None else queue] += effects
             self.entries["main"] += [prefix] * (name == "ask")
         options = {"id": job_id, "key": key, "tags": [job_id] * ("cancel" in parts)}
-        return self._submit("ordered" if key else "job", [f"{job_id}:", parts], **options)
+        return self._submit(flow, [f"{job_id}:", parts], **options)
 
     def limited_job(self, job_id):
         self.results[job_id] = {"name": job_id}
@@ -72,8 +74,8 @@ class Model:
             self.effects[job_id] = 1
             yield self._submit(name, job_id, id=job_id, key=key, priority=int(job_id == "slow"))
 
-    def job_without_input(self, job_id, is_old):
-        self.results[job_id] = None if is_old else 30  # a client of 0.3.0 passes None
+    def job_without_input(self, job_id):
+        self.results[job_id] = 30
         return self._submit("nightly", id=job_id)
 
     def replacements(self, shift):
@@ -123,14 +125,14 @@ class Model:
 
 
 @pytest.fixture(scope="module")
-def versions(release_0_3_0):
+def versions(previous_release):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with ExitStack() as stack:
         yield [
             stack.enter_context(
                 subprocess.Popen(each.command(program.__name__), env=each.environment, **pipes)
             )
-            for each in (release_0_3_0, THIS_VERSION)
+            for each in (previous_release, THIS_VERSION)
         ]
 
 
@@ -151,7 +153,7 @@ def test_jobs_and_entities_survive_upgrades_and_rollbacks_at_any_point(versions,
     for number, end in enumerate(ends):
         kinds = [model.job] * 2 + [model.limited_job] * 3 + [model.message] * 3
         calls = [kind(f"{kind.__name__}-{number}-{at}") for at, kind in enumerate(kinds)]
-        calls.append(model.job_without_input(f"nightly-{number}", (seed + number) % 2 == 0))
+        calls.append(model.job_without_input(f"nightly-{number}"))
         made += calls
         calls += model.backlog() if number == 0 else []
         calls += model.replacements(number)

@@ -47,6 +47,7 @@ def main():
     asyncio.run(_run(*sys.argv[1:]))
 
 
+@pytest.mark.full
 def test_a_job_that_paused_for_a_sleep_resumes_and_0_3_0_then_skips_it(release_0_3_0, tmp_path):
     program = "tests.durable.rollback.test_timers", str(tmp_path / "jobs.db")
     release_0_3_0.run(*program, "pause")

@@ -168,10 +168,10 @@ async def test_clients_that_leave_while_results_arrive_cause_no_dead_letter(
     assert letters == []
 
 
-async def test_a_coordinator_of_an_earlier_release_is_searched_here(
-    earlier_version: Release,
+async def test_a_coordinator_of_the_previous_release_is_shown(
+    previous_release: Release,
 ) -> None:
-    started = Started("coordinator", "--bind=tcp://127.0.0.1:0", version=earlier_version)
+    started = Started("coordinator", "--bind=tcp://127.0.0.1:0", version=previous_release)
     address = started.said["address"]
     try:
         async with (
@@ -184,6 +184,6 @@ async def test_a_coordinator_of_an_earlier_release_is_searched_here(
             cluster = Cluster({"main": source}, asyncio.get_running_loop().time)
             assert await ids(cluster, q="FIR") == (["first"], False)
             assert (await cluster.job(Request({"id": "first"})))["info"]["status"] == "done"
-            assert (await cluster.workers(Request()))["workers"] is None
+            assert len((await cluster.workers(Request()))["workers"]) == 1
     finally:
         started.end()

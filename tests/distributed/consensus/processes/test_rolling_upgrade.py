@@ -151,16 +151,16 @@ async def write_notes(kv: KeyValueStore, stop: asyncio.Event, notes: list[int]) 
 
 @pytest.mark.timeout(300)
 async def test_a_group_is_upgraded_and_taken_back_while_clients_work(
-    upgrade: Upgrade, last_release: Release
+    upgrade: Upgrade, previous_release: Release
 ) -> None:
     processes, history, stop = upgrade.processes, History(), asyncio.Event()
     notes: list[int] = []
     for name in FOUNDERS:
-        await processes.start_as(last_release, name)
+        await processes.start_as(previous_release, name)
     async with contextlib.AsyncExitStack() as stack:
         await upgrade.enter(stack)
         kv = KeyValue.client(upgrade.clients[STORE], timeout=LIMIT_S)
-        old_clients = load_of(last_release, processes.members, history.operations)
+        old_clients = load_of(previous_release, processes.members, history.operations)
         async with asyncio.TaskGroup() as tasks, old_clients:
             tasks.create_task(
                 run_load(processes.members, history, 2, stop, group=REGISTERS, clients=2)
@@ -170,13 +170,13 @@ async def test_a_group_is_upgraded_and_taken_back_while_clients_work(
 
             await upgrade.replace("m0", THIS_VERSION)
             await upgrade.lead("m0")
-            await upgrade.add_and_remove("m3", last_release)
+            await upgrade.add_and_remove("m3", previous_release)
             await upgrade.lead("m1")
             await upgrade.add_and_remove("m4", THIS_VERSION)
             for name in ("m1", "m2"):
                 await upgrade.replace(name, THIS_VERSION)
             for name in FOUNDERS:
-                await upgrade.replace(name, last_release)
+                await upgrade.replace(name, previous_release)
             stop.set()
 
         assert [item.value async for item in kv.items("note/")] == [Note(n) for n in notes]

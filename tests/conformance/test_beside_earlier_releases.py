@@ -1,4 +1,4 @@
-"""Calls between this version and the real 0.3.0, which has no `Args`, and None for no input."""
+"""Calls between this version and the previous release, and jobs without input from 0.3.0."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import asyncio
 import json
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import pytest
 
-from holon_actors import Args, CodecError, DurableEngine, HolonError
+from holon_actors import Args, DurableEngine
 from tests.conformance import either_version
 from tests.conformance.either_version import FLOWS, PLAIN, area, echo, nightly, purge, required
 from tests.support.last_release import Release
@@ -46,8 +46,8 @@ def store(tmp_path) -> str:
 
 
 @pytest.fixture(scope="module")
-def old_servers(release_0_3_0, tmp_path_factory) -> Iterator[list[str]]:
-    with serving(release_0_3_0, str(tmp_path_factory.mktemp("old") / "jobs.db")) as addresses:
+def old_servers(previous_release, tmp_path_factory) -> Iterator[list[str]]:
+    with serving(previous_release, str(tmp_path_factory.mktemp("old") / "jobs.db")) as addresses:
         yield addresses
 
 
@@ -56,49 +56,18 @@ async def test_old_servers_run_the_plain_calls_of_new_clients(old_servers):
     assert list(found.values()) == [RESULTS] * 4
 
 
-async def test_new_servers_run_the_plain_calls_of_old_clients(release_0_3_0, store):
+async def test_new_servers_run_the_plain_calls_of_old_clients(previous_release, store):
     async with either_version.servers(store) as addresses:
-        printed = await asyncio.to_thread(release_0_3_0.run, PROGRAM, "call", *addresses)
+        printed = await asyncio.to_thread(previous_release.run, PROGRAM, "call", *addresses)
     assert list(json.loads(printed).values()) == [RESULTS] * 4
 
 
-async def test_no_default_becomes_none_where_the_client_knows_the_flow(old_servers):
-    async with either_version.clients(*old_servers) as ways:
-        assert await ways["job"](purge) == "(30, False)"
-        with pytest.raises(CodecError, match="upgrade it"):
-            await ways["coordinator"](purge)
-
-
-@pytest.mark.parametrize("way", ["router", "coordinator by name"])
-async def test_an_old_node_still_passes_none_for_no_input_by_name(old_servers, way):
-    async with either_version.clients(*old_servers) as ways:
-        assert await ways[way](purge) == "(None, False)"
-
-
 @pytest.mark.parametrize("way", ["router", "coordinator", "coordinator by name"])
-async def test_an_old_node_fails_a_call_with_args_or_passes_them_exactly(old_servers, way):
+async def test_an_old_node_passes_args_exactly(old_servers, way):
     async with either_version.clients(*old_servers) as ways:
         for f, given, result in WITH_ARGS:
-            with suppress(HolonError):
-                assert await ways[way](f, given) == result
+            assert await ways[way](f, given) == result
         assert await ways[way](area, 3) == "(3, 1)"
-
-
-async def test_an_old_engine_never_runs_a_job_with_other_arguments(release_0_3_0, store):
-    results = {}
-    async with DurableEngine(store) as client:
-        for f, given, result in WITH_ARGS:
-            for target in (f, f.meta.name):
-                results[(await client.submit(target, given)).id] = result
-        last = [await client.submit(f, 1, priority=-1) for f in FLOWS]
-        with serving(release_0_3_0, store):
-            await asyncio.gather(*last)  # it has come to all earlier jobs
-        ended = {each: (await client.describe(each)).info.status for each in results}
-    assert "done" in ended.values()
-    async with DurableEngine(store, flows=FLOWS) as engine:
-        for each, result in results.items():
-            if ended[each] != "failed":
-                assert await engine.job(each) == result
 
 
 async def test_an_old_engine_reads_a_dataclass_with_stored_attributes(old_servers):
@@ -106,6 +75,7 @@ async def test_an_old_engine_reads_a_dataclass_with_stored_attributes(old_server
         assert await ways["job"](either_version.size_of, either_version.Scaled(2, factor=3)) == 2
 
 
+@pytest.mark.full
 async def test_repeating_an_old_submit_without_input_returns_its_job(release_0_3_0, store):
     await asyncio.to_thread(release_0_3_0.run, PROGRAM, "submit", store)
     async with DurableEngine(store, flows=FLOWS) as engine:
@@ -115,6 +85,7 @@ async def test_repeating_an_old_submit_without_input_returns_its_job(release_0_3
         assert await engine.count() == 6
 
 
+@pytest.mark.full
 async def test_an_old_job_that_has_submitted_without_input_replays(release_0_3_0, store):
     await asyncio.to_thread(release_0_3_0.run, PROGRAM, "nightly", store)
     async with DurableEngine(store, flows=[nightly, purge]) as engine:
