@@ -67,14 +67,14 @@ def code_with(needed: Any, **options: Any) -> Any:
 
 
 def test_another_run_of_a_script_opens_its_resource_again(run: Any) -> None:
-    def code_of_run(number: int) -> Any:
-        environment = os.environ | {"PYTHONHASHSEED": str(number)}
+    def code_of_run() -> Any:
+        environment = dict(os.environ)
         environment["PYTHONPATH"] = f"{REPOSITORY}:{REPOSITORY / 'transports'}"
-        command = [sys.executable, "-c", "\n" * number + SCRIPT]
+        command = [sys.executable, "-c", SCRIPT]
         return pickle.loads(subprocess.check_output(command, env=environment))
 
-    first = code_of_run(1)
-    assert run(first) == run(first) != run(code_of_run(1))
+    first = code_of_run()
+    assert run(first) == run(first) != run(code_of_run())
 
 
 @pytest.mark.parametrize("isolation", ["thread", "process"])
@@ -100,6 +100,17 @@ def test_three_jobs_that_take_turns_leave_two_models_open(run: Any, tmp_path: Pa
     for code in [code_with(model_of(checkpoint, log)) for checkpoint in "abc"] * 4:
         run(code)
     assert log.read_text().count("+") - log.read_text().count("-") == 2
+
+
+def test_versions_that_were_busy_at_once_do_not_all_stay_open(tmp_path: Path) -> None:
+    first, second, last = (Version(model_of(checkpoint, tmp_path)) for checkpoint in "abc")
+    versions = ResourceVersions()
+    versions.note_used([first, second], now=0)
+    assert not versions.has_too_many()
+    versions.note_used([last], now=1)
+    assert versions.has_too_many()
+    versions.note_closed(versions.replaced_by({last}, busy=set(), now=1))
+    assert not versions.has_too_many()
 
 
 def test_two_resources_with_equal_code_have_two_instances(run: Any) -> None:

@@ -158,6 +158,9 @@ class _Host:
                 ended = self._running.pop(token, None)
                 if ended is not None:
                     self._versions.note_used(ended.resources, time.monotonic())
+                    # Batches that ran at once could not close each other's versions.
+                    if not self._running and self._versions.has_too_many():
+                        self._close_replaced_resources(ended)
 
     def _load(self, name: str, code: Packed, *, must_load: bool) -> _Served | None:
         """Return the flow, and load it first if necessary.

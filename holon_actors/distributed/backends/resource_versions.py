@@ -10,7 +10,7 @@ batch spares only the latest such version, so that two are idle when it ends.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
@@ -21,6 +21,7 @@ from holon_actors.flows.stages import Limit
 
 _REGULAR_USE_S = 60.0  # A version is in regular use for this long after each of its batches.
 _CLOSED_MAX = 64
+_IDLE_MAX = 2  # The most versions of one name that stay open without a batch.
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +69,11 @@ class ResourceVersions:
     def note_all_closed(self) -> None:
         """Record that the worker has closed its engines."""
         self._used_at.clear()
+
+    def has_too_many(self) -> bool:
+        """Return whether a resource has more versions open than may stay idle."""
+        counts = Counter(version.name for version in self._used_at)
+        return any(count > _IDLE_MAX for count in counts.values())
 
     def replaced_by(
         self, needed: AbstractSet[Version], busy: AbstractSet[Version], now: float
