@@ -13,7 +13,7 @@ from hashlib import blake2b
 from itertools import chain
 from typing import Any
 
-from holon_transports.codec.packers import new_packer
+from holon_transports.codec.limits import new_packer
 from msgpack import ExtType
 
 from holon_actors.durable.codec.histories import Piece

@@ -23,13 +23,15 @@ import math
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.durable.rows import keys, life_cycle
 from holon_actors.durable.rows.layouts import Head, Layout, pack, unpack
-from holon_actors.durable.rows.sibling_queues import SiblingQueues
 from holon_actors.flows.durations import Rate
 from holon_actors.storage.store import ABSENT, Range, Row, Write
+
+if TYPE_CHECKING:
+    from holon_actors.durable.rows.sibling_queues import SiblingQueues
 
 # The first byte of a row in each section of a backlog. The rows of new jobs start with their
 # priority instead, whose first byte is at least `_NEW`.
@@ -155,7 +157,7 @@ class KeyQueue:
         siblings: Sequence[str] = (),
     ) -> None:
         state_rows, continuing, sharing, new, *places = rows[:5]
-        self._siblings = SiblingQueues(flow, key, siblings, rows[5:]) if siblings else None
+        self._siblings = _sibling_queues()(flow, key, siblings, rows[5:]) if siblings else None
         self.flow = flow
         self.key = key
         self.admitted: list[DueJob] = []
@@ -184,7 +186,7 @@ class KeyQueue:
         if limits.places:
             ranges.append(keys.under(keys.places(flow, key), limits.places))
         if limits.siblings:
-            ranges += SiblingQueues.ranges(flow, key, limits.siblings, _NEW, limits.places)
+            ranges += _sibling_queues().ranges(flow, key, limits.siblings, _NEW, limits.places)
         return ranges
 
     @property
@@ -378,6 +380,12 @@ class KeyQueue:
     def place_of(self, job: DueJob) -> bytes:
         """Return the key of a job's place."""
         return keys.places(self.flow, self.key) + job.nonce
+
+
+def _sibling_queues() -> type[SiblingQueues]:
+    from holon_actors.durable.rows import sibling_queues  # noqa: PLC0415  # Only variants need it.
+
+    return sibling_queues.SiblingQueues
 
 
 def _due_jobs(rows: Sequence[Row]) -> deque[DueJob]:

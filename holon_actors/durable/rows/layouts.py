@@ -23,7 +23,7 @@ from operator import attrgetter
 from typing import Any, ClassVar, Literal, Self, cast
 
 import msgpack
-from holon_transports.codec.packers import new_packer
+from holon_transports.codec.limits import new_packer
 
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import JobStatus

@@ -29,8 +29,7 @@ from holon_transports.codec._rows import SIMPLE, levels_of_rows
 from holon_transports.codec._shapes import Role, Shape, is_serializable
 from holon_transports.codec._states import sent_shape
 from holon_transports.codec.adapters import adapter_for, sent_name
-from holon_transports.codec.limits import Limits
-from holon_transports.codec.packers import new_packer
+from holon_transports.codec.limits import Limits, new_packer
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.codec.run import RunKind, kind_of, kind_of_values
 from holon_transports.errors import CodecError

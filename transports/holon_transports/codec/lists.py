@@ -12,8 +12,7 @@ from typing import Any
 from holon_transports.codec._marks import CLASSLESS
 from holon_transports.codec._shapes import Role
 from holon_transports.codec.encoder import Encoder
-from holon_transports.codec.limits import Limits
-from holon_transports.codec.packers import new_packer
+from holon_transports.codec.limits import Limits, new_packer
 
 _LIST_OF_ONE = CLASSLESS + b"\x91"  # what precedes the element of a list that has only one
 

@@ -41,7 +41,7 @@ from holon_transports.codec._stored_encoder import (
     StoredEncoder,
     stored_name,
 )
-from holon_transports.codec.packers import new_packer
+from holon_transports.codec.limits import new_packer
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
