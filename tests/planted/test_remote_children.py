@@ -13,7 +13,8 @@ from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.cells.guest_cell import GuestCell
 from holon_actors.actors.kernel.cells.node_pool import NodePoolCell
 from holon_actors.actors.kernel.events import LinkBusy
-from holon_actors.actors.kernel.lifecycle import finishing, transitions
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.lifecycle.subtree_work import SubtreeWork
 from holon_actors.actors.placement import home_side, host_side, wire
 from holon_actors.actors.placement.cell import RemoteCell, _Proxy
 from holon_actors.actors.placement.decisions import WINDOW_MAX, Loads, Window
@@ -221,12 +222,12 @@ def test_a_move_away_from_a_suspect_host_is_found(wrap):
 
 
 def test_a_deploy_that_cancels_pipes_is_found(monkeypatch):
-    monkeypatch.setattr(finishing, "_awaits_pipe", lambda cell: False)
+    monkeypatch.setattr(SubtreeWork, "_awaits_pipe", lambda work, gate: False)
     assert_reported("a deploy cancels the work", "hosts_are_deployed")
 
 
 def test_a_deploy_that_drops_deferred_replies_is_found(monkeypatch):
-    monkeypatch.setattr(GuestCell, "_owed_replies", lambda cell: 0)
+    monkeypatch.setattr(SubtreeWork, "_awaited_replies", lambda work, gate: {})
     assert_reported("a deploy cancels the work", "hosts_are_deployed")
 
 

@@ -26,10 +26,10 @@ from holon_actors.actors.errors import AlreadyReplied, MailboxFull, MessageUnhan
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.cells import behaviours
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
-from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.inspection.backlog import watch_depth
 from holon_actors.actors.kernel.inspection.log import instance_advice
 from holon_actors.actors.kernel.lifecycle import spawning, transitions
+from holon_actors.actors.kernel.lifecycle.causes import cause_of_new_pipe, current_cause
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
     Mailbox,
@@ -530,12 +530,14 @@ class Actor:
                 awaitable.close()  # Python would warn that it was never awaited.
             return
         pipes = rare.pipes
+        cause = cause_of_new_pipe(cell)
 
         def report(error: BaseException) -> None:
             if source.generation == cell.generation:
                 cell._signal(PipeFailed(error), cell)
 
         async def pipe() -> None:
+            current_cause.set(cause)
             try:
                 cell._post_own(await awaitable, source)
             except asyncio.CancelledError as error:
@@ -546,7 +548,7 @@ class Actor:
                 report(error)
 
         task = cell.system._start_task(pipe())
-        pipes[task] = cell._state is State.RUNNING and cell._actor is not None
+        pipes[task] = cause
         task.add_done_callback(lambda done: pipes.pop(done, None))
 
 

@@ -192,6 +192,7 @@ class Dispatcher:
     __slots__ = (
         "_context",
         "_loop",
+        "_queueing",
         "_report_slow",
         "_reported_at",
         "_run_now_left",
@@ -231,6 +232,7 @@ class Dispatcher:
         self._watchdog = watchdog
         self._thread = threading.get_ident()  # The id of the event loop's thread.
         self._run_now_left = RUN_NOW
+        self._queueing: set[object] = set()  # The callers of `queue_all_asks`.
         self._reported_at = 0.0  # When a slow step was last reported.
         self.ready: deque[Cell] = deque()
         self.awake = False  # Whether the event loop is going to call `_turn`.
@@ -290,7 +292,7 @@ class Dispatcher:
 
     def _run_ready(self) -> None:
         """Give turns to the ready actors, until none is left or `TURN_S` is over."""
-        self._run_now_left = RUN_NOW
+        self._run_now_left = 0 if self._queueing else RUN_NOW
         ready = self.ready
         clock = self.clock
         slow_s = self._slow_s
@@ -440,6 +442,15 @@ class Dispatcher:
         self._run_now_left -= 1
         return True
 
+    def queue_all_asks(self, owner: object) -> None:
+        """Send every ask through its mailbox, until `owner` calls `stop_queueing_asks`."""
+        self._queueing.add(owner)
+        self._run_now_left = 0
+
+    def stop_queueing_asks(self, owner: object) -> None:
+        """Undo `queue_all_asks`."""
+        self._queueing.discard(owner)
+
     def run_now(self, cell: Cell, envelope: Envelope) -> None:
         """Handle one message of an idle actor now."""
         cell._current = envelope
@@ -545,7 +556,7 @@ class MeteredDispatcher(Dispatcher):
 
     def _run_ready(self) -> None:
         """Do what the base class does, and record the times of turns. A copy saves the calls."""
-        self._run_now_left = RUN_NOW
+        self._run_now_left = 0 if self._queueing else RUN_NOW
         ready = self.ready
         clock = self.clock
         run = self._run

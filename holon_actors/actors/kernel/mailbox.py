@@ -80,6 +80,11 @@ def is_own_message(item: Any) -> bool:
     return type(item) is tuple and len(item) == 4 and type(item[3]) is OwnSource
 
 
+def is_timer_message(item: Any) -> bool:
+    """Return whether an item of a queue comes from a timer of its actor."""
+    return is_own_message(item) and item[3].is_timer
+
+
 def is_pooled(item: Any) -> bool:
     """Return whether an item was sent to a pool with `PerNode`, and not to the worker itself."""
     return type(item) is tuple and len(item) == 5

@@ -437,7 +437,8 @@ class PoolCell(Cell, PoolRef[Any]):
             return decision
         now = worker.over_limit_at = self.system.clock()
         window_start = now - self._policy.window
-        if all(member.over_limit_at > window_start for member in self._members.values()):
+        are_all_over = all(member.over_limit_at > window_start for member in self._members.values())
+        if are_all_over and not (child._current is None and self._outlasts_failed_start(child)):
             return decision
         backoff = self._policy.backoff
         delay_s = backoff.delay_s(len(decision.past), self.system.rng) if backoff else 0.0
@@ -447,6 +448,10 @@ class PoolCell(Cell, PoolRef[Any]):
             self._unable[child] = None
             self._update_routing()
         return FailureDecision(Directive.RESTART, delay_s, decision.past[1:])
+
+    def _outlasts_failed_start(self, child: Cell) -> bool:
+        """Return whether the pool goes on although no worker can start, as it expects a host."""
+        return False
 
     def _child_restarted(self, child: Cell) -> None:
         if child in self._unable:

@@ -30,6 +30,7 @@ from holon_actors.actors.kernel.running import is_of_holon
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.home_side import Stay
+from holon_actors.actors.placement.hosts import RETURN_S
 from holon_actors.actors.remote.spawning import is_remotable
 from holon_actors.errors import ConfigError
 
@@ -42,6 +43,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.host_link import HostLink
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
+
+_RETRY_S = 1.0  # The shortest time between two starts of an actor that waits for another host.
 
 
 class Pin(NamedTuple):
@@ -126,6 +129,8 @@ class RemoteCell(ForwardingCell):
         self._has_no_host = False  # True once all candidates have replied, and none is eligible.
         # The hosts on which the current attempt to start has failed.
         self._failed_hosts: tuple[HostLink, ...] = ()
+        # When the actor first had failed on all eligible hosts, since it last ran.
+        self._waiting_since: float | None = None
         self._next_host: HostLink | None = None  # The target of a move for the balance.
         proxy = proxy_named(_Proxy, cls.__name__)
         super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
@@ -171,7 +176,17 @@ class RemoteCell(ForwardingCell):
     def _has_pipes(self) -> bool:
         return self.stay is not None and self.stay.has_pipes
 
-    _has_handler_pipes = _has_pipes  # The host does not report who has started a pipe.
+    def _has_handler_pipes(self) -> bool:
+        # The host does not report who has started a pipe, but `_finish_elsewhere` waits for those
+        # of handlers, unless the host runs 0.4.0.
+        return self.stay is not None and not self.stay.can_finish
+
+    def _finish_elsewhere(self) -> bool:
+        return self.stay is None or self.stay.finish_for_ancestor()
+
+    def _stop_finishing_elsewhere(self) -> None:
+        if self.stay is not None:
+            self.stay.stop_finishing_for_ancestor()
 
     def _owed_replies(self) -> int:
         return 0 if self.stay is None else self.stay.owed_replies
@@ -220,7 +235,8 @@ class RemoteCell(ForwardingCell):
     def note_started(self, host: HostLink) -> None:
         """Record that the actor is ready on a host, which is thus able to run its class."""
         self._failed_hosts = ()
-        host.avoided.forget(self.hosted_class)
+        self._waiting_since = None
+        self._hosts.note_started(host)
         if self.pin is not None:
             self.pin.pool.note_ready(self)
 
@@ -233,13 +249,30 @@ class RemoteCell(ForwardingCell):
             return False
         self._failed_hosts += (host,)
         self._hosts.avoid(host)
-        if not self._hosts.has_other_than(self._failed_hosts):
+        if not self._hosts.has_other_than(self._failed_hosts) and not self.waits_for_host():
             self._failed_hosts = ()
             return False
         self.report_error(error, None)
         if self.stay is not None:
             self.stay.is_last_instance = True
         return True
+
+    def waits_for_host(self) -> bool:
+        """Return whether the actor, which cannot start, waits for a host that may soon be back."""
+        failed = self._failed_hosts if self.pin is None else (self.pin.host,)
+        if not self._hosts.expects_other_than(failed):
+            return False
+        now = self.system.clock()
+        if self._waiting_since is None:
+            self._waiting_since = now
+        return now - self._waiting_since < RETURN_S
+
+    async def _wait_before_retry(self) -> None:
+        """Wait for another host. Each wait is limited, because a failed host may recover too."""
+        if self._failed_hosts and self._waiting_since is not None:
+            waited_s = self.system.clock() - self._waiting_since
+            backoff_s = max(_RETRY_S, min(waited_s, RETURN_S - waited_s))
+            await self._hosts.wait_for_other_than(self._failed_hosts, backoff_s)
 
     async def _recall_pooled(self) -> None:
         """After a failed start, get back the messages that the pool may give to other workers.
@@ -258,6 +291,7 @@ class RemoteCell(ForwardingCell):
         """Choose a host, or use the one that `pin` names, and ask it to accept the actor."""
         if self.pin is None:
             try:
+                await self._wait_before_retry()
                 host = await self._hosts.choose(
                     self._found_no_host, self._failed_hosts, self._next_host
                 )
@@ -304,6 +338,11 @@ class RemoteCell(ForwardingCell):
         cells = self.restart_group() if self.pin is None else [self]
         stays = [cell.stay for cell in cells if isinstance(cell, RemoteCell)]
         return [stay for stay in stays if stay is not None and stay.has_instance]
+
+    def local_siblings(self) -> list[Cell]:
+        """Return the actors of this system whose instances a move of this actor ends."""
+        cells = self.restart_group() if self.pin is None else []
+        return [cell for cell in cells if not isinstance(cell, RemoteCell) and cell.keeps_instance]
 
     def leave_host(self, target: HostLink | None = None) -> None:
         """End the instance without a failure, and start the next one on `target` or any host."""

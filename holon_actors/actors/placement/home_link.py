@@ -117,14 +117,14 @@ class Guests:
             if peer is not None and MOVES in peer.capabilities:
                 self._sampler.start()
 
-    def leave(self) -> list[Guest]:
-        """Have home move the guests, and return them."""
+    def leave(self, timeout_s: float) -> list[Guest]:
+        """Have home move the guests within `timeout_s`, and return them."""
         if not self.is_leaving:
             self.is_leaving = True
             for guest in self.by_stay.values():
                 guest.host_leaves()
             if self._classes:
-                self.report(wire.LEAVING, 0)
+                self.report(wire.LEAVING, 0, value=float(timeout_s))
         return list(self.by_stay.values())
 
     def close(self) -> None:

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,6 +29,7 @@ from holon_transports import CodecError
 from holon_actors.actors.errors import InvalidAddress, NodeUnreachable
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.groups import is_group_notification
+from holon_actors.actors.kernel.inspection.backlog import unread_items
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import GRACE_S, mark_abandoned, shutdown_s
 from holon_actors.actors.kernel.mailbox import Envelope, opened
@@ -199,6 +200,10 @@ class Stay:
         self.move: Move | None = None  # The move that waits for the instance to finish its work.
         self.is_last_instance = False  # The next instance must choose a host again.
         self._finish_attempt = 0  # The number of FINISH orders so far.
+        # For the move of an ancestor: the newest message at the FINISH that is pending, and at the
+        # last one that was completed.
+        self._finishing_up_to: int | None = None
+        self._finished_up_to: int | None = None
         self._is_paused = False  # Home sends no messages, so that a host of 0.4.0 becomes idle.
 
         self.window = Window()
@@ -263,6 +268,7 @@ class Stay:
         self.order(wire.RETIRE, self._serial, value=wire.packed_cause(error, self.cell))
         self.has_instance = False
         self._is_paused = False
+        self._finishing_up_to = None
         self._note_finished()
         try:
             await self._wait_for_shutdown()
@@ -528,6 +534,7 @@ class Stay:
 
         A host of 0.4.0 cannot do that, so it gets no more messages until `sample` finds it idle.
         """
+        self._finishing_up_to = None
         if self.host.knows_finish:
             self._finish_attempt += 1
             self.order(wire.FINISH, self._finish_attempt, value=limit_s)
@@ -537,14 +544,46 @@ class Stay:
     def continue_work(self) -> None:
         """Undo `finish`."""
         if self.host.knows_finish:
+            self._finish_attempt += 1  # A FINISHED that is on its way no longer counts.
+            self._finishing_up_to = None
             self.order(wire.CONTINUE)
         else:
             self._is_paused = False
             self.cell.note_capacity()
 
+    def waiting_items(self) -> Iterable[Any]:
+        """Return the messages that the actor has not handled."""
+        window = self.window
+        return (*window.stashed.values(), *window.in_flight.values(), *unread_items(self.cell))
+
+    def finish_for_ancestor(self) -> bool:
+        """Return whether the subtree on the host has finished what its messages have caused.
+
+        If not, have it do so. The instance then continues, as the ancestor may send it more.
+        """
+        if not self.host.knows_finish or not self.has_instance:
+            return not self.owed_replies
+        if self._finished_up_to == self.window.last:
+            return True
+        if self._finishing_up_to is None and self.move is None and not self.window.in_flight:
+            self.finish(math.inf)
+            self._finishing_up_to = self.window.last
+        return False
+
+    def stop_finishing_for_ancestor(self) -> None:
+        """Undo `finish_for_ancestor`."""
+        self._finished_up_to = None
+        if self._finishing_up_to is not None:
+            self.continue_work()
+
     def _on_finished(self, _: None, attempt: int) -> None:
-        if attempt == self._finish_attempt:
+        if attempt != self._finish_attempt:
+            return
+        if self._finishing_up_to is None:
             self._note_finished()
+        else:
+            self._finished_up_to = self._finishing_up_to
+            self.continue_work()
 
     def _note_finished(self) -> None:
         if self.move is not None:
@@ -564,7 +603,7 @@ class Stay:
         if not self.has_instance or not cell.keeps_instance:
             cell.leave_host()
         elif self.move is not None and self.move.is_forced:
-            self.move.order_to_finish(self)
+            self.move.note_leaving(self)
         else:
             Move(self).start()
 

@@ -41,6 +41,7 @@ class HostLink:
         self.conversation = conversation
         self.node = endpoint_url(peer.endpoint)
         self.is_leaving = False
+        self.drain_timeout_s: float | None = None  # A host of 0.5.0 leaves without naming it.
         self.knows_finish = MOVES in peer.capabilities  # Whether the host knows the order FINISH.
         self.avoided: Avoidance[type] = Avoidance(AVOID_S)  # The classes that failed to start here.
         self.listeners: dict[Callable[[], None], None] = {}
@@ -88,6 +89,14 @@ class HostLink:
             return "has not imported the class"
         missing = requires - self._labels
         return f"lacks {', '.join(sorted(missing))}" if missing else None
+
+    def is_only_busy(self, name: str, requires: frozenset[str]) -> bool:
+        """Return whether the host does not respond, and nothing else is known against it."""
+        if not self._can_host or self.is_gone:
+            return False
+        if name not in self._has_class:
+            return True
+        return self.conversation.session.busy and self._has_class[name] and requires <= self._labels
 
     def _on_offer(self, labels: Any, name: str, module: str | None) -> None:
         self._labels = frozenset(labels)
@@ -141,6 +150,8 @@ class HostLink:
             self._on_offer(value, *fields)
         elif kind == wire.LEAVING:
             self.is_leaving = True
+            if isinstance(value, float):
+                self.drain_timeout_s = value
             self._notify()
             for open_stay in self._oldest_first():
                 open_stay.host_leaves()

@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.cluster.events import MemberEvent
@@ -35,6 +36,8 @@ if TYPE_CHECKING:
 
 
 _REDIAL_BEATS = 0.5  # The pause before dialling a candidate again, in heartbeats.
+# How long an actor that can start on no eligible host waits for one that is busy or restarts.
+RETURN_S = 60.0
 _OBJECTIONS_MAX = 8  # The most candidates that one warning lists.
 
 _logger = logging.getLogger("holon_actors.remote")
@@ -120,6 +123,8 @@ class Hosts:
         self._users: set[int] = set()  # The ids of the actors and pools that have called `retain`.
         self._candidates: dict[Address, _Candidate] = {}
         self._waiters: dict[asyncio.Future[None], None] = {}
+        self._proven: dict[str, HostLink] = {}  # The hosts that have run the class, by node.
+        self._expected_until: dict[str, float] = {}  # Those of them that have left, by node.
         self._has_warned = False  # This is reset as soon as there is a host again.
         self.listeners: dict[Callable[[], None], None] = {}
         self.rebalancer = Rebalancer(system, cls)
@@ -141,6 +146,8 @@ class Hosts:
             for candidate in self._candidates.values():
                 candidate.close()
             self._candidates.clear()
+            for host in self._proven.values():
+                host.listeners.pop(self._update_departed, None)
             self._on_unused()
 
     def eligible(self) -> dict[str, HostLink]:
@@ -168,12 +175,22 @@ class Hosts:
                     return self._best(hosts, failed, wanted)
                 self.warn_of_none()
                 on_none()
-            changed = self._system.loop.create_future()
-            self._waiters[changed] = None
-            try:
-                await changed
-            finally:
-                self._waiters.pop(changed, None)
+            await self._next_change()
+
+    async def wait_for_other_than(self, failed: Collection[HostLink], seconds: float) -> None:
+        """Wait up to `seconds` until `has_other_than` holds."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not self.has_other_than(failed):
+                    await self._next_change()
+
+    async def _next_change(self) -> None:
+        changed = self._system.loop.create_future()
+        self._waiters[changed] = None
+        try:
+            await changed
+        finally:
+            self._waiters.pop(changed, None)
 
     def _best(
         self, hosts: dict[str, HostLink], failed: Collection[HostLink], wanted: HostLink | None
@@ -190,8 +207,43 @@ class Hosts:
         """Return whether a host outside of `failed` is eligible, or may be once it has replied."""
         return not self.is_settled or any(host not in failed for host in self.eligible().values())
 
+    def expects_other_than(self, failed: Collection[HostLink]) -> bool:
+        """Return whether a host outside of `failed` is busy, or ran the class and has just left."""
+        self._update_departed()
+        tried = {host.node for host in failed}
+        if {*self._proven, *self._expected_until} - tried - self.eligible().keys():
+            return True
+        for candidate in self._candidates.values():
+            link = candidate.link
+            if (
+                link
+                and link.node not in tried
+                and link.is_only_busy(self._name, self._spec.requires)
+            ):
+                return True
+        members = () if self._spec.nodes else self._system.cluster.members
+        return any(member.state == "suspect" and member.address not in tried for member in members)
+
+    def note_started(self, host: HostLink) -> None:
+        """Record that an actor is ready on a host, which is thus able to run the class."""
+        host.avoided.forget(self._cls)
+        self._proven[host.node] = host
+        host.listeners[self._update_departed] = None
+
+    def _update_departed(self) -> None:
+        now = self._system.clock()
+        for node, host in tuple(self._proven.items()):
+            if host.conversation.over:
+                del self._proven[node]
+                self._expected_until[node] = now + RETURN_S
+        expected = self._expected_until.items()
+        self._expected_until = {node: until for node, until in expected if until > now}
+
     def avoid(self, host: HostLink) -> None:
         """Prefer the other hosts for a while, as an actor has failed to start on this one."""
+        host.listeners.pop(self._update_departed, None)
+        self._proven.pop(host.node, None)
+        self._expected_until.pop(host.node, None)
         now = self._system.clock()
         if host.avoided.has(self._cls, now):
             return  # Actors that fail together count once.

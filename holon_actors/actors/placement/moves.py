@@ -1,8 +1,12 @@
 """Moves a remote child away from its host, without losing work that it has begun.
 
 A move is a restart that is no failure, after which the actor chooses a host again. Before that
-restart, the instance *finishes*: it takes no new message, and completes its deferred replies and
-pipes (see `kernel/lifecycle/finishing.py`). So do the remote siblings that restart with it.
+restart, the instance *finishes*: it takes no new message, and its subtree completes the work that
+it has begun (see `kernel/lifecycle/finishing.py`).
+
+The siblings that restart with it finish too. These *members* of the move take turns, from the last
+to the first, because a later one may need an earlier one. They share the time of the move. So that
+their turns do not add up beyond it, all that are left after a third of it finish together.
 
 A move is *forced* if the host shuts down, and that host then limits the time. A move for the
 balance is optional, so it is called off if the work takes too long.
@@ -14,16 +18,58 @@ from __future__ import annotations
 
 import asyncio
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, TypeAlias
 
+from holon_actors.actors.kernel.inspection.backlog import unread_items
+from holon_actors.actors.kernel.lifecycle.finishing import Finishing
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import declared_s, shutdown_s
+from holon_actors.actors.kernel.mailbox import enveloped
 
 if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.placement.home_side import Stay
     from holon_actors.actors.placement.host_link import HostLink
 
 # The time for each phase of an optional move. It equals the default of `--drain-timeout`.
 PATIENCE_S = 30.0
+_REVIEW_S = 0.1  # The interval at which a move of several members checks their order.
+
+
+class LocalSibling:
+    """A member of `move` that runs in this system. It has the same methods for that as a `Stay`."""
+
+    def __init__(self, cell: Cell, move: Move) -> None:
+        self.cell = cell
+        self._move = move
+        self._generation = cell.generation
+        self._finishing: Finishing | None = None
+
+    @property
+    def has_instance(self) -> bool:
+        """False once the instance that the move began with ends."""
+        return self.cell.keeps_instance and self.cell.generation == self._generation
+
+    def finish(self, limit_s: float) -> None:
+        """Have the instance complete the work that it has begun, and then notify the move."""
+        if self.has_instance:
+            self._finishing = Finishing(self.cell, limit_s, lambda: self._move.note_finished(self))
+
+    def continue_work(self) -> None:
+        """Undo `finish`."""
+        finishing, self._finishing = self._finishing, None
+        if finishing is not None:
+            finishing.close()
+
+    def waiting_items(self) -> Iterable[Any]:
+        """Return the messages that the actor has not started."""
+        yield from unread_items(self.cell)
+        if self._finishing is not None:
+            for gate in self._finishing.work.gates:
+                yield from gate.held
+
+
+Member: TypeAlias = "Stay | LocalSibling"
 
 
 class Move:
@@ -37,8 +83,16 @@ class Move:
         self._system = stay.cell.system
         self._began_at = self._system.clock()
         self._patience: asyncio.TimerHandle | None = None
+        self._next_review: asyncio.TimerHandle | None = None
         self._stays = stay.cell.stays_that_restart_with_it()
-        self._unfinished = set(self._stays)
+        self._locals = [LocalSibling(cell, self) for cell in stay.cell.local_siblings()]
+        members: list[Member] = [*self._stays, *self._locals]
+        # Each member is in one of these three. The last in the queue has the next turn.
+        self._queued = sorted(members, key=lambda member: member.cell.age_rank)
+        self._finishing: dict[Member, None] = {}
+        self._finished: dict[Member, None] = {}
+        self._allowed_s = stay.host.drain_timeout_s or PATIENCE_S
+        self._hurried_at: float | None = None  # When the members began to finish together.
         self.is_forced = target is None
         self.over = asyncio.Event()  # This is set when the restart begins, or is called off.
 
@@ -48,18 +102,55 @@ class Move:
             earlier = stay.move
             stay.move = self
             if earlier is not None:
+                earlier._release_locals()
+                if stay is not self._queued[-1]:
+                    stay.continue_work()
                 self._system.loop.call_soon(earlier.close)
-            self.order_to_finish(stay)
+        if len(self._queued) > 1:
+            self._next_review = self._system.loop.call_later(_REVIEW_S, self._review)
         if not self.is_forced:
             self._patience = self._system.loop.call_later(PATIENCE_S, self._give_up)
+        self._advance()
 
-    def order_to_finish(self, stay: Stay) -> None:
-        """Have one of the instances finish, within the time that applies to it now."""
-        if self.is_forced and not stay.host.knows_finish:
-            self.note_finished(stay)
+    def note_leaving(self, stay: Stay) -> None:
+        """Note that the host of a member shuts down, which changes that member's time limit."""
+        if stay in self._finishing:
+            self._order_to_finish(stay)
+
+    def note_finished(self, member: Member) -> None:
+        """Note that the instance of a member has finished its work, or has ended."""
+        if member in self._queued:
+            self._queued.remove(member)
+        self._finishing.pop(member, None)
+        self._finished[member] = None
+        self._system.loop.call_soon(self._advance)
+
+    # --- turns ---
+
+    def _advance(self) -> None:
+        """Give the next member its turn, or restart after the last."""
+        if self.over.is_set():
+            return
+        if not self._cell.keeps_instance or self._is_taken_over():
+            self.close()
+        elif self._finishing:
+            return
+        elif self._queued:
+            self._order_to_finish(self._queued.pop())
         else:
-            self._unfinished.add(stay)
-            stay.finish(self._limit_s(stay))
+            self._restart()
+
+    def _is_taken_over(self) -> bool:
+        return any(stay.move is not self for stay in self._stays)
+
+    def _order_to_finish(self, member: Member) -> None:
+        self._finishing[member] = None
+        if isinstance(member, LocalSibling):
+            member.finish(min(shutdown_s(member.cell), self._allowed_s / 3))
+        elif self.is_forced and not member.host.knows_finish:
+            self.note_finished(member)
+        else:
+            member.finish(self._limit_s(member))
 
     def _limit_s(self, stay: Stay) -> float:
         """Return the time after which the work of an instance is cancelled."""
@@ -69,17 +160,42 @@ class Move:
             return math.inf  # The host applies its drain timeout.
         return shutdown_s(stay.cell)
 
-    def note_finished(self, stay: Stay) -> None:
-        """Note that the instance of a stay has finished its work, or has ended."""
-        self._unfinished.discard(stay)
-        if not self._unfinished:
-            self._system.loop.call_soon(self._restart)
+    def _review(self) -> None:
+        """Depart from the reverse order where that would cost too much time, or block a member."""
+        self._next_review = self._system.loop.call_later(_REVIEW_S, self._review)
+        for sibling in self._locals:
+            if not sibling.has_instance:
+                sibling.continue_work()
+                self.note_finished(sibling)
+        if self._is_taken_over():
+            return
+        now = self._system.clock()
+        if self._hurried_at is None and now - self._began_at >= self._allowed_s / 3:
+            self._hurried_at = now
+            while self._queued:
+                self._order_to_finish(self._queued.pop())
+        for member in tuple(self._finished):
+            if member.has_instance and member.cell.keeps_instance and self._is_needed(member, now):
+                del self._finished[member]
+                self._queued.append(member)
+                self._queued.sort(key=lambda queued: queued.cell.age_rank)
+                member.continue_work()
+
+    def _is_needed(self, member: Member, now: float) -> bool:
+        """Return whether a member that has finished must continue, and take another turn later."""
+        unfinished = [other.cell for other in self._finishing]
+        # A member that is quick to finish can afford to go on serving the later ones.
+        is_quick = self._hurried_at is not None and now - self._hurried_at < self._allowed_s / 10
+        if is_quick and any(cell.age_rank > member.cell.age_rank for cell in unfinished):
+            return True
+        envelopes = map(enveloped, member.waiting_items())
+        return any(reply is not None and sender in unfinished for _, sender, reply, *_ in envelopes)
+
+    # --- the end ---
 
     def _restart(self) -> None:
-        if self.over.is_set() or self._unfinished:
-            return
         is_wanted = self._target is None or not self._target.is_gone
-        if is_wanted and self._stay.move is self and self._has_same_instance():
+        if is_wanted and self._has_same_instance():
             for stay in self._stays:
                 if stay.host.is_leaving:
                     stay.cell.allow_for_drain(math.inf)
@@ -98,22 +214,32 @@ class Move:
         is_in_long_handler = busy_since is not None and busy_since < self._began_at + PATIENCE_S / 2
         if is_in_long_handler and len(self._stays) == 1:
             # The move delays no message, because those wait for the handler anyway.
+            self._release_locals()
             self._patience = self._system.loop.call_later(PATIENCE_S, self._give_up)
         else:
             self.close()
 
+    def _release_locals(self) -> None:
+        """Let the local members continue. They get their turn after all others."""
+        for sibling in self._locals:
+            sibling.continue_work()
+            self._finishing.pop(sibling, None)
+            self._finished.pop(sibling, None)
+        self._queued[:0] = [sibling for sibling in self._locals if sibling not in self._queued]
+
     def close(self) -> None:
         """End the move. The instances that do not restart continue, or get a move of their own."""
         self.over.set()
-        if self._patience is not None:
-            self._patience.cancel()
+        for timer in (self._patience, self._next_review):
+            if timer is not None:
+                timer.cancel()
+        self._release_locals()
         own_stays = [stay for stay in self._stays if stay.move is self]
         for stay in own_stays:
             stay.move = None
         for stay in own_stays:
             if stay.move is not None or not stay.cell.keeps_instance:
                 continue
+            stay.continue_work()
             if stay.host.is_leaving:
                 stay.host_leaves()
-            else:
-                stay.continue_work()

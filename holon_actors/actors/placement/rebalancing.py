@@ -10,11 +10,12 @@ A *cell* is the kernel's record of one actor, and a *stay* is an actor's time on
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import TYPE_CHECKING
 
-from holon_actors.actors.kernel.lifecycle.ordering import wait_until_ready
+from holon_actors.actors.kernel.lifecycle.ordering import is_ready, wait_until_ready
 from holon_actors.actors.placement.decisions import Avoidance, Probation
-from holon_actors.actors.placement.moves import Move
+from holon_actors.actors.placement.moves import PATIENCE_S, Move
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 
 _RETRY_S = 1.0  # The pause while the hosts are uneven, but no move is possible.
 _POSTPONE_S = 60.0  # How long an actor is left alone after its first move that did not succeed.
+
+_logger = logging.getLogger("holon_actors.remote")
 
 
 class Rebalancer:
@@ -37,6 +40,7 @@ class Rebalancer:
         self._eligible: list[HostLink] = []
         self._probation: Probation[HostLink] = Probation()
         self._postponed: Avoidance[RemoteCell] = Avoidance(_POSTPONE_S)
+        self._slow_starts: list[Stay] = []  # Their hosts get no further actor until they are ready.
         self._task: asyncio.Task[None] | None = None
 
     def add(self, cell: RemoteCell) -> None:
@@ -89,10 +93,16 @@ class Rebalancer:
     def _choose_target(self) -> HostLink | None:
         """Return the emptiest host that may get an actor now."""
         now = self._system.clock()
+        self._slow_starts = [
+            stay for stay in self._slow_starts if stay.cell.stay is stay and not is_ready(stay.cell)
+        ]
+        slow_hosts = {stay.host for stay in self._slow_starts}
         targets = [
             host
             for host in self._eligible
-            if self._probation.has_passed(host, now) and not host.avoided.has(self._cls, now)
+            if host not in slow_hosts
+            and self._probation.has_passed(host, now)
+            and not host.avoided.has(self._cls, now)
         ]
         return min(targets, key=self._count, default=None)
 
@@ -115,14 +125,29 @@ class Rebalancer:
         return None
 
     async def _move(self, stay: Stay, target: HostLink) -> None:
-        """Move an actor, and wait until it runs again."""
+        """Move an actor, and wait until it runs again or has had `PATIENCE_S` for its start."""
         cell = stay.cell
         self._probation.note_used(target)
         move = Move(stay, target)
         move.start()
         await move.over.wait()
-        await wait_until_ready(cell)
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                await wait_until_ready(cell)
+        except TimeoutError:
+            self._note_slow_start(cell)
         if cell.node == target.node:
             self._postponed.forget(cell)
         elif cell in self._cells and not target.is_gone:
             self._postponed.note_failure(cell, self._system.clock())
+
+    def _note_slow_start(self, cell: RemoteCell) -> None:
+        if cell.stay is not None:
+            self._slow_starts.append(cell.stay)
+            _logger.warning(
+                "%s: %s has not started on %s after %g s; rebalancing skips that host until it has",
+                self._system.name,
+                cell.path,
+                cell.stay.host.node,
+                PATIENCE_S,
+            )

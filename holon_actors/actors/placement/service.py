@@ -65,6 +65,9 @@ class RemotePoolCell(NodePoolCell):
         pin = Pin(host, self, self._packed_arguments)
         return self.system._placement.cell_kind(self._spec, pin)
 
+    def _outlasts_failed_start(self, child: Cell) -> bool:
+        return isinstance(child, RemoteCell) and child.waits_for_host()
+
     def _release_dispatcher(self) -> None:
         del self._hosts.listeners[self.note_hosts]
         self._hosts.release(self)
@@ -172,7 +175,7 @@ class Placement:
         self.is_leaving = True
         guests: list[Guest] = []
         for exchange in tuple(self.exchanges):
-            guests += exchange.guests.leave()
+            guests += exchange.guests.leave(timeout_s)
         try:
             async with asyncio.timeout(timeout_s):
                 for guest in guests:

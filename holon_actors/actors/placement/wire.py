@@ -63,7 +63,7 @@ CONTINUE: Final = 16  # Undo FINISH, as the move is called off.
 # Reports, from the host to home.
 FIRST_REPORT: Final = 32  # Every lower kind is an order.
 OFFER: Final = 32  # (class name, its module or None if the host lacks it) -> the host's labels
-LEAVING: Final = 33  # The host is shutting down.
+LEAVING: Final = 33  # -> its timeout in seconds, or None. The host is shutting down.
 ACCEPTED: Final = 34  # The host has created the guest.
 REFUSED: Final = 35  # -> error, or None if the host is no longer eligible
 DONE: Final = 36  # (serial, whether the children of a `Supervisor` are still starting)

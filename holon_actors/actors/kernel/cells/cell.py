@@ -589,11 +589,22 @@ class Cell(CellBase):
     def _has_handler_pipes(self) -> bool:
         """Like `_has_pipes`, but ignore the pipes of the constructor and the first hook."""
         pipes = self._uncommon().pipes
-        return any(is_of_handler and not pipe.done() for pipe, is_of_handler in pipes.items())
+        return any(not (cause.is_from_start or pipe.done()) for pipe, cause in pipes.items())
 
     def _owed_replies(self) -> int:
         """Return the number of deferred replies whose callers still wait."""
         return len(self._uncommon().deferred)
+
+    def _finish_elsewhere(self) -> bool:
+        """Have a remote child finish the work on its host. Return whether it has done so."""
+        return True
+
+    def _stop_finishing_elsewhere(self) -> None:
+        """Undo `_finish_elsewhere`."""
+
+    def _has_taken_from_home(self) -> bool:
+        """Return whether this is a guest whose current message came from its home."""
+        return False
 
     def _shutdown_of_class(self) -> float | None:
         """Return the `shutdown` option of the actor's class."""

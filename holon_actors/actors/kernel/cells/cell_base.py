@@ -368,6 +368,21 @@ class CellBase(ActorRef[Any]):
         )
 
     @property
+    def _is_active(self) -> bool:
+        """True unless the instance has ended, or is about to end for a stop or a restart."""
+        return self._reason is None and self._lifecycle.phase is Phase.ACTIVE
+
+    @property
+    def keeps_instance(self) -> bool:
+        """True unless a restart or a stop is due."""
+        return self._is_active and self._order.restart is None
+
+    @property
+    def age_rank(self) -> tuple[float, int]:
+        """A key that sorts siblings in start order: the place in a `Supervisor`, then the uid."""
+        return self._order.position, self._uid
+
+    @property
     def is_busy(self) -> bool:
         """True while a handler or hook waits, or runs in a thread."""
         return bool(self._flags & BUSY)

@@ -27,7 +27,7 @@ from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.cell_base import CellBase, spill
 from holon_actors.actors.kernel.cells.flags import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel.cells.proxy_cell import ProxyCell
-from holon_actors.actors.kernel.cells.rare_fields import Drain, Phase
+from holon_actors.actors.kernel.cells.rare_fields import Drain
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.inspection.holding import is_held
 from holon_actors.actors.kernel.lifecycle import hooks, transitions
@@ -199,16 +199,6 @@ class ForwardingCell(ProxyCell):
     def _reject_vain_requests(self) -> None:
         self._cancel_start()
 
-    @property
-    def _is_active(self) -> bool:
-        """True unless the instance has ended, or is about to end for a stop or a restart."""
-        return self._reason is None and self._lifecycle.phase is Phase.ACTIVE
-
-    @property
-    def keeps_instance(self) -> bool:
-        """True unless a restart or a stop is due."""
-        return self._is_active and self._order.restart is None
-
     def restart_group(self) -> Sequence[Cell]:
         """Return this actor and the siblings that restart with it, in start order."""
         parent = self._parent
@@ -236,11 +226,6 @@ class ForwardingCell(ProxyCell):
     def regain_instance(self, proxy: Actor | None) -> None:
         """Undo `lose_instance`, as the proxy is going to start another real instance."""
         self._actor = proxy
-
-    @property
-    def age_rank(self) -> tuple[float, int]:
-        """A key that sorts siblings in start order: the place in a `Supervisor`, then the uid."""
-        return self._order.position, self._uid
 
     def fail_at(self, error: BaseException, message: Envelope | None) -> None:
         """Report a failure of the real instance, with the message that caused it, if any."""

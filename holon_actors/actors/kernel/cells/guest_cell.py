@@ -33,7 +33,7 @@ from holon_actors.actors.kernel.cells.rare_fields import Phase
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.finishing import Finishing
+from holon_actors.actors.kernel.lifecycle.finishing import GuestFinishing
 from holon_actors.actors.kernel.lifecycle.overdue import start_limit
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_shutdown, set_timer
 from holon_actors.actors.kernel.mailbox import (
@@ -132,6 +132,12 @@ class Inbox(deque[Any], QueueBase):
         self.began = now
         return item
 
+    def extract(self, is_wanted: Callable[[Any], bool], /) -> list[Any]:
+        # `popleft` would note each message as handled.
+        items = [_popleft(self) for _ in range(len(self))]
+        self.extendleft(item for item in reversed(items) if not is_wanted(item))
+        return list(filter(is_wanted, items))
+
     def finish(self) -> None:
         """Note that the handler of the current message has ended."""
         if self.current:
@@ -179,7 +185,7 @@ class GuestCell(Cell):
 
     def __init__(self, home: Home, *args: Any) -> None:
         self.home = home
-        self.finishing: Finishing | None = None  # This is set while the guest prepares to move.
+        self.finishing: GuestFinishing | None = None  # Set while the guest prepares to move.
         super().__init__(*args)
         self.inbox = self._queue = Inbox(self._dispatcher.clock, self._announce_news)
         self.inbox.capacity = home.stash_capacity  # This limits only the stash, not `append`.
@@ -373,10 +379,8 @@ class GuestCell(Cell):
 
     def start_finishing(self, limit_s: float, on_finished: Callable[[], None]) -> None:
         """Start no new work, and pause once the work that was begun is done: see `Finishing`."""
-        earlier = self.finishing
-        self.finishing = Finishing(self, limit_s, on_finished)
-        if earlier is not None:
-            earlier.close()
+        self.stop_finishing()
+        self.finishing = GuestFinishing(self, limit_s, on_finished)
 
     def stop_finishing(self) -> None:
         """Undo `start_finishing`."""
@@ -386,10 +390,10 @@ class GuestCell(Cell):
 
     def take_unread_of_home(self) -> list[Any]:
         """Remove and return the unread messages and signals that came from home."""
-        inbox = self.inbox
-        items = [_popleft(inbox) for _ in range(len(inbox))]
-        inbox.extendleft(item for item in reversed(items) if not self._is_of_home(item))
-        return list(filter(self._is_of_home, items))
+        return self.inbox.extract(self._is_of_home)
+
+    def _has_taken_from_home(self) -> bool:
+        return bool(self.inbox.current)
 
     def _is_of_home(self, item: Any) -> bool:
         if not is_marker(item):

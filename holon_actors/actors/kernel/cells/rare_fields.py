@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Cancellable, ReceiveTimer
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.events import Subscription
+    from holon_actors.actors.kernel.lifecycle.causes import Cause
+    from holon_actors.actors.kernel.lifecycle.gate import Gate
     from holon_actors.actors.kernel.lifecycle.ordering import OrderedRestart
     from holon_actors.actors.kernel.reply import DeferredReply
     from holon_actors.actors.kernel.supervision import Strategy
@@ -131,8 +133,10 @@ class Rare:
     marks: list[tuple[int, float]] = field(default_factory=list)
     # Timers and pipes are cancelled when the instance ends.
     timers: dict[Cancellable, None] = field(default_factory=dict)
-    # A pipe is marked True if a handler has started it, and False if the actor's start has.
-    pipes: dict[asyncio.Task[Any], bool] = field(default_factory=dict)
+    pipes: dict[asyncio.Task[Any], Cause] = field(default_factory=dict)
+    # The uid of the first child that the instance has spawned after its own start.
+    first_late_child: float = math.inf
+    gate: Gate | None = None  # This is set while the actor or an ancestor prepares to move.
     receive_timeout: ReceiveTimer | None = None
     # The event subscriptions that end with the actor. Those marked True end at a restart too.
     subscriptions: dict[Subscription, bool] | None = None

@@ -1,18 +1,15 @@
-"""Lets a guest finish the work that it has begun, before it moves to another host.
+"""Lets an actor and its descendants finish the work that they have begun, before a move.
 
-A *guest* is an actor that runs here, but that another node, its *home*, has spawned. Its *open
-work* is the deferred replies and the pipes of itself and its descendants. The descendants also get
-to handle the messages that they have at the first check, because their mailboxes end with them.
+`SubtreeWork` knows what is left of that work. This module checks it periodically and between two
+messages, pauses the actor at the end, and releases held messages if the work seems to need them.
 
-The guest must go on handling messages meanwhile, such as the results of its pipes. So only those
-that would start new work are *held back*: the messages from home, and those of timers while no
-reply is owed.
+A *guest* is an actor that runs here, but that another node, its *home*, has spawned. The messages
+from home would start new work, so they are *held back* for the next instance. So are those of the
+guest's timers while it owes no reply.
 
-A deferred reply may depend on a message from home, and nothing marks such a message. So if replies
-are owed, and nothing has run or replied for `STALL_S`, the guest gets home's messages again, in
-their order.
-
-The open work is checked periodically and between two messages, which costs other actors nothing.
+A deferred reply may depend on a held message, and nothing marks such a message. So if the work only
+waits, the actor first gets the tells, which may be answers. It gets the asks only if that does not
+help, because each of them may add another deferred reply.
 """
 
 from __future__ import annotations
@@ -23,41 +20,37 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.cells.flags import WAITING
-from holon_actors.actors.kernel.inspection.backlog import unread_items, walk
+from holon_actors.actors.kernel.inspection.backlog import walk
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import (
-    cancel_task,
-    declared_s,
-    note_cancelled_work,
-)
-from holon_actors.actors.kernel.mailbox import is_own_message, opened
-from holon_actors.actors.kernel.signals import PipeFailed
+from holon_actors.actors.kernel.lifecycle.gate import split_tells
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import cancel_task, note_cancelled_work
+from holon_actors.actors.kernel.lifecycle.subtree_work import OpenWork, SubtreeWork
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.cells.guest_cell import GuestCell
 
-STALL_S = 1.0
 _CHECK_S = 0.02
+# The times without progress after which held messages are released.
+_TELLS_AFTER_S = 0.5
+_ASKS_AFTER_S = 1.0
+_ALL_AFTER_S = 3.0  # This is less than the default timeout of an ask.
+_HELD_MAX = 10_000  # The most messages that a guest fetches from home in search of an answer.
 
 
 class Finishing:
-    """Pauses a guest as soon as it has no open work, and then calls `on_finished`.
+    """Pauses an actor as soon as it has no open work, and then calls `on_finished`.
 
-    After `limit_s` it does so in any case, and cancels the current handler.
+    After `limit_s` it does so in any case.
     """
 
-    def __init__(self, cell: GuestCell, limit_s: float, on_finished: Callable[[], None]) -> None:
-        self.held: list[Any] = []  # The items that are held back, oldest first.
+    def __init__(self, cell: Cell, limit_s: float, on_finished: Callable[[], None]) -> None:
+        self.work = SubtreeWork(cell)
         self._cell = cell
         self._on_finished = on_finished
         self._is_over = False
-        self._began_at = cell.system.clock()
-        self._owed = 0  # The number of deferred replies at the last check.
-        self._progressed_at = self._began_at
-        self._has_stalled = False
-        # For each descendant, how many messages it had received in all at the first check.
-        self._received: dict[Cell, int] | None = None
+        self._processed = 0  # The messages that the subtree had taken at the last check.
+        self._processed_at = cell.system.clock()
         self._next_check: asyncio.TimerHandle | None = None
         self._expiry: asyncio.TimerHandle | None = None
         if limit_s != math.inf:
@@ -65,75 +58,61 @@ class Finishing:
         self.check_soon()
 
     def check_soon(self) -> None:
-        """Check the open work before the guest takes its next message."""
+        """Check the open work before the actor takes its next message."""
         if not self._is_over:
             transitions.due(self._cell, self._check)
 
     def close(self) -> None:
-        """Give the guest the held items, and let it continue unless it is ending."""
+        """Give the actor the held items, and let it continue unless its instance ends."""
         cell = self._cell
         self._stop_checking()
-        if not cell.is_ending and not cell.is_retired:
+        is_ending = not cell.keeps_instance
+        if not is_ending:
             cell._flags &= ~WAITING
-        self._release()
+        self.work.close(is_ending=is_ending)
+        cell._reschedule()
 
     def _check(self) -> None:
         if self._is_over:
             return
-        cell = self._cell
-        now = cell.system.clock()
-        self.held[:0] = cell.take_unread_of_home()
-        awaited = [actor for actor in walk(cell) if self._has_time_left(actor, now)]
-        owed = sum(actor._owed_replies() for actor in awaited)
-        is_working = self._has_backlog(awaited) or any(map(_awaits_pipe, awaited))
-        if not owed and not is_working:
+        open_work = self._open_work()
+        if open_work is None:
             self._finish()
             return
-
-        if is_working or owed < self._owed:
-            self._progressed_at = now
-        elif now - self._progressed_at >= STALL_S:
-            self._has_stalled = True
-        self._owed = owed
-        if self._has_stalled and not is_working:
-            self._release()
+        self._release_needed(open_work, self._cell.system.clock())
         if self._next_check is not None:
             self._next_check.cancel()
-        self._next_check = cell.system.loop.call_later(_CHECK_S, self.check_soon)
+        self._next_check = self._cell.system.loop.call_later(_CHECK_S, self.check_soon)
 
-    def _has_backlog(self, actors: list[Cell]) -> bool:
-        """Return whether a descendant has not handled all that it had at the first check."""
-        loaded = [actor for actor in actors if actor is not self._cell and actor.load]
-        if self._received is None:
-            self._received = {actor: actor.processed + actor.depth for actor in loaded}
-        for actor in loaded:
-            in_progress = actor.load - actor.depth
-            if actor.processed - in_progress < self._received.get(actor, 0):
-                return True
-        return False
+    def _open_work(self) -> OpenWork | None:
+        return self.work.advance()
 
-    def _has_time_left(self, actor: Cell, now: float) -> bool:
-        """Return False for a descendant that has used up a `shutdown` of its own."""
-        if actor is self._cell:
-            return True
-        limit_s = declared_s(actor)
-        return limit_s is None or now - self._began_at < limit_s
-
-    def _release(self) -> None:
-        self._cell.inbox.extend(self.held)
-        self.held.clear()
-        self._cell._reschedule()
+    def _release_needed(self, open_work: OpenWork, now: float) -> None:
+        """Release the held messages on which the open work may depend."""
+        gates = self.work.gates
+        processed = sum(gate.cell.processed for gate in gates)
+        if processed != self._processed:
+            self._processed = processed
+            self._processed_at = now
+        is_stalled = not open_work.is_running and now - self._processed_at >= _TELLS_AFTER_S
+        for gate in gates:
+            if not gate.held or gate.cell.load:
+                continue
+            if now - self._processed_at >= _ALL_AFTER_S:
+                gate.release()
+            elif gate in open_work.waiting_gates or is_stalled:
+                gate.release_tells()
 
     def _expire(self, limit_s: float) -> None:
-        cell = self._cell
-        is_handling = cell.current_item is not None and cell.task is not None
-        if is_handling or has_open_work(cell):
-            problem = f"has not finished within {limit_s:g} s: its work is cancelled"
-            cell.system._log.stop_overdue(cell, f"{problem}; `shutdown=` sets this time")
-            note_cancelled_work(cell)
+        if self.work.has_open_work():
+            self._cancel_work(limit_s)
         self._finish()
-        if is_handling:
-            cancel_task(cell)
+
+    def _cancel_work(self, limit_s: float) -> None:
+        cell = self._cell
+        problem = f"has not finished within {limit_s:g} s: its work is cancelled"
+        cell.system._log.stop_overdue(cell, f"{problem}; `shutdown=` sets this time")
+        note_cancelled_work(cell)
 
     def _finish(self) -> None:
         self._stop_checking()
@@ -147,18 +126,101 @@ class Finishing:
                 timer.cancel()
 
 
-def has_open_work(root: Cell) -> bool:
-    """Return whether an actor or a descendant owes a deferred reply, or waits for a pipe."""
-    return any(cell._owed_replies() or _awaits_pipe(cell) for cell in walk(root))
+class GuestFinishing(Finishing):
+    """Also holds back the messages from home, and cancels the current handler at the limit."""
+
+    _cell: GuestCell
+
+    def __init__(self, cell: GuestCell, limit_s: float, on_finished: Callable[[], None]) -> None:
+        self.held: list[Any] = []  # The items of home and of timers, in the order of each sender.
+        self._set_aside: set[int] = set()  # The held messages that no longer fill home's window.
+        self._waiting: dict[int, object] = {}  # `OpenWork.waiting` at the last check.
+        self._progressed_at = cell.system.clock()
+        self._needs_tells = False
+        self._needs_asks = False
+        self._got_only_tells = False  # Whether the latest release has left the asks out.
+        self._asks_after_s = _ASKS_AFTER_S
+        super().__init__(cell, limit_s, on_finished)
+
+    def close(self) -> None:
+        self._release(self.held, keep=[])
+        super().close()
+
+    def _open_work(self) -> OpenWork | None:
+        self.held[:0] = self._cell.take_unread_of_home()
+        if any(gate.cell.node is not None for gate in self.work.gates):
+            # A descendant on another node reaches the guest through home.
+            self._fetch_more()
+            is_descendant = self.work.is_descendant
+            of_descendants = [item for item in self.held if is_descendant(item[1])]
+            of_others = [item for item in self.held if not is_descendant(item[1])]
+            self._release(of_descendants, keep=of_others)
+        return super()._open_work()
+
+    def _release_needed(self, open_work: OpenWork, now: float) -> None:
+        super()._release_needed(open_work, now)
+        self._note_progress(open_work, now)
+        if not self._needs_tells or not self._is_waiting(open_work):
+            return
+        self._fetch_more()
+        tells, others = split_tells(self.held)
+        # While asks are needed, the two kinds of release alternate, to see if tells alone help.
+        are_asks_due = self._needs_asks and not open_work.is_running
+        has_answers = any(sender is not None for _, sender, *_ in tells)
+        if has_answers and not (are_asks_due and self._got_only_tells):
+            self._got_only_tells = True
+            self._release(tells, keep=others)
+        elif are_asks_due and self.held:
+            self._got_only_tells = False
+            self._release(self.held, keep=[])
+
+    def _is_waiting(self, open_work: OpenWork) -> bool:
+        """Return whether only a message can advance the guest, or else the whole subtree."""
+        is_guest_waiting = any(gate.cell is self._cell for gate in open_work.waiting_gates)
+        return is_guest_waiting or not open_work.is_running
+
+    def _note_progress(self, open_work: OpenWork, now: float) -> None:
+        """Work out which of home's messages the open work needs."""
+        has_replied = not self._waiting.keys() <= open_work.waiting.keys()
+        self._waiting = open_work.waiting
+        if has_replied or not (self._needs_tells or self._is_waiting(open_work)):
+            self._progressed_at = now
+        if has_replied and self._got_only_tells:
+            self._needs_asks = False
+            self._asks_after_s = _ALL_AFTER_S
+        stalled_s = now - self._progressed_at
+        if stalled_s >= _TELLS_AFTER_S:
+            self._needs_tells = True
+        if stalled_s >= self._asks_after_s:
+            self._needs_asks = True
+
+    def _fetch_more(self) -> None:
+        """Report the held messages as stashed, so that home sends those behind them."""
+        if len(self.held) >= _HELD_MAX:
+            return
+        inbox = self._cell.inbox
+        numbers = {inbox.numbers[id(item)] for item in self.held if id(item) in inbox.numbers}
+        inbox.stashed.extend(sorted(numbers - self._set_aside))
+        self._set_aside = numbers
+        self._cell.home.progressed()
+
+    def _release(self, items: list[Any], *, keep: list[Any]) -> None:
+        self.held = keep
+        self._cell.inbox.extend(items)
+        self._cell._reschedule()
+
+    def _expire(self, limit_s: float) -> None:
+        cell = self._cell
+        is_handling = cell.current_item is not None and cell.task is not None
+        if is_handling or self.work.has_open_work():
+            self._cancel_work(limit_s)
+        self._finish()
+        if is_handling:
+            cancel_task(cell)
 
 
-def _awaits_pipe(cell: Cell) -> bool:
-    """Return whether a pipe of a handler runs, or the outcome of a pipe is unread."""
-    return cell._has_handler_pipes() or any(map(_is_outcome_of_pipe, unread_items(cell)))
-
-
-def _is_outcome_of_pipe(item: Any) -> bool:
-    if is_own_message(item):
-        *_, source = item
-        return not source.is_timer
-    return isinstance(opened(item)[0], PipeFailed)
+def has_open_work(guest: GuestCell) -> bool:
+    """Return whether ending the instance of a guest now would lose work."""
+    if guest.finishing is not None:
+        return guest.finishing.work.has_open_work()
+    return any(cell._owed_replies() or cell._has_handler_pipes() for cell in walk(guest))

@@ -20,7 +20,7 @@ from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
 from holon_actors.actors.kernel.cells.state import ENDED
-from holon_actors.actors.kernel.lifecycle import hooks, transitions
+from holon_actors.actors.kernel.lifecycle import causes, hooks, transitions
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy
 
@@ -94,6 +94,8 @@ def spawn(
     key = cell._uid if name is None else name
     children[key] = cell
     system._live += 1
+    if system._placed is not None:
+        causes.note_child(parent, cell)
     if options.own_strategy is not None:
         transitions.set_own_strategy(cell, options.own_strategy)
 

@@ -12,8 +12,9 @@ letter* is the event that reports a message which no actor will handle.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.asks.thread_asks import reject_anywhere
@@ -119,7 +120,15 @@ def reject_late(cell: Cell, queue: Queue) -> None:
     """Reject what is in a queue that was taken from an ended actor. A `tell` on another thread saw
     the actor alive, and appended its message after the end.
     """
-    _reject_queue(cell, queue, cell._ended_error())
+    if cell._state is State.STOPPED:
+        _reject_queue(cell, queue, cell._ended_error())
+    else:  # A move has only added or removed a `Gate`, so the actor has the message.
+        cell._schedule()
+
+
+def reject_item(cell: Cell, item: Any) -> None:
+    """Fail an ask, or make a tell a dead letter, as its actor ends without handling it."""
+    _reject(cell, opened(item), cell._ended_error())
 
 
 def _reject(cell: Cell, envelope: Envelope, ended: ActorStopped) -> None:
@@ -150,6 +159,7 @@ def leave_instance(cell: Cell) -> None:
     rare = cell._uncommon()
     _cancel_work(cell, rare)
     _cancel_subscriptions(rare, only_owned=True)
+    rare.first_late_child = math.inf
     for watched in tuple(rare.watching):
         if cell._is_above(watched):
             watched._remove_watcher(cell)

@@ -1,0 +1,249 @@
+"""Watches the mailbox of one actor while its subtree prepares to move.
+
+A `Gate` takes the place of the actor's queue, and passes all calls on to that queue. It remembers
+the cause of each message, and may hold back those that would start new work. `subtree_work.py`
+decides about both, and explains *rounds* and *background* messages.
+
+A *cell* is the kernel's record of one actor. `mailbox.py` describes the *items* of a queue.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
+
+from holon_actors.actors.kernel.cells.cell_base import spill
+from holon_actors.actors.kernel.cells.flags import ELSEWHERE
+from holon_actors.actors.kernel.lifecycle.causes import Cause, current_cause
+from holon_actors.actors.kernel.lifecycle.termination import reject_item
+from holon_actors.actors.kernel.mailbox import (
+    QueueBase,
+    capacity_of,
+    enveloped,
+    extract,
+    in_any_order,
+    is_marker,
+    is_pooled,
+    is_timer_message,
+    put_marker,
+    put_own,
+)
+from holon_actors.actors.kernel.signals import Drained
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.lifecycle.subtree_work import SubtreeWork
+
+BACKGROUND = Cause(0, round=math.inf)
+
+
+class _Arrival(NamedTuple):
+    item: Any
+    cause: Cause
+
+
+class Gate(QueueBase):
+    """The queue of `cell`, until `remove`. The actor's current code belongs to `first_round`."""
+
+    def __init__(self, cell: Cell, work: SubtreeWork, first_round: float) -> None:
+        self.cell = cell
+        self.held: list[Any] = []  # The background items that are held back, oldest first.
+        self.first_cause = Cause(id(cell), first_round)
+        self.cause = self.first_cause  # The cause of the current or latest handler.
+        self.created_at = cell.system.clock()
+        self.awaited_since: float | None = None  # When the move first waited for this actor.
+        self._work = work
+        self._arrivals: dict[int, _Arrival] = {}  # By the id of the item.
+        self._asks: dict[int, _Arrival] = {}  # The asks that were taken, by the id of the future.
+        self._is_removed = False
+        self._lock = threading.RLock()  # Any thread may send a message.
+        with cell._dispatcher.lock:
+            self._queue = spill(cell)
+            self.capacity = capacity_of(self._queue)
+            self.waits = cell.has_backpressure
+            self.reorders = isinstance(self._queue, QueueBase) and self._queue.reorders
+            cell._queue = self
+        cell._uncommon().gate = self
+
+    def remove(self) -> None:
+        """Give the actor the held items and its own queue."""
+        self._is_removed = True
+        self.release()
+        cell = self.cell
+        # Two moves may overlap, and then the gate of one wraps that of the other.
+        while isinstance(cell._queue, Gate) and cell._queue._is_removed:
+            cell._queue = cell._queue._queue
+        cell._uncommon().gate = cell._queue if isinstance(cell._queue, Gate) else None
+
+    # --- causes ---
+
+    def cause_of(self, item: Any) -> Cause:
+        """Return the cause of an unread or stashed item."""
+        arrival = self._arrivals.get(id(item))
+        return self._work.cause_of_earlier(self, item) if arrival is None else arrival.cause
+
+    def asks_after(self, last_round: int) -> set[int]:
+        """Return the ids of the futures of the handled asks that belong to later rounds."""
+        return {key for key, ask in self._asks.copy().items() if ask.cause.round > last_round}
+
+    def forget_handled(self) -> None:
+        """Free the items that are handled, and answered if they are asks."""
+        cell = self.cell
+        with self._lock:
+            items = (*in_any_order(self._queue), cell._current, *cell._uncommon().stash, *self.held)
+            for key in self._arrivals.keys() - map(id, items):
+                del self._arrivals[key]
+        for key, ask in self._asks.copy().items():
+            reply = ask.item[2]
+            if reply.done():
+                del self._asks[key]
+
+    def note_child(self, child: Cell) -> None:
+        """Watch an actor that this one has just spawned."""
+        if isinstance(self._queue, Gate):
+            self._queue.note_child(child)
+        if not self._is_removed:
+            self._work.add_spawned(child)
+
+    @property
+    def next_round(self) -> int:
+        """The round that waits for the work which a background message starts now."""
+        return self._work.round + 1
+
+    # --- holding back ---
+
+    def hold_unread(self) -> None:
+        """Hold back the background items that are in the queue already."""
+        is_read_by_thread = self.cell._flags & ELSEWHERE and self.cell.is_busy
+        # A marker must stay behind all earlier messages.
+        if not is_read_by_thread and not any(map(is_marker, in_any_order(self._queue))):
+            with self._lock:
+                self.held[:0] = extract(self._queue, self._may_hold)
+
+    def release(self) -> None:
+        """Give the actor all held items."""
+        with self._lock:
+            items, self.held = self.held, []
+            self._put_back(items)
+
+    def release_tells(self) -> None:
+        """Give the actor the held items that `split_tells` allows."""
+        with self._lock:
+            tells, self.held = split_tells(self.held)
+            self._put_back(tells)
+
+    def reject_held(self) -> None:
+        """Fail the held asks and make the held tells dead letters, as the actor is to end."""
+        with self._lock:
+            items, self.held = self.held, []
+        self._reject(items)
+
+    def _reject(self, items: list[Any]) -> None:
+        for item in items:
+            if not is_timer_message(item):
+                reject_item(self.cell, item)
+
+    def _put_back(self, items: list[Any]) -> None:
+        if self.cell.has_stopped:
+            self._reject(items)
+        elif items:
+            for item in items:
+                put_own(self._queue, item)  # The item was accepted, so no capacity applies.
+            self.cell._schedule()
+
+    def _may_hold(self, item: Any) -> bool:
+        return self.cause_of(item) is BACKGROUND and not is_pooled(item)
+
+    def _admit(self, item: Any) -> bool:
+        """Record the cause of a new item. Return False if the item is held back."""
+        if self._is_removed:
+            return True
+        self._arrivals[id(item)] = _Arrival(item, self._work.cause_of_new(self, item))
+        if self._work.round == 1 or not self._may_hold(item):
+            return True
+        if self.capacity is not None and len(self.held) + len(self) >= self.capacity:
+            self.release()  # A full mailbox must still reject its senders, or make them wait.
+            return True
+        self.held.append(item)
+        return False
+
+    # --- the methods of a queue ---
+
+    def append(self, item: Any, /) -> Any:
+        envelope = enveloped(item)  # Unlike a bare message, an envelope has an id of its own.
+        with self._lock:
+            return self._queue.append(envelope) if self._admit(envelope) else None
+
+    def append_own(self, item: Any, /) -> None:
+        with self._lock:
+            if self._admit(item):
+                put_own(self._queue, item)
+
+    def mark(self, marker: Any, /, *, last: bool) -> Any:
+        sender = marker[1]
+        if last or any(enveloped(item)[1] == sender for item in self.held):
+            self.release()
+        return put_marker(self._queue, marker, last=last)
+
+    def popleft(self) -> Any:
+        item = self._queue.popleft()
+        if self.cell.is_alive and not self._is_removed:
+            # The kernel takes an item in the context in which it then calls the handler.
+            self.cause = self._cause_of_handler(item)
+            current_cause.set(self.cause)
+            reply = enveloped(item)[2]
+            if reply is not None:
+                self._asks[id(reply)] = _Arrival(item, self.cause)
+        return item
+
+    def _cause_of_handler(self, item: Any) -> Cause:
+        if self.cell._has_taken_from_home():
+            return Cause(id(self.cell))  # No other instance gets this message, so it must finish.
+        of_item = self.cause_of(item)
+        repeats_since = of_item.repeats_since
+        if repeats_since is not None:
+            repeats_since = min(repeats_since, self.cell.system.clock())
+        first_round = min(of_item.round, self.next_round)
+        return Cause(id(self.cell), first_round, repeats_since=repeats_since)
+
+    def extendleft(self, items: Iterable[Any], /) -> None:
+        self._queue.extendleft(items)
+
+    def extract(self, is_wanted: Callable[[Any], bool], /) -> list[Any]:
+        return extract(self._queue, is_wanted)
+
+    def __len__(self) -> int:
+        return len(self._queue)
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(tuple(self._queue))
+
+    @property
+    def taken(self) -> int | None:
+        return self._queue.taken if isinstance(self._queue, QueueBase) else None
+
+    def first_arrival(self) -> int:
+        return cast("QueueBase", self._queue).first_arrival()
+
+
+def split_tells(items: list[Any]) -> tuple[list[Any], list[Any]]:
+    """Return the tells that follow no ask of their own sender, and then all other items.
+
+    Messages without a sender may all come from the same code, so they count as those of one sender.
+    """
+    tells: list[Any] = []
+    others: list[Any] = []
+    askers = set()
+    for index, item in enumerate(items):
+        message, sender, reply = enveloped(item)[:3]
+        if isinstance(message, Drained):
+            return tells, others + items[index:]
+        if reply is not None:
+            askers.add(sender)
+        if sender in askers:
+            others.append(item)
+        else:
+            tells.append(item)
+    return tells, others
