@@ -634,7 +634,11 @@ def missing_service(table: ServiceTable, name: str, version: str | None) -> erro
     """Return the error for a service that the table does not have."""
     draining = table.ending(name, version)
     if draining:
-        return errors.NoHealthyEndpoint(name, "all nodes that serve it are draining", draining)
+        unhealthy = table.unhealthy(name)
+        reason = "all nodes that serve it are draining"
+        if unhealthy:
+            reason = f"no node is ready; on {unhealthy[0].instance}, {unhealthy[0].health_failure}"
+        return errors.NoHealthyEndpoint(name, reason, draining)
     versions = table.versions(name)
     if version is not None and versions:
         return errors.ServiceNotFound(

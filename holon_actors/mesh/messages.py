@@ -159,3 +159,4 @@ class Offers:
     added: tuple[Offer, ...] = ()
     removed: tuple[tuple[str, str | None], ...] = ()  # names and versions
     complete: bool = False  # True if `added` lists all offers of the node
+    health_failure: str | None = None  # why the health check of a node that is not ready fails

@@ -13,7 +13,7 @@ import asyncio
 import logging
 import socket
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
@@ -32,6 +32,7 @@ from holon_actors.mesh.caller import Caller, CallState, of_flow
 from holon_actors.mesh.discovery.base import Discovery, NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
+from holon_actors.mesh.health_check import HealthCheck
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.node_actor import ACTOR_NAME, Changed, Node, NodeActor, current_node
 from holon_actors.mesh.router import Router
@@ -82,6 +83,10 @@ class MeshNode(FlowHost):
     - `store`: a store's address or a `DurableEngine`. Calls of durable flows become its jobs.
     - `drain_delay`: for how long the node still accepts calls after announcing its
       shutdown, for routers with stale information.
+    - `health_check`: a function without arguments, sync or async, that is called at the start and
+      then every 2 seconds. While it returns False, raises or takes over 5 seconds, routers send the
+      node no new calls, and it is not `ready`. None counts as healthy. A sync function runs in a
+      thread, and is not called again while 16 of its calls hang.
     - `advertise`, `security`, `insecure`, `heartbeat`: as for `ActorSystem`.
     - `system`: a listening actor system to use. By default the node creates one.
 
@@ -113,6 +118,7 @@ class MeshNode(FlowHost):
         heartbeat: float = 1.0,
         system: ActorSystem | None = None,
         store: StoreSetting | None = None,
+        health_check: Callable[[], object] | None = None,
     ) -> None:
         if (port, bind, system).count(None) != 2:
             raise ConfigError("MeshNode(...): pass exactly one of port=, bind= and system=")
@@ -128,6 +134,9 @@ class MeshNode(FlowHost):
         self._store = idempotency_store
         self._jobs = None if store is None else durable.ServedJobs(store)
         self._drain_delay_s = drain_delay
+        self._health: HealthCheck | None = None
+        if health_check is not None:
+            self._health = HealthCheck(self.name, health_check, self._tell)
         self._use_system(
             system,
             name,
@@ -156,7 +165,17 @@ class MeshNode(FlowHost):
             return NodeAddress(self.endpoint)
         return NodeAddress(with_peer(self.endpoint, self.system.name))
 
+    @property
+    def _health_failure(self) -> str | None:
+        return self._health.failure if self._health is not None and self._is_serving else None
+
+    @property
+    def _takes_calls(self) -> bool:
+        return self._is_serving and self._health_failure is None
+
     def _why_unable(self) -> str | None:
+        if self._health_failure is not None:
+            return self._health_failure
         # The method is optional for a discovery.
         ask = getattr(self._discovery, "why_not_announced", None)
         reason: str | None = None if ask is None else ask(self._address)
@@ -181,6 +200,8 @@ class MeshNode(FlowHost):
         for served in self._catalog:
             reject_foreign_markers(served.flow)
         await self._start_engine(self._catalog)
+        if self._health is not None:
+            await self._health.start()
         server = flow_server(
             self._catalog, self._engine, loop, rng=self.system.rng, store=self._store
         )
@@ -207,6 +228,8 @@ class MeshNode(FlowHost):
 
     async def stop(self) -> None:
         """Drain, and stop the node. A second call has no further effect."""
+        if self._health is not None:
+            self._health.stop()
         try:
             await self.drain()
             if self._actor is not None:
@@ -239,19 +262,23 @@ class MeshNode(FlowHost):
 
     def _on_flows_changed(self, added: Sequence[ServedFlow], removed: Sequence[ServedFlow]) -> None:
         gone = tuple((served.name, served.version) for served in removed)
-        self._tell(
-            Offers(self.name, self.instance, self._is_serving, tuple(map(offer_of, added)), gone)
-        )
+        self._tell(replace(self._status(), added=tuple(map(offer_of, added)), removed=gone))
 
     def offers(self) -> Offers:
         """Return everything that the node currently offers, in the form that routers receive."""
         offers = tuple(map(offer_of, self._catalog))
-        return Offers(self.name, self.instance, self._is_serving, offers, complete=True)
+        return replace(self._status(), added=offers, complete=True)
+
+    def _status(self) -> Offers:
+        """Return whether the node takes calls, as a change that adds and removes no offer."""
+        return Offers(
+            self.name, self.instance, self._takes_calls, health_failure=self._health_failure
+        )
 
     def _tell(self, change: Offers | None = None) -> None:
         """Notify routers of a change; without one, that the node is ready or not."""
         if self._actor is not None:
-            change = change or Offers(self.name, self.instance, self._is_serving)
+            change = change or self._status()
             self._actor.tell(Changed(change))
 
     # --- the mesh, as this node sees it ---
@@ -266,9 +293,9 @@ class MeshNode(FlowHost):
             coroutine = self.call(service, data, **options)
             return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, loop))
         flow_name = service.removeprefix(f"{self.name}/")
-        # Routers send nothing to a node that drains, and running flows have to end.
+        # Routers send nothing to a node that is not ready, and running flows have to end.
         runs_here = (
-            not self._is_serving and _node_of_flow() is self and flow_name in self._catalog.names
+            not self._takes_calls and _node_of_flow() is self and flow_name in self._catalog.names
         )
         if self._router is not None and not runs_here:
             return await without_slot(self._router.call(service, data, **options))
@@ -374,7 +401,8 @@ class MeshNode(FlowHost):
             "node": self.name,
             "instance": self.instance,
             "address": self.endpoint,
-            "ready": self._is_serving,
+            "ready": self._takes_calls,
+            "health": "ok" if self._takes_calls else self._health_failure or "draining",
             "flows": [described_flow(served, self.statistics) for served in self._catalog],
             "services": services,
         }

@@ -46,8 +46,8 @@ class Node(Protocol):
     """What the actor needs of its node."""
 
     @property
-    def _is_serving(self) -> bool:
-        """True until the node starts to drain."""
+    def _takes_calls(self) -> bool:
+        """True unless the node drains, or its health check fails."""
         ...
 
     def offers(self) -> Offers:
@@ -115,7 +115,7 @@ class NodeActor(Actor):
             case Describe(schemas=schemas):
                 return self._describe_with_schemas() if schemas else self._node.describe()
             case CheckHealth():
-                code = Code.OK if self._node._is_serving else Code.DRAINING
+                code = Code.OK if self._node._takes_calls else Code.DRAINING
                 return Answered(code.value)
             case CancelCall(number=number):
                 task = self._calls.get((sender, number))

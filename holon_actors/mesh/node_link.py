@@ -222,7 +222,9 @@ class DiscoveryActor(Actor):
         node.priority = address.priority
         node.zone = address.zone
         if node.instance:
-            unchanged = Offers(node.service, node.instance, node.ready)
+            unchanged = Offers(
+                node.service, node.instance, node.ready, health_failure=node.health_failure
+            )
             self._table.apply(node, unchanged, self.system.loop.time())
 
     def _link(self, node: KnownNode) -> None:

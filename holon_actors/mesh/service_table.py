@@ -72,6 +72,7 @@ class KnownNode:
     service: str = ""
     instance: str = ""
     ready: bool = False
+    health_failure: str | None = None
     connected: bool = False
     ref: Any = None  # the reference to the node's actor
     link: Any = None  # the reference to the router's `NodeLink` for the node
@@ -207,6 +208,7 @@ class ServiceTable:
         node.service = change.service
         node.instance = change.instance
         node.ready = change.ready
+        node.health_failure = change.health_failure
         self.nodes[node.instance] = node
         changed = set(node.offers) if change.complete else {flow for flow, _ in change.removed}
         replaces_offers = change.complete and bool(node.offers)
@@ -360,6 +362,14 @@ class ServiceTable:
             for node in self._nodes_of.get(flow, ())
             if node_service in (None, node.service)
             and any(version in (None, offered) for offered in node.offers[flow])
+        ]
+
+    def unhealthy(self, name: str) -> list[KnownNode]:
+        """Return the nodes that offer a service, but whose health check fails."""
+        node_service, flow = self._split_name(name)
+        nodes = self._nodes_of.get(flow, ())
+        return [
+            node for node in nodes if node.health_failure and node_service in (None, node.service)
         ]
 
     @property

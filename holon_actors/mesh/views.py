@@ -15,7 +15,7 @@ from typing import Any
 
 from holon_actors.flows.errors import is_in_flow
 from holon_actors.mesh import errors
-from holon_actors.mesh.service_table import Service, ServiceTable
+from holon_actors.mesh.service_table import KnownNode, Service, ServiceTable
 from holon_actors.serving import (
     Answer,
     Code,
@@ -120,22 +120,25 @@ def _endpoints(table: ServiceTable, flow: str, services: Iterable[Service]) -> l
     for view in views:
         health = "ok" if view.breaker == "closed" else view.reason
         node = table.nodes[view.endpoint.instance]
-        offers = node.offers.get(flow, {}).values()
-        tags = set(chain.from_iterable(offer.tags for offer in offers))
-        endpoint = endpoints.setdefault(
-            view.endpoint.instance,
-            {
-                "instance": view.endpoint.instance,
-                "node": node.service,
-                "address": view.endpoint.address,
-                "versions": [offer.version for offer in offers],
-                "tags": sorted(tags),
-                "health": health,
-                "breaker": view.breaker,
-                "in_flight": 0,
-            },
-        )
+        endpoint = endpoints.setdefault(node.instance, _endpoint(node, flow, health, view.breaker))
         endpoint["in_flight"] += view.in_flight
         if endpoint["breaker"] == "closed":
             endpoint.update(health=health, breaker=view.breaker)
+    for node in table.unhealthy(flow):
+        endpoints[node.instance] = _endpoint(node, flow, node.health_failure, "closed")
     return list(endpoints.values())
+
+
+def _endpoint(node: KnownNode, flow: str, health: str | None, breaker: str) -> dict[str, Any]:
+    offers = node.offers.get(flow, {}).values()
+    tags = set(chain.from_iterable(offer.tags for offer in offers))
+    return {
+        "instance": node.instance,
+        "node": node.service,
+        "address": node.url,
+        "versions": [offer.version for offer in offers],
+        "tags": sorted(tags),
+        "health": health,
+        "breaker": breaker,
+        "in_flight": 0,
+    }

@@ -127,7 +127,7 @@ def draw_node(node: Mapping[str, Any]) -> Drawing:
     is what `MeshNode.describe()` returns.
     """
     own_endpoint = {key: node[key] for key in ("instance", "node", "address")}
-    own_endpoint["health"] = "ok" if node["ready"] else "draining"
+    own_endpoint["health"] = "ok" if node["ready"] else node.get("health", "draining")
     services = {service["name"]: service for service in node["services"]}
     for flow in node["flows"]:
         service = services.get(flow["name"], {"calls": 0, "endpoints": []})

@@ -216,3 +216,9 @@ def test_seeds_and_labels_come_from_the_file_or_the_environment(tmp_path, monkey
 def test_an_invalid_seed_is_rejected(seeds):
     with pytest.raises(click.BadParameter):
         values("--join", seeds)
+
+
+def test_a_node_shows_why_its_health_check_fails(holon, seed, write, start_host):
+    write("app.py", "from holon_actors import flow\nshout = flow(str.upper)\nprobe = lambda: False")
+    _, fields = start_host("--port", "0", "--health-check", "app.py:probe")
+    assert "the health check returned False" in holon("mesh", "--on", fields["address"]).out

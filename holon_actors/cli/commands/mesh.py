@@ -111,7 +111,7 @@ def _rows(description: dict[str, Any]) -> Iterator[dict[str, Any]]:
     flows_by_name = {flow["name"]: flow for flow in description["flows"]}
     for name, flow in flows_by_name.items():
         versions = [entry["version"] for entry in description["flows"] if entry["name"] == name]
-        health = "ok" if description["ready"] else "draining"
+        health = "ok" if description["ready"] else description.get("health", "draining")
         yield _row(name, versions, description | flow, health) | _call_columns(flow)
 
 

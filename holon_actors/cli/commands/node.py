@@ -28,7 +28,7 @@ _EPILOG = """
 Other nodes can run the `@remotable` classes that FILE defines or imports here, with
 `dispatcher=Remote(...)` or `spawn_remote`. Such a file needs no flow. It may be the script that
 spawns the actors, if it does that under `if __name__ == "__main__"`. After SIGTERM, each actor of
-`Remote` finishes its current message, deferred replies and pipes within --drain-timeout, or within
+`Remote` and its children finish the work that they have begun within --drain-timeout, or within
 its own `shutdown` if that is shorter. It then restarts on another host.
 
 The node retries --join until a seed responds, and joins a restarted seed again if that has the same
@@ -72,6 +72,12 @@ def _seeds(_context: click.Context, _option: click.Parameter, values: Any) -> tu
     "to each.",
 )
 @label_option(option, "actors")
+@option(
+    "--health-check",
+    metavar="FILE:NAME",
+    help="Function to call every 2 seconds. While it returns False, raises or hangs, routers send "
+    "the node no calls, and /readyz fails.",
+)
 @node_options
 @engine_options
 @serving_options

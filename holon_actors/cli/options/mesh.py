@@ -111,7 +111,7 @@ def node_options(function: F) -> F:
 
 @dataclass(frozen=True, kw_only=True)
 class NodeOptions:
-    """The values of `node_options`, and the port. Only `holon node` has seeds and labels."""
+    """The values of `node_options`, and the port. Only `holon node` has the last three."""
 
     name: str
     instance: str | None  # the name of this replica of the service
@@ -133,6 +133,7 @@ class NodeOptions:
     store_members: dict[str, str] | str | None
     seeds: tuple[str, ...] = ()  # the addresses of `--join`
     labels: tuple[str, ...] = ()
+    health_check: str | None = None  # FILE:NAME
 
     @classmethod
     def of(cls, target: str, options: Mapping[str, Any]) -> NodeOptions:

@@ -21,7 +21,7 @@ import click
 
 from holon_actors import mesh
 from holon_actors.actors import ActorSystem, InvalidAddress
-from holon_actors.cli.input.loading import autouse_resources
+from holon_actors.cli.input.loading import autouse_resources, load_callable
 from holon_actors.cli.options.cluster import naming_key_options
 from holon_actors.cli.options.durable import StoreSettings
 from holon_actors.cli.options.idempotency_store import store_of
@@ -68,7 +68,9 @@ def serve_file(
         flows, authenticate = flows_and_authenticator(
             target, protocols.authenticate, has_store=has_store
         )
-    file = _ServedFile(target, options, flows, _durable_engine(target, flows, settings))
+    health_check = None if options.health_check is None else load_callable(options.health_check)
+    durable = _durable_engine(target, flows, settings)
+    file = _ServedFile(target, options, flows, durable, health_check)
     serving = replace(serving, service=options.name)
     with rejections_of_node():
         if protocols is None:
@@ -101,6 +103,7 @@ class _ServedFile:
     options: NodeOptions
     flows: list[Flow[Any, Any]]
     durable: DurableEngine | None
+    health_check: Callable[[], object] | None
 
     @property
     def names(self) -> list[str]:
@@ -233,6 +236,7 @@ class _ServedFile:
             heartbeat=options.heartbeat,
             idempotency_store=store,
             store=self.durable,
+            health_check=self.health_check,
         )
         if options.labels:
             node.system.labels = frozenset(options.labels)

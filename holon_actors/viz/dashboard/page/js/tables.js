@@ -77,7 +77,7 @@ export function showMesh(container, nodes) {
     const own = found.flows.map((flow) => [
       flow.name,
       found.instance,
-      tag(found.ready ? "ok" : "draining", found.ready),
+      tag(found.ready ? "ok" : (found.health ?? "draining"), found.ready),
       ...measured(flow),
     ]);
     const others = found.services.flatMap((service) =>
