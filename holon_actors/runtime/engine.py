@@ -51,10 +51,10 @@ from holon_actors.runtime.planner import Planner, SlotLease
 from holon_actors.runtime.processes.process_pool import ProcessSettings
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from holon_actors.runtime.recovery import ErrorRecovery
-from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits, probe_of
+from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits, probe_of, usage_limits
 from holon_actors.runtime.stats import EngineStats, LeaseInfo
 from holon_actors.runtime.streaming import stream, submit_stream
-from holon_actors.runtime.submission import make_execution
+from holon_actors.runtime.submission import default_timeout_s, make_execution
 from holon_actors.runtime.workload import CommonResources, Workload
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.typed_values import setting_checks
@@ -238,7 +238,7 @@ class Engine:
         max_concurrency: the number of slots; each running flow occupies one.
         queue_size: the number of executions that may wait for a slot; further submissions are
             rejected.
-        resource_limits: limits for memory and CPU time; by default there are none.
+        resource_limits: limits for memory, CPU and the time of a call; by default there are none.
         error_recovery: when and how often failed flows are retried; by default never.
         rate_limit: how often flows may start; by default as often as slots are free.
         isolation: where a flow runs unless it sets its own isolation: "inline", "loop", "thread",
@@ -311,7 +311,8 @@ class Engine:
         self.name = name
         self.max_concurrency = max_concurrency
         self.queue_size = queue_size
-        self._limits = resource_limits
+        self._limits = usage_limits(resource_limits)
+        self._timeout = None if resource_limits is None else resource_limits.timeout
         self._recovery = error_recovery
         self._retries = error_recovery is not None and error_recovery.max_retries > 0
         self._rate_limit = rate_limit
@@ -616,6 +617,8 @@ class Engine:
         `WrongThread`, `WrongIsolation`, `ConfigError`.
         """
         self._check_open()
+        if timeout is None and self._timeout is not None:
+            timeout = default_timeout_s(self, flow)
         execution = make_execution(self, flow, value, timeout, priority, isolation, trace)
         self._workload.accept(execution, execution.submitted)
         return execution

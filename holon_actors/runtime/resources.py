@@ -22,13 +22,14 @@ from holon_actors.util.wire_names import wire_named
 @wire_named("holon_actors.runtime.resources.ResourceLimits")
 @dataclass(frozen=True, kw_only=True)
 class ResourceLimits:
-    """Limits on the memory and CPU of an engine, for `Engine(resource_limits=...)`. None means no
-    limit. Raises `ConfigError` if a value is out of range.
+    """Limits on the memory, CPU and time of an engine, for `Engine(resource_limits=...)`. None
+    means no limit. Raises `ConfigError` if a value is out of range.
 
     - `cpu`: the share of the CPUs available to this process, more than 0 and at most 1.
     - `memory`: bytes, or a string such as "512MB".
     - `cpu_time`: the CPU time that one execution in a worker process may use, in seconds or as a
       string such as "5s".
+    - `timeout`: the time limit of a call that has none from its caller or its flow.
     - `sample_interval`: the time between measurements; each can take some milliseconds.
 
     The engine applies them as follows:
@@ -45,12 +46,16 @@ class ResourceLimits:
       execution's memory is measured every 20 ms and when the flow finishes, so a flow can exceed
       the limit briefly. So can its CPU time, by a few seconds. Processes that the flow starts do
       not count.
+    - `timeout` acts like that of `Engine.submit`, so it includes the time in the queue, and covers
+      a whole stream. It replaces the default of 30 seconds of a server, but a `Router` always sends
+      a timeout of its own. It does not apply to durable jobs and their steps.
     """
 
     cpu: float | None = None
     memory: int | str | None = None
     cpu_time: Duration | None = None
     sample_interval: Duration = 0.1
+    timeout: Duration | None = None
 
     def __post_init__(self) -> None:
         if self.cpu is not None:
@@ -60,6 +65,8 @@ class ResourceLimits:
             )
         interval_s = seconds_of("ResourceLimits(sample_interval)", self.sample_interval, zero=True)
         object.__setattr__(self, "sample_interval", interval_s)
+        if self.timeout is not None:
+            object.__setattr__(self, "timeout", seconds_of("ResourceLimits(timeout)", self.timeout))
         if self.memory is not None:
             parse_size(self.memory, "ResourceLimits(memory)")
         if self.cpu_time is not None and not parse_duration(
@@ -140,6 +147,13 @@ class AdmissionCheck:
         if limits.cpu is not None and last is not None and elapsed_s > 0:
             share = (usage.cpu_s - last.cpu_s) / (elapsed_s * probe.cpu_count)
             self._over = self._over or share > limits.cpu
+
+
+def usage_limits(limits: ResourceLimits | None) -> ResourceLimits | None:
+    """Return `limits`, or None if they limit neither memory nor CPU, and so need no measuring."""
+    if limits is None or (limits.cpu, limits.memory, limits.cpu_time) == (None, None, None):
+        return None
+    return limits
 
 
 def probe_of(limits: ResourceLimits | None, clock: Callable[[], float]) -> UsageProbe | None:

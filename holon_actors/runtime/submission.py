@@ -23,6 +23,8 @@ from contextvars import Context, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.flows import Flow, Isolation, coerce_input
+from holon_actors.flows.calling.body import WrappingBody
+from holon_actors.flows.combinators.failure import HandledBody
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.read_once.readers import readers_of
 from holon_actors.runtime.errors import EngineOverloaded
@@ -63,6 +65,27 @@ T = TypeVar("T")
 _NO_CONTEXT = Context()
 # The priority of a job's step. Its start is already recorded, so it goes ahead of calls.
 _STEP_LEVEL = 1_000_000
+
+
+def default_timeout_s(engine: Engine, flow: Flow[Any, Any]) -> float | None:
+    """Return the engine's time limit for a call whose caller has passed none. Return None if the
+    flow has a timeout, or inherits the deadline of the flow that calls it.
+    """
+    if engine._timeout is None or _has_timeout(flow):
+        return None
+    parent = current_execution.get()
+    deadline = inherited_deadline.get() if parent is None or parent.done() else parent.deadline
+    return to_seconds("timeout", engine._timeout) if deadline is None else None
+
+
+def _has_timeout(flow: Flow[Any, Any]) -> bool:
+    """Return whether a flow has a timeout, directly or within wrappers such as `retry`."""
+    if not isinstance(flow, Flow):
+        return False  # `make_execution` rejects it.
+    body = flow.body
+    if body.kind == "timeout":
+        return True
+    return isinstance(body, WrappingBody | HandledBody) and _has_timeout(body.flow)
 
 
 def make_execution(

@@ -41,7 +41,7 @@ from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.outcomes import is_stop_request
 from holon_actors.runtime.result_reading import EarlyEncoder, RowCopier
 from holon_actors.runtime.streaming import submit_stream
-from holon_actors.runtime.submission import refund_time, submit_now
+from holon_actors.runtime.submission import default_timeout_s, refund_time, submit_now
 from holon_actors.serving.call import (
     Answer,
     Call,
@@ -497,6 +497,8 @@ class FlowServer:
         timeout_s = self._timeout_s if call.timeout is None else max(0.0, call.timeout)
         if timeout_s == 0 and not self._may_drop(served):
             timeout_s = self._timeout_s
+        if self.engine._timeout is not None:
+            timeout_s = self._with_engine_default(call, served, timeout_s)
         parent = call.trace
         tracer = tracer_of(self.engine)
         trace = call.span = self._span_of(call, tracer)
@@ -563,6 +565,17 @@ class FlowServer:
             if call.baggage:
                 span.baggage = valid_baggage(call.baggage)
         return span
+
+    def _with_engine_default(self, call: Call, served: ServedFlow, timeout_s: float) -> float:
+        """Return the engine's timeout for a call that has no chosen one, and else `timeout_s`."""
+        is_unset = timeout_s == inf or (call.timeout is None and timeout_s == TIMEOUT_S)
+        default_s = default_timeout_s(self.engine, served.flow) if is_unset else None
+        if default_s is None:
+            return timeout_s
+        if call.each:  # The last input that the batch starts needs its whole time too.
+            batch = call.input
+            return float(min(default_s + batch.seconds, default_s * len(batch.inputs)))
+        return default_s
 
     def _submitted(
         self, call: Call, served: ServedFlow, put: Put | None, timeout_s: float
