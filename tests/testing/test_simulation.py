@@ -137,10 +137,9 @@ def test_sync_flows_and_stages_run_on_the_simulated_loop_with_their_overrides(is
         assert Simulation(1).run(scenario) == ([10, 20, [[30], [30]]], 5.0)
 
 
-@pytest.mark.parametrize("dispatcher", ["thread", "process"])
-def test_actors_on_threads_are_refused_with_what_to_use(dispatcher: str) -> None:
+def test_actors_in_processes_are_refused_with_what_to_use() -> None:
     async def scenario(sim: Simulation) -> None:
-        sim.node("a").spawn(Echo, dispatcher=dispatcher)
+        sim.node("a").spawn(Echo, dispatcher="process")
 
     with pytest.raises(RealWorldRefused, match='dispatcher="loop"'):
         Simulation(1).run(scenario)

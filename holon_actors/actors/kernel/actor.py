@@ -313,9 +313,8 @@ class Actor:
         Raises RuntimeError if the reply needs the event loop that this call would block: for an
         actor on the loop always, and for one in a process if it asks an actor that lives there.
         """
-        system = self._cell.system
-        if system._dispatcher.on_loop:
-            return system._ask_on_loop(ref, message, timeout, self._cell)
+        if self._cell._dispatcher.on_loop:
+            return self._cell._ask_on_loop(ref, message, timeout)
         return ref._ask_blocking(message, timeout, self._cell)
 
     def reply(self, message: Any) -> None:

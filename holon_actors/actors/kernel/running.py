@@ -39,6 +39,11 @@ def call_as(cell: Cell, function: Callable[..., T], /, *args: Any, **kwargs: Any
         _of_thread.cell = outer
 
 
+def constructing_cell() -> Cell | None:
+    """Return the actor whose constructor is running, or None. Only for the event loop's thread."""
+    return _of_thread.cell
+
+
 def running_cell(system: ActorSystem) -> Cell | None:
     """Return the actor of `system` that the calling code belongs to, or None. A task that the actor
     has started does not belong to it.

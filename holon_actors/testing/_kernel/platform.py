@@ -12,6 +12,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from contextvars import Context
+from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from holon_transports.transport import Transport
@@ -30,6 +31,7 @@ from holon_actors.actors.kernel.inspection.log import KernelLog
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.errors import ConfigError
+from holon_actors.testing._kernel import threads
 from holon_actors.testing._kernel.ask_limits import RootClock, SimDeadlines
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._kernel.turns import SimDispatcher, SimHandlerTasks
@@ -43,10 +45,7 @@ if TYPE_CHECKING:
     from holon_actors.testing._loop.loop import SimLoop
 
 
-_THREADS = (
-    'spawn the actor with dispatcher="loop" in simulations, and let its handlers await '
-    "asyncio.sleep() for the time that they would block"
-)
+_PROCESSES = 'spawn the actor with dispatcher="loop" or "thread" in simulations'
 
 
 class _SilentLog(KernelLog):
@@ -120,8 +119,10 @@ class SimPlatform:
     def cell_kind(self, dispatcher: str) -> type[Cell]:
         if dispatcher == "loop":
             return SimCell
-        if dispatcher in ("thread", "process"):
-            raise RealWorldRefused(f'dispatcher="{dispatcher}"', _THREADS)
+        if dispatcher == "thread":
+            return SimThreadCell
+        if dispatcher == "process":
+            raise RealWorldRefused('dispatcher="process"', _PROCESSES)
         raise ConfigError(f'dispatcher={dispatcher!r}: expected "loop" or "thread"')
 
     def silence(self) -> None:
@@ -167,3 +168,23 @@ class SimCell(Cell):
         recorder.append((recorder.now_ns, "asked", asker, self, message))
         self._platform.waits.begin(asker, self, envelope)
         super()._post(envelope)
+
+
+class SimThreadCell(SimCell):
+    """An actor with `dispatcher="thread"`. Its handlers are turns like any other, but may block."""
+
+    __slots__ = ()
+
+    simulates_thread = True
+
+    def handler(self) -> Callable[[Any, Any], Any]:
+        return partial(threads.call_as_thread, super().handler())
+
+    async def _call_hook(self, hook: Callable[..., Any], *args: Any) -> None:
+        await super()._call_hook(threads.call_as_thread, hook, *args)
+
+    def _ask_on_loop(self, ref: ActorRef[Any], message: Any, timeout: float | None) -> Any:
+        if threads.can_block():
+            return threads.block_on(partial(ref.ask, message, timeout, sender=self))
+        instead = "call it in a sync handler or hook" if threads.greenlet else threads.NEEDS_EXTRA
+        raise RealWorldRefused("ask_blocking", instead)

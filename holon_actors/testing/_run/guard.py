@@ -25,9 +25,11 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import Future
 from functools import cache
 from typing import Any, Self
 
+from holon_actors.testing._kernel import threads
 from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.testing.errors import RealWorldRefused
 from holon_actors.util.loops.asyncio_private import GATHERING_FUTURE
@@ -35,7 +37,6 @@ from holon_actors.util.loops.asyncio_private import GATHERING_FUTURE
 # The value of time.time() at the start of a simulation: 2000-01-01 00:00 UTC.
 EPOCH_NS = 946_684_800_000_000_000
 
-_SLEEP = "await asyncio.sleep(), which takes no real time"
 _THREADS = "call the function itself, after asyncio.sleep() for the time that it would take"
 _SOCKETS = "let nodes communicate by messages, or give the program an in-memory stand-in"
 _PROCESSES = "start a task or a node that simulates the process"
@@ -179,6 +180,27 @@ def _refused(operation: str, instead: str) -> Make:
     return make
 
 
+def _sleep(real: Any, active: dict[int, Guard]) -> Any:
+    def sleep(seconds: float) -> None:
+        if _get_ident() in active:
+            threads.sleep(seconds)
+        else:
+            real(seconds)
+
+    return sleep
+
+
+def _future_outcome(real: Any, active: dict[int, Guard]) -> Any:
+    """Let an actor on a simulated thread wait for a future, such as that of `ask_future`."""
+
+    def outcome(self: Future[Any], timeout: float | None = None) -> Any:
+        if _get_ident() in active and not self.done() and threads.can_block():
+            threads.wait_for(self, timeout)
+        return real(self, timeout)
+
+    return outcome
+
+
 def _urandom(real: Any, active: dict[int, Guard]) -> Any:
     def urandom(size: int) -> bytes:
         guard = active.get(_get_ident())
@@ -278,7 +300,9 @@ _CHANGES: tuple[tuple[Any, str, Make], ...] = (
     (time, "monotonic_ns", _clock(0, in_seconds=False)),
     (time, "perf_counter", _clock(0, in_seconds=True)),
     (time, "perf_counter_ns", _clock(0, in_seconds=False)),
-    (time, "sleep", _refused("time.sleep", _SLEEP)),
+    (time, "sleep", _sleep),
+    (Future, "exception", _future_outcome),
+    (Future, "result", _future_outcome),
     (os, "urandom", _urandom),
     (random, "_urandom", _urandom),
     (random.Random, "seed", _seed),

@@ -565,6 +565,10 @@ class Cell(CellBase):
         if hasattr(result, "__await__"):
             await result
 
+    def _ask_on_loop(self, ref: ActorRef[Any], message: Any, timeout: float | None) -> Any:
+        """Handle an `ask_blocking` that the instance calls on the event loop's thread."""
+        return self.system._ask_on_loop(ref, message, timeout, self)
+
     def _cancel_task(self) -> None:
         """Cancel the task that the actor is BUSY with."""
         self._task.cancel()
