@@ -41,7 +41,7 @@ SORTS: dict[str, Callable[[Cell, float], float]] = {
     "age": _oldest_age,
     "busy": _current_age,
     "processed": _processed,
-    "restarts": lambda cell, now: cell.restarts,
+    "restarts": lambda cell, now: cell.restarts - cell.moves,
 }
 
 
@@ -101,6 +101,8 @@ def row_of(cell: Cell, now: float) -> ActorRow:
         oldest_age=age(activity.oldest_at, now),
         children=len(cell.child_cells),
         node=cell.node,
+        node_name=cell.node_name,
+        moves=cell.moves,
     )
 
 

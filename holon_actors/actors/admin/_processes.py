@@ -30,7 +30,7 @@ _ROW_KEYS: dict[str, Callable[[ActorRow], float | None]] = {
     "age": lambda row: row.oldest_age,
     "busy": lambda row: row.current_age,
     "processed": lambda row: row.processed,
-    "restarts": lambda row: row.restarts,
+    "restarts": lambda row: row.restarts - row.moves,
 }
 
 

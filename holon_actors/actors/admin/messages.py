@@ -86,6 +86,8 @@ class ActorRow:
     oldest_age: float | None
     children: int
     node: str | None = None
+    node_name: str | None = None
+    moves: int = 0  # how many of the `restarts` were for a move to another host
 
 
 @message(name="holon.admin.ActorPage")

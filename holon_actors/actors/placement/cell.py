@@ -146,6 +146,11 @@ class RemoteCell(ForwardingCell):
         return stay.host.node if stay is not None and stay.is_accepted else None
 
     @property
+    def node_name(self) -> str | None:
+        stay = self.stay
+        return stay.host.name if stay is not None and stay.is_accepted else None
+
+    @property
     def state_name(self) -> str:
         is_waiting = self.node is None and self.state in (State.STARTING, State.RESTARTING)
         return "waiting" if is_waiting else super().state_name
@@ -350,6 +355,9 @@ class RemoteCell(ForwardingCell):
         if self.stay is not None:
             self.stay.is_last_instance = True
         if self.pin is None:
+            if self.keeps_instance:
+                for cell in self.restart_group():
+                    transitions.note_move(cell)
             self.restart_for(ActorStopped(self.address, wire.MOVE))
         else:
             transitions.stop(self, STOPPED)

@@ -40,6 +40,7 @@ class HostLink:
         assert peer is not None
         self.conversation = conversation
         self.node = endpoint_url(peer.endpoint)
+        self.name = peer.name
         self.is_leaving = False
         self.drain_timeout_s: float | None = None  # A host of 0.5.0 leaves without naming it.
         self.knows_finish = MOVES in peer.capabilities  # Whether the host knows the order FINISH.

@@ -158,6 +158,8 @@ class Guest:
         def start() -> None:
             self._start_serial = serial
             self.cell.start_instance(cause)
+            if packed == wire.MOVE:
+                transitions.note_move(self.cell)
 
         self._when_retired(cause, start)
 

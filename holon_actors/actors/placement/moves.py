@@ -44,6 +44,7 @@ class LocalSibling:
         self._move = move
         self._generation = cell.generation
         self._finishing: Finishing | None = None
+        self._asked_since: float | None = None  # When an ask was first seen to wait for the move.
 
     @property
     def has_instance(self) -> bool:
@@ -57,6 +58,7 @@ class LocalSibling:
 
     def continue_work(self) -> None:
         """Undo `finish`."""
+        self._asked_since = None
         finishing, self._finishing = self._finishing, None
         if finishing is not None:
             finishing.close()
@@ -67,6 +69,14 @@ class LocalSibling:
         if self._finishing is not None:
             for gate in self._finishing.work.gates:
                 yield from gate.held
+
+    def delays_an_ask(self, now: float) -> bool:
+        """Return whether the actor has kept an ask waiting for half of the default timeout."""
+        if self._asked_since is not None:
+            return now - self._asked_since >= self.cell.system.ask_timeout / 2
+        if any(reply is not None for _, _, reply, *_ in map(enveloped, self.waiting_items())):
+            self._asked_since = now
+        return False
 
 
 Member: TypeAlias = "Stay | LocalSibling"
@@ -146,7 +156,7 @@ class Move:
     def _order_to_finish(self, member: Member) -> None:
         self._finishing[member] = None
         if isinstance(member, LocalSibling):
-            member.finish(min(shutdown_s(member.cell), self._allowed_s / 3))
+            member.finish(self._local_limit_s(member))
         elif self.is_forced and not member.host.knows_finish:
             self.note_finished(member)
         else:
@@ -158,7 +168,18 @@ class Move:
             return math.inf
         if stay.host.is_leaving and declared_s(stay.cell) is None:
             return math.inf  # The host applies its drain timeout.
-        return shutdown_s(stay.cell)
+        if declared_s(stay.cell) is not None or self._allowed_s == math.inf:
+            return shutdown_s(stay.cell)
+        # A sibling on another host leaves the last third of the time for the restart.
+        deadline = self._began_at + self._allowed_s * 2 / 3
+        return max(shutdown_s(stay.cell), deadline - self._system.clock())
+
+    def _local_limit_s(self, sibling: LocalSibling) -> float:
+        """Return the time of a local member, which must not make asks of paused members fail."""
+        limit_s = min(shutdown_s(sibling.cell), self._allowed_s / 3)
+        if self._finished:
+            return min(limit_s, self._system.ask_timeout / 2 / len(self._locals))
+        return limit_s
 
     def _review(self) -> None:
         """Depart from the reverse order where that would cost too much time, or block a member."""
@@ -184,6 +205,8 @@ class Move:
     def _is_needed(self, member: Member, now: float) -> bool:
         """Return whether a member that has finished must continue, and take another turn later."""
         unfinished = [other.cell for other in self._finishing]
+        if unfinished and isinstance(member, LocalSibling) and member.delays_an_ask(now):
+            return True
         # A member that is quick to finish can afford to go on serving the later ones.
         is_quick = self._hurried_at is not None and now - self._hurried_at < self._allowed_s / 10
         if is_quick and any(cell.age_rank > member.cell.age_rank for cell in unfinished):

@@ -59,15 +59,19 @@ class Remote:
     "node-lost". Under `OneForAll` and `RestForOne`, one loss counts once. The old instance may
     still send messages for a while, but answers no ask.
 
-    **Moves.** If the host shuts down, the actor and its children finish their current messages,
-    deferred replies and the pipes that handlers have started. The actor then restarts elsewhere
-    without a failure, or stops if it is "temporary". New messages wait meanwhile. A deferred reply
-    may depend on one, so after a second without progress the actor gets them again. If it then
-    always owes some reply, it uses up the host's timeout.
+    **Moves.** If the host shuts down, the actor and its descendants finish the work that they have
+    begun, and what that work causes among them. The actor then restarts elsewhere without a
+    failure, or stops if it is "temporary". Timers and the pipes from `started` are cancelled. New
+    messages wait meanwhile, unless a deferred reply makes no progress without them. Up to 10,000
+    may then wait on the host, where they count as stashed. The children of a descendant with
+    `dispatcher="process"` are not waited for.
+
+    A sibling that restarts with the actor, but is on another host, has its declared shutdown time,
+    or else two thirds of the timeout. A local one has its shutdown time, but delays asks by at most
+    half of `ask_timeout`. If their work is cancelled, their own system logs that.
 
     With `rebalance=True`, actors also move to a host that joins or returns, until the numbers of
-    their class differ by at most one. A move that would stop a "temporary" child is left out. Local
-    siblings that restart with the actor lose their deferred replies and pipes, as in any restart. A
+    their class differ by at most one. A move that would stop a "temporary" child is left out. A
     pool with `PerNode` is balanced anyway.
 
     Raises `InvalidAddress` for an invalid endpoint, and `ConfigError` for other invalid values.

@@ -16,7 +16,7 @@ from textual.screen import Screen
 from textual.widgets import DataTable, Footer, Static
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, ActorRow, Inspect, ListActors
-from holon_actors.cli.attach.views import detail_text, row_cells
+from holon_actors.cli.attach.views import detail_text, row_cells, table_cells
 from holon_actors.cli.output.reporting import counted
 from holon_actors.cli.output.terminal_text import visible
 from holon_actors.errors import HolonError
@@ -109,9 +109,13 @@ class TopApp(App[None]):
     def _show(self, page: ActorPage) -> None:
         table = self._table
         cursor_row = table.cursor_row
+        rows = table_cells(page.rows)
+        if rows and len(rows[0]) != len(table.columns):
+            table.clear(columns=True)
+            table.add_columns(*rows[0])
         table.clear()
-        for actor in page.rows:
-            cells = (Text(visible(str(cell))) for cell in row_cells(actor).values())
+        for actor, row in zip(page.rows, rows, strict=True):
+            cells = (Text(visible(str(cell))) for cell in row.values())
             table.add_row(*cells, key=actor.path)
         if page.rows:
             table.move_cursor(row=min(cursor_row, len(page.rows) - 1))

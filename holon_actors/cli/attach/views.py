@@ -10,7 +10,7 @@ from dataclasses import asdict
 from typing import Any
 
 from holon_actors.actors import admin
-from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.output.reporting import counted, printable
 from holon_actors.cli.output.terminal_text import visible
 
 _MINUTE_S = 60
@@ -49,15 +49,22 @@ def row_cells(row: admin.ActorRow) -> dict[str, Any]:
         "handling": row.current_message or "",
         "for": age_text(row.current_age),
         "processed": row.processed,
-        "restarts": row.restarts,
+        "restarts": row.restarts - row.moves,
     }
 
 
 def table_cells(rows: Sequence[admin.ActorRow]) -> list[dict[str, Any]]:
-    """Return actors as the rows of a table, with the column `node` if one of them has a host."""
-    if all(row.node is None for row in rows):
+    """Return actors as the rows of a table, with `moves` and `node` if one of them has either."""
+    if all(row.node is None and not row.moves for row in rows):
         return [row_cells(row) for row in rows]
-    return [row_cells(row) | {"node": row.node or ""} for row in rows]
+    return [row_cells(row) | {"moves": row.moves, "node": _host_text(row)} for row in rows]
+
+
+def _host_text(row: admin.ActorRow) -> str:
+    """Return the name of an actor's host with its address, as replicas may share a name."""
+    if row.node_name is None:  # A system of 0.5.0 reports only the address.
+        return row.node or ""
+    return f"{row.node} ({row.node_name})"
 
 
 def tree_text(rows: Iterable[admin.ActorRow]) -> str:
@@ -104,7 +111,11 @@ def printable_tree(prefix: str, joint: str, row: admin.ActorRow) -> str:
     if row.state != "running":
         facts.append(row.state)
     if row.node is not None:
-        facts.append(f"on {row.node}")
+        facts.append(f"on {_host_text(row)}")
+    if row.moves:
+        facts.append(counted(row.moves, "move"))
+    if row.restarts > row.moves:
+        facts.append(counted(row.restarts - row.moves, "restart"))
     if row.mailbox_depth:
         facts.append(f"{row.mailbox_depth} unread")
     if row.current_message is not None:
@@ -133,14 +144,15 @@ def detail_text(detail: admin.ActorDetail) -> str:
         "class": detail.class_name,
         "state": row.state,
         "dispatcher": detail.dispatcher,
-        "node": row.node or "",
+        "node": _host_text(row),
         "process": detail.pid or "",
         "mailbox": f"{detail.mailbox}, {row.mailbox_depth} unread",
         "oldest unread": age_text(row.oldest_age),
         "handling": row.current_message or "",
         "for": age_text(row.current_age),
         "processed": row.processed,
-        "restarts": row.restarts,
+        "restarts": row.restarts - row.moves,
+        "moves": row.moves,
         "children": row.children,
         "stashed": detail.stashed,
         "timers": detail.timers,

@@ -115,3 +115,40 @@ async def test_a_worker_gets_messages_of_its_pool_only_once_it_has_started(scene
     assert await asyncio.gather(*(pool.ask(Work(1)) for _ in range(4))) == ["a"] * 4
     await asyncio.sleep(4)
     assert {await pool.ask(Work(1)) for _ in range(2)} == {"a", "b"}
+
+
+@pytest.mark.slow
+@simulated
+async def test_actors_and_pools_wait_while_the_only_healthy_host_restarts(scene: Scene) -> None:
+    home = await start_with_a_broken_host(scene)
+    refs = [home.spawn(Picky, "started", dispatcher=Remote())]
+    sizes = (2, PerNode(1))
+    refs += [home.spawn_pool(Picky, "started", size=size, dispatcher=Remote()) for size in sizes]
+    await asyncio.sleep(3)
+    await scene.hosts["b"].shutdown()
+    replies = asyncio.gather(*(ref.ask(Work(1)) for ref in refs))
+    await asyncio.sleep(20)
+    await scene.add("c")
+    assert await replies == ["c"] * 3
+
+
+@pytest.mark.slow
+@simulated
+async def test_the_strategy_decides_if_the_healthy_host_stays_away(scene: Scene) -> None:
+    home = await start_with_a_broken_host(scene)
+    ref = home.spawn(Picky, "init", dispatcher=Remote())
+    await ref.ask(Work(1))
+    await scene.hosts["b"].shutdown()
+    left_at = home.clock()
+    assert await ref.wait_stopped() == "failed"
+    assert 58 < home.clock() - left_at < 62
+
+
+@pytest.mark.slow
+@simulated
+async def test_the_first_actor_of_its_class_waits_for_a_busy_host(scene: Scene) -> None:
+    home = await start_with_a_broken_host(scene)
+    await asyncio.sleep(2)
+    scene.sim.busy("b", seconds=15)
+    await asyncio.sleep(3)
+    assert await home.spawn(Picky, "init", dispatcher=Remote()).ask(Work(1)) == "b"

@@ -9,6 +9,8 @@ import pytest
 from holon_actors import (
     Remote,
 )
+from holon_actors.actors.admin._actor_list import row_of
+from holon_actors.cli.attach.views import as_data, table_cells, tree_text
 from tests.actors.placement.kit import (
     Do,
     Scene,
@@ -47,3 +49,19 @@ async def test_the_messages_of_timers_on_the_host_are_shown(scene: Scene) -> Non
     await asyncio.sleep(3)
     idle = scene.snapshot(ref)
     assert (idle.current_message, idle.mailbox_depth) == (None, 0)
+
+
+@simulated
+async def test_the_tools_name_the_host_and_count_moves_apart_from_restarts(scene: Scene) -> None:
+    home = await scene.start("a")
+    ref = home.spawn(Worker, dispatcher=Remote())
+    ref.tell(Do("raise", "no"))
+    await ref.ask(Work(1))
+    await scene.add("b")
+    await scene.hosts["a"].shutdown()
+    await ref.ask(Work(2))
+    row = row_of(ref, 0.0)
+    assert as_data(row).items() >= {"restarts": 2, "moves": 1, "node": "sim://b"}.items()
+    [cells] = table_cells([row])
+    assert cells.items() >= {"restarts": 1, "moves": 1, "node": "sim://b (b)"}.items()
+    assert "on sim://b (b), 1 move, 1 restart" in tree_text([row])

@@ -143,3 +143,21 @@ async def test_the_old_host_keeps_no_membership_and_no_subscription(scene: Scene
 def test_the_option_must_be_a_bool() -> None:
     with pytest.raises(ConfigError, match="must be True or False"):
         Remote(rebalance="no")  # type: ignore[arg-type]
+
+
+@remotable
+class SlowOnB(Worker):
+    async def started(self) -> None:
+        await asyncio.sleep(60 if self.system.name == "b" else 0)
+
+
+@pytest.mark.slow
+@simulated
+async def test_a_slow_start_is_neither_awaited_nor_cancelled(scene: Scene) -> None:
+    refs = await spawn_on_a(scene, 6, SlowOnB)
+    await scene.add("b")
+    await asyncio.sleep(10)
+    await scene.add("c")
+    await asyncio.sleep(35)
+    hosts = await asyncio.gather(*(ref.ask(Work(1)) for ref in refs))
+    assert (Counter(hosts), scene.failures) == ({"a": 3, "b": 1, "c": 2}, [])

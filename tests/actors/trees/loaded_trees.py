@@ -98,10 +98,10 @@ class Stage(Actor):
         elif style in ("pipe", "defer", "stash"):
             self.is_occupied = style == "stash"
             self.pipe_to_self(asyncio.sleep(0.25 if self.is_occupied else 0.9, ("fetched", job)))
+        elif style == "gather":
+            await asyncio.gather(self.pass_on(job))
         else:
-            await asyncio.gather(self.pass_on(job)) if style == "gather" else await self.pass_on(
-                job
-            )
+            await self.pass_on(job)
         return ("ping", job)
 
     async def on_fetched(self, job):
@@ -138,7 +138,7 @@ def random_service(rng, index, backend):
     needs = None
     if index and rng.random() < 0.7:
         needs = f"holon://home@sim:home/user/top/s{rng.randrange(index)}"
-    is_local = index == 1 and rng.random() < 0.4
+    is_local = index > 0 and rng.random() < 0.25
     dispatcher = "loop" if is_local else Remote(rebalance=True)
     return Child(Stage, levels, backend, needs, name=f"s{index}", dispatcher=dispatcher)
 

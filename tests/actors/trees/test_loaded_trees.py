@@ -15,7 +15,7 @@ def seeds(in_gate, in_full):
     return [*range(in_gate), *(pytest.param(seed, marks=pytest.mark.full) for seed in further)]
 
 
-@pytest.mark.parametrize("seed", seeds(8, 40))
+@pytest.mark.parametrize("seed", seeds(5, 40))
 def test_each_job_is_done_once_and_each_ask_is_answered(seed):
     assert Simulation(seed).run(lambda sim: deploy_under_load(sim, seed)) == ([], [], False)
 

@@ -351,6 +351,11 @@ class CellBase(ActorRef[Any]):
         return None
 
     @property
+    def node_name(self) -> str | None:
+        """The name of the system that `node` is the address of."""
+        return None
+
+    @property
     def has_stopped(self) -> bool:
         """True once the actor has ended, with its last hook."""
         return self._state is State.STOPPED
@@ -416,6 +421,11 @@ class CellBase(ActorRef[Any]):
     def restarts(self) -> int:
         """The number of completed restarts."""
         return 0 if self._rare is None else self._rare.lifecycle.restarts
+
+    @property
+    def moves(self) -> int:
+        """How many of the `restarts` were for a move to another host, also that of a sibling."""
+        return 0 if self._rare is None else self._rare.lifecycle.moves
 
     @property
     def generation(self) -> int:

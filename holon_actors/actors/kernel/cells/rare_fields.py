@@ -63,6 +63,8 @@ class LifecycleRecord:
     cause: tuple[BaseException, Any] | None = None
     error: BaseException | None = None  # The failure that ended the actor.
     restarts: int = 0  # The number of completed restarts.
+    moves: int = 0  # How many of those were for a move of this actor or of a sibling.
+    is_moving: bool = False  # The pending restart is for a move.
     past: tuple[float, ...] = ()  # The times of this actor's restarts within the strategy's window.
     # The times of the children's restarts, for strategies that count them together.
     group_past: tuple[float, ...] = ()

@@ -11,7 +11,7 @@ that an actor begins in its start. So the wait has *rounds*:
 3. If the second round stalls, held messages are released. The third waits for what they start.
 
 Two kinds of work may be either endless or part of a request: a listener of a child that a handler
-has spawned, and a series of messages from a child to itself. Both get `OPEN_ENDED_S`.
+has spawned, and a series of messages from a child to itself. Both get a few seconds.
 
 Each actor has a `Gate`, which knows the round of each message. A *cell* is the kernel's record of
 one actor, and a *pipe* is a task of `Actor.pipe_to_self`.
@@ -35,7 +35,8 @@ from holon_actors.actors.kernel.signals import ChildFailed, PipeFailed, ReceiveT
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
 
-OPEN_ENDED_S = 5.0
+_LISTENER_S = 5.0
+_REPETITION_S = 4.0  # This is less than the default timeout of the asks that wait meanwhile.
 _LAST_ROUND = 3
 
 
@@ -55,7 +56,7 @@ class SubtreeWork:
         self._root = root
         self._clock = root.system.clock
         self._gates: dict[int, Gate] = {}  # By the id of the cell.
-        self._cut_short: dict[Cell, None] = {}  # The actors whose open-ended work has had its time.
+        self._cut_short: dict[Cell, float] = {}  # The seconds that endless work has used up.
         self._has_unmarked_code = True  # Whether a handler may be running without `current_cause`.
         root._dispatcher.queue_all_asks(self)
         for cell in walk(root):
@@ -81,8 +82,7 @@ class SubtreeWork:
             gate.remove()
             gate.cell._stop_finishing_elsewhere()
         if is_ending:
-            for cell in self._cut_short:
-                seconds = _open_ended_s(cell)
+            for cell, seconds in self._cut_short.items():
                 problem = f"is still active after {seconds:g} s of a move: its work is cancelled"
                 cell.system._log.stop_overdue(cell, f"{problem}; `shutdown=` sets this time")
 
@@ -131,11 +131,10 @@ class SubtreeWork:
         if self._keeps_mailbox(cell):
             return BACKGROUND
         if cause.repeats_since is None:
+            if cell in self._cut_short and cause.round > 1:
+                return BACKGROUND  # The series must not get its time again in the next round.
             return cause._replace(repeats_since=math.inf)  # The gate sets the time of the handler.
-        if self._clock() - cause.repeats_since < _open_ended_s(cell):
-            return cause
-        self._cut_short[cell] = None
-        return BACKGROUND
+        return BACKGROUND if self._is_cut_short(cell, cause.repeats_since, _REPETITION_S) else cause
 
     def _cause_of_running_code(self) -> Cause | None:
         """Return the cause of the calling code, or None if that is not known as an actor's."""
@@ -153,12 +152,19 @@ class SubtreeWork:
 
     def _cause_of_listener(self, gate: Gate) -> Cause:
         cell = gate.cell
-        if not self._is_per_request(cell):
+        if not self._is_per_request(cell) or self._is_cut_short(cell, gate.created_at, _LISTENER_S):
             return BACKGROUND
-        if self._clock() - gate.created_at < _open_ended_s(cell):
-            return gate.first_cause
-        self._cut_short[cell] = None
-        return BACKGROUND
+        return gate.first_cause
+
+    def _is_cut_short(self, cell: Cell, since: float, default_s: float) -> bool:
+        """Return whether work that may be endless has had its time, and note that for the log."""
+        limit_s = declared_s(cell)
+        if limit_s is None:
+            limit_s = default_s
+        if self._clock() - since < limit_s:
+            return False
+        self._cut_short[cell] = limit_s
+        return True
 
     def _is_per_request(self, cell: Cell) -> bool:
         """Return False for an actor that the start of the root's next instance spawns again."""
@@ -193,7 +199,13 @@ class SubtreeWork:
 
     def has_open_work(self) -> bool:
         """Return whether work is left, even of a descendant that has had its time."""
-        return any(any(self._work_of(gate)) for gate in self.gates)
+        return any(any(self._work_of(gate)) for gate in self.gates if not self._is_repeating(gate))
+
+    def _is_repeating(self, gate: Gate) -> bool:
+        """Return whether an actor has no other work than a series of messages to itself."""
+        causes = [gate.cause, *map(gate.cause_of, unread_items(gate.cell))]
+        is_series = all(cause.repeats_since is not None for cause in causes)
+        return is_series and not (self._awaited_replies(gate) or self._awaits_pipe(gate))
 
     def _tidy_gates(self) -> None:
         self._has_unmarked_code = False
@@ -254,8 +266,3 @@ class SubtreeWork:
                 if cause.round <= self.round:
                     return True
         return False
-
-
-def _open_ended_s(cell: Cell) -> float:
-    limit_s = declared_s(cell)
-    return OPEN_ENDED_S if limit_s is None else limit_s

@@ -377,6 +377,12 @@ def restart_afresh(parent: Cell, cells: Sequence[Cell], error: BaseException) ->
         restart([cell])
 
 
+def note_move(cell: Cell) -> None:
+    """Have the next restart of an actor count as a move, unless a restart is due anyway."""
+    if cell.keeps_instance:
+        cell._lifecycle.is_moving = True
+
+
 def set_cause(cell: Cell, error: BaseException, message: Any) -> None:
     """Give the next hooks their arguments, for a restart that another system directs."""
     cell._lifecycle.cause = (error, message)
@@ -471,6 +477,9 @@ async def _restarted(cell: Cell, error: BaseException, message: Any) -> None:
         return
     lifecycle = cell._lifecycle
     lifecycle.restarts += 1
+    if lifecycle.is_moving:
+        lifecycle.is_moving = False
+        lifecycle.moves += 1
     cell.system._restarts[cell._cls] += 1
     cell._become(State.RUNNING)
     if cell._parent is not None:
