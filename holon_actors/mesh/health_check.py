@@ -31,8 +31,7 @@ class HealthCheck:
     def __init__(
         self, node_name: str, function: Callable[[], object], on_change: Callable[[], None]
     ) -> None:
-        is_valid = _takes_no_arguments(function)
-        require("MeshNode(health_check)", function, is_valid, "a function without arguments")
+        require("MeshNode(health_check)", function, callable(function), "a function")
         self.failure: str | None = None
         self._node_name = node_name
         self._function = function
@@ -109,13 +108,3 @@ class HealthCheck:
         else:
             _logger.warning("node %s gets no calls: %s", self._node_name, failure, exc_info=error)
         self._on_change()
-
-
-def _takes_no_arguments(function: Callable[[], object]) -> bool:
-    try:
-        inspect.signature(function).bind()
-    except TypeError:
-        return False
-    except ValueError:  # Some built-in functions have no signature.
-        return True
-    return True

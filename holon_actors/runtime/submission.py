@@ -78,7 +78,7 @@ def default_timeout_s(engine: Engine, flow: Flow[Any, Any]) -> float | None:
     return to_seconds("timeout", engine._timeout) if deadline is None else None
 
 
-def _has_timeout(flow: Flow[Any, Any]) -> bool:
+def _has_timeout(flow: object) -> bool:
     """Return whether a flow has a timeout, directly or within wrappers such as `retry`."""
     if not isinstance(flow, Flow):
         return False  # `make_execution` rejects it.

@@ -90,10 +90,9 @@ async def test_a_sync_check_that_hangs_blocks_neither_the_node_nor_later_checks(
         thread.join()
 
 
-@pytest.mark.parametrize("check", [True, lambda node: True])
-def test_a_check_must_be_a_function_without_arguments(check):
+def test_a_check_must_be_a_function():
     with pytest.raises(ConfigError, match="health_check"):
-        MeshNode("shop", port=0, health_check=check)
+        MeshNode("shop", port=0, health_check=True)
 
 
 CALLER = """

@@ -58,7 +58,8 @@ def test_it_replaces_the_default_of_a_server_and_counts_for_each_item_of_a_batch
             assert await node.call("nap", 39) == "rested"
             with pytest.raises(ExecutionTimeout, match="within 40 s"):
                 await node.call("nap", 41)
-            answer = await node._server.answer(Call(flow="nap", input=Batch([39, 39]), each=True))
+            batch = Batch([39, 39], clock=node.system.clock)
+            answer = await node._server.answer(Call(flow="nap", input=batch, each=True))
             assert answer.code is Code.OK
 
     run_virtual(main())

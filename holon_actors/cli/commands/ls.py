@@ -35,7 +35,7 @@ there. It shows the Holon version of each system that responds within 2 seconds.
 JSON of `ls`, `tree`, `ps`, `top`: a list of actors with `path`, `kind`, `state`, `mailbox_depth`,
 `processed`, `restarts`, `current_message`, `current_age`, `oldest_age`, `children`, and `node`: the
 host of an actor with `dispatcher=Remote(...)`, or null. Without a host its state is "waiting".
-`node_name` is the name of that host. `moves` is the number of those `restarts` that a deploy or a
+`node_name` is the name of that host. `moves` is the number of those restarts that a deploy or a
 rebalancing has caused. Tables leave them out of the restarts.
 
 JSON of `ls --systems`: a list of systems with `name`, `pid`, `endpoint`, `socket`, `version`.

@@ -183,8 +183,9 @@ class Gate(QueueBase):
 
     def mark(self, marker: Any, /, *, last: bool) -> Any:
         sender = marker[1]
-        if last or any(enveloped(item)[1] == sender for item in self.held):
-            self.release()
+        held_senders = [held_sender for _, held_sender, *_ in map(enveloped, self.held)]
+        if last or sender in held_senders:
+            self.release()  # A stop or a `Terminated` must not overtake those messages.
         return put_marker(self._queue, marker, last=last)
 
     def popleft(self) -> Any:
