@@ -29,7 +29,6 @@ from holon_actors.actors.kernel.cells.flags import ELSEWHERE
 from holon_actors.actors.kernel.inspection.backlog import watch_depth
 from holon_actors.actors.kernel.inspection.log import instance_advice
 from holon_actors.actors.kernel.lifecycle import spawning, transitions
-from holon_actors.actors.kernel.lifecycle.causes import cause_of_new_pipe, current_cause
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
     Mailbox,
@@ -42,6 +41,7 @@ from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND, UNHANDLED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
+from holon_actors.actors.kernel.running import cause_of_new_pipe, current_cause
 from holon_actors.actors.kernel.signals import (
     ChildFailed,
     PipeFailed,

@@ -5,6 +5,11 @@ deadlock. On the event loop the dispatcher knows it. Constructors, and code in a
 run outside of the dispatcher, so `call_as` records their actor in a thread-local variable.
 
 The actor is returned as its *cell*, the kernel's record of it.
+
+A move must also know which work a message belongs to, even if another task or thread sends it. The
+context variable `current_cause` reaches those. A *pipe*, a task of `Actor.pipe_to_self`, always
+sets it. A handler gets it only while its actor prepares to move, so other messages cost nothing.
+`lifecycle/subtree_work.py` explains the *rounds* of a move.
 """
 
 from __future__ import annotations
@@ -12,7 +17,10 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+from holon_actors.actors.kernel.cells.state import State
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
@@ -63,3 +71,34 @@ def running_cell(system: ActorSystem) -> Cell | None:
 def is_of_holon(code: object) -> bool:
     """Return whether a class or a function is Holon's own."""
     return str(getattr(code, "__module__", "")).startswith("holon_actors.")
+
+
+class Cause(NamedTuple):
+    """The origin of a handler's call, a pipe or a message."""
+
+    cell_id: int  # The `id` of the cell. A context must not keep the cell itself alive.
+    round: float = 1  # The first round that waits for this work.
+    is_from_start: bool = False  # Whether this is a pipe of the constructor or the first hook.
+    # When the actor first handled a message to itself, in the unbroken series that led here.
+    repeats_since: float | None = None
+
+
+current_cause: ContextVar[Cause | None] = ContextVar("holon_cause", default=None)
+
+
+def has_started(cell: Cell) -> bool:
+    """Return whether the constructor and the first hook of the instance have returned."""
+    return cell._state is State.RUNNING and cell._actor is not None
+
+
+def cause_of_new_pipe(cell: Cell) -> Cause:
+    """Return the cause of a pipe that the running code starts for `cell`."""
+    if not has_started(cell):
+        return Cause(id(cell), is_from_start=True)
+    cause = current_cause.get()
+    if cause is None or cause.cell_id != id(cell):
+        return Cause(id(cell))
+    if cause.is_from_start:
+        gate = cell._uncommon().gate
+        return Cause(id(cell), 1 if gate is None else gate.next_round)
+    return cause

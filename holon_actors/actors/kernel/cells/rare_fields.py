@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Cancellable, ReceiveTimer
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.events import Subscription
-    from holon_actors.actors.kernel.lifecycle.causes import Cause
     from holon_actors.actors.kernel.lifecycle.gate import Gate
     from holon_actors.actors.kernel.lifecycle.ordering import OrderedRestart
     from holon_actors.actors.kernel.reply import DeferredReply
+    from holon_actors.actors.kernel.running import Cause
     from holon_actors.actors.kernel.supervision import Strategy
 
 

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from holon_actors.actors.kernel.cells.cell_base import spill
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
-from holon_actors.actors.kernel.lifecycle.causes import Cause, current_cause
 from holon_actors.actors.kernel.lifecycle.termination import reject_item
 from holon_actors.actors.kernel.mailbox import (
     QueueBase,
@@ -30,6 +29,7 @@ from holon_actors.actors.kernel.mailbox import (
     put_marker,
     put_own,
 )
+from holon_actors.actors.kernel.running import Cause, current_cause
 from holon_actors.actors.kernel.signals import Drained
 
 if TYPE_CHECKING:

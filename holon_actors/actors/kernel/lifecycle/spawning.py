@@ -20,8 +20,9 @@ from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
 from holon_actors.actors.kernel.cells.state import ENDED
-from holon_actors.actors.kernel.lifecycle import causes, hooks, transitions
+from holon_actors.actors.kernel.lifecycle import hooks, transitions
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded
+from holon_actors.actors.kernel.running import has_started
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy
 
 if TYPE_CHECKING:
@@ -95,7 +96,7 @@ def spawn(
     children[key] = cell
     system._live += 1
     if system._placed is not None:
-        causes.note_child(parent, cell)
+        _note_child(parent, cell)
     if options.own_strategy is not None:
         transitions.set_own_strategy(cell, options.own_strategy)
 
@@ -113,6 +114,16 @@ def spawn(
     if cell._cls._has_started_hook:
         transitions.start(cell)
     return cell
+
+
+def _note_child(parent: Cell, child: Cell) -> None:
+    """Record a new child for the moves of its ancestors, present or future."""
+    rare = parent._uncommon()
+    # A `Supervisor` and a pool only replace children, which their next instance has too.
+    if has_started(parent) and not (parent._cls._orders_children or parent._keeps_children()):
+        rare.first_late_child = min(rare.first_late_child, child._uid)
+    if rare.gate is not None:
+        rare.gate.note_child(child)
 
 
 def _cell_kind(system: ActorSystem, dispatcher: Any) -> Callable[..., Cell]:
