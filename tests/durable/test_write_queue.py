@@ -10,9 +10,9 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
+from holon_actors.durable.claiming import delete_expired
 from holon_actors.durable.client import Unreadable
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.host.job_runner import delete_expired
 from holon_actors.durable.rows import keys
 from holon_actors.errors import ConfigError
 from holon_actors.storage.addresses import store_at

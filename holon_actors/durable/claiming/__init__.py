@@ -11,9 +11,10 @@ from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob
 from holon_actors.durable.claiming.leases import Leases, is_gone
 from holon_actors.durable.claiming.limits import LIMIT_WAIT_S, JobLimits, Reservations
 from holon_actors.durable.claiming.next_jobs import NextJobs, Poller
-from holon_actors.durable.claiming.plan import IDLE_POLL_S
+from holon_actors.durable.claiming.plan import IDLE_POLL_S, next_spread
 from holon_actors.durable.claiming.queues import FlowRanges, WaitListJobs
 from holon_actors.durable.claiming.read_ahead import ORDER_VALID_S
+from holon_actors.durable.claiming.retention import delete_expired, expired_range
 from holon_actors.durable.claiming.slots import (
     CRASHES_TO_ISOLATE,
     POISON_BLAMES,
@@ -51,5 +52,8 @@ __all__ = [
     "Timers",
     "UnknownChildren",
     "WaitListJobs",
+    "delete_expired",
+    "expired_range",
     "is_gone",
+    "next_spread",
 ]
