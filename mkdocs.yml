@@ -88,6 +88,7 @@ nav:
           - how-to/django-admin.md
           - how-to/sqlalchemy.md
           - how-to/celery.md
+          - how-to/celery-to-flows.md
           - how-to/approval.md
           - how-to/messages.md
           - how-to/schedule.md

@@ -640,6 +640,7 @@ HOMES: dict[str, dict[str, str]] = {
     },
     "holon_actors.integrations.django": {
         "Backend": "holon_actors.integrations.django.backend",
+        "_direct_jobs": "holon_actors.integrations.django.client:direct_jobs",
         "_fakes_of": "holon_actors.integrations.django.backend:fakes_of",
         "_load_project": "holon_actors.integrations.django.project:load_project",
         "_scheduled_call": "holon_actors.integrations.django.task_flows:scheduled_call",

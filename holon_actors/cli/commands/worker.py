@@ -70,7 +70,7 @@ directory.
 
 With --celery, the store is by default that of `use_holon`. --concurrency is also the number of
 processes for tasks, and by default `worker_concurrency` or the number of CPU cores. The default of
---drain-timeout is one day.
+--drain-timeout is one day. That of --lease is 60s, unless the worker also has flows or entities.
 
 JSON of `worker`: once it has started, `address`, `worker` (its name), `flows`. With a store, it
 adds `store`, `schedules` and `entities`, and with --processes their `pids`.

@@ -41,6 +41,7 @@ def load_with_tasks(
     app = _import_app(options["celery"])
 
     from holon_actors.cli.servers.durable_file import DurableFile, load_durable
+    from holon_actors.integrations.celery.application import LEASE_S
     from holon_actors.integrations.celery.beat import schedules_of
     from holon_actors.integrations.celery.worker import flows_of, start_worker, warnings_of
 
@@ -49,10 +50,16 @@ def load_with_tasks(
         notice(f"warning: {warning}")
     file = load_durable(target, packages) if target or packages else DurableFile([], [], [])
     queues = [queue.strip() for names in options["queues"] for queue in names.split(",")]
+    schedules = schedules_of(app)
+    has_own_work = file.flows or file.imported or file.schedules or file.entities
     return replace(
         file,
         flows=file.flows + flows_of(worker, list(dict.fromkeys(filter(None, queues)))),
-        schedules=file.schedules + schedules_of(app),
+        schedules=file.schedules + schedules,
+        punctual_flows=[
+            schedule.flow for schedule in schedules if not isinstance(schedule.flow, str)
+        ],
+        lease_s=None if has_own_work else LEASE_S,
         concurrency=worker.concurrency,
     )
 

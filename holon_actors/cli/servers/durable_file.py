@@ -40,6 +40,9 @@ class DurableFile:
     concurrency: int | None = None  # in place of the engine's default
     imported: Sequence[Flow[Any, Any]] = ()  # the flows that the file only imports
     sources: Sequence[str] = ()  # a worker's target and packages
+    lease_s: float | None = None  # This replaces the default of `--lease`.
+    # Quick flows that a worker also runs while all its slots are taken.
+    punctual_flows: Sequence[Flow[Any, Any]] = ()
 
     @classmethod
     def of(
@@ -82,6 +85,8 @@ class DurableFile:
         """Return an engine for the file, not yet started. Raises `ConfigError`."""
         if self.concurrency is not None:
             settings.setdefault("max_concurrency", self.concurrency)
+        if self.lease_s is not None:
+            settings.setdefault("lease", self.lease_s)
         engine = DurableEngine(
             flows=self.flows,
             schedules=self.schedules,

@@ -19,6 +19,7 @@ from holon_actors.actors import ActorSystem
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.cli.servers.interface import Announcement
+from holon_actors.durable import DurableEngine
 from holon_actors.serving.lifecycle import DRAIN_S, STARTING, Lifecycle
 from holon_actors.serving.metrics import readings_of
 
@@ -46,6 +47,16 @@ class StoreWorker(Lifecycle):
     def __init__(self, file: DurableFile, system: ActorSystem, **settings: Any) -> None:
         self.engine = file.engine(system=system, **settings)
         self.engine._prepares = True  # open the resources of the flows before any job runs
+        # A second engine has slots of its own, and shares the connections of the first.
+        self._punctual_engine: DurableEngine | None = None
+        if file.punctual_flows and not settings.get("exclusive"):
+            self._punctual_engine = DurableEngine(
+                self.engine._store,
+                file.punctual_flows,
+                max_concurrency=1,
+                lease=self.engine._lease_s,
+                retention=self.engine._retention_s,
+            )
         self._system = system
         self._connection = self.engine._jobs.connection
         self._schedules = sorted(schedule.name for schedule in file.schedules)
@@ -78,6 +89,8 @@ class StoreWorker(Lifecycle):
     async def start(self) -> None:
         """Start the actor system and the engine."""
         async with AsyncExitStack() as stack:
+            if self._punctual_engine is not None:
+                await stack.enter_async_context(self._punctual_engine)
             await stack.enter_async_context(self._system)
             await self.engine.start()
             stack.push_async_callback(self.engine.shutdown, 0.0)
@@ -93,6 +106,8 @@ class StoreWorker(Lifecycle):
             timeout, lambda: unfinished.extend(runner.runs if runner else ())
         )
         try:
+            if self._punctual_engine is not None:
+                await self._punctual_engine.shutdown(min(timeout, _LAST_JOBS_S))
             await self.engine.shutdown(timeout)
         finally:
             timer.cancel()

@@ -9,7 +9,7 @@ A job's own row is its *head*, and its *records* are the rows of its steps, wait
 
 from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.drivers import Driver, open_driver, set_open_driver
-from holon_actors.durable.client.expiring_values import ExpiringValues
+from holon_actors.durable.client.expiring_values import Entry, ExpiringValues, read_values
 from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.history_format import History, history_text
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient
@@ -23,6 +23,13 @@ from holon_actors.durable.client.job_streams import (
 )
 from holon_actors.durable.client.job_trees import plan_resume, renew_places, resume_tree
 from holon_actors.durable.client.keyed_jobs import why_held
+from holon_actors.durable.client.mailboxes import (
+    Mailbox,
+    Subscriber,
+    send_to_mailbox,
+    subscribers_of,
+    watch_mailboxes,
+)
 from holon_actors.durable.client.new_jobs import (
     ID_MAX,
     JobFilters,
@@ -53,6 +60,7 @@ from holon_actors.durable.client.reports import (
     UnreadEvent,
     info_of,
 )
+from holon_actors.durable.client.result_watch import ResultWatch
 from holon_actors.durable.client.saved_histories import (
     export_job,
     history_path,
@@ -63,17 +71,19 @@ from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_sche
 from holon_actors.durable.client.staged_calls import StagedCalls
 from holon_actors.durable.client.transactions import AfterCommit, BlockingCall
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import needs_force
+from holon_actors.durable.rows import SCHEDULING, JobRecord, Peers, needs_force
 
 __all__ = [
     "CANCEL_WAIT_S",
     "ID_MAX",
+    "SCHEDULING",
     "AfterCommit",
     "BlockingCall",
     "Deletion",
     "Driver",
     "DurableJob",
     "DurableJobDetails",
+    "Entry",
     "ExpiringValues",
     "FinalState",
     "History",
@@ -82,10 +92,14 @@ __all__ = [
     "JobFilter",
     "JobFilters",
     "JobOptions",
+    "JobRecord",
     "JobStore",
+    "Mailbox",
     "ManyJobOptions",
     "NewJob",
     "Output",
+    "Peers",
+    "ResultWatch",
     "ScheduleInfo",
     "StagedCalls",
     "StepInfo",
@@ -93,6 +107,7 @@ __all__ = [
     "StreamPosition",
     "StreamUpdate",
     "SubmitOptions",
+    "Subscriber",
     "UnreadEvent",
     "Unreadable",
     "Version",
@@ -122,13 +137,17 @@ __all__ = [
     "read_job",
     "read_records",
     "read_schedules",
+    "read_values",
     "records_to_stop",
     "reject_connection",
     "renew_places",
     "resume_tree",
+    "send_to_mailbox",
     "set_open_driver",
+    "subscribers_of",
     "timestamp_of",
     "version_range",
+    "watch_mailboxes",
     "why_held",
     "with_origin_tags",
     "with_paused_children",

@@ -17,6 +17,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 from holon_actors.durable.client.job_client import JobClient
+from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, expiry_of, keys, pack, unpack
 from holon_actors.storage.store import ABSENT, BlockingConnection, Range, Row, Snapshot, Write
 
@@ -77,9 +78,9 @@ class ExpiringValues:
 
     def replace(
         self, entry: Entry, data: Any, keep_s: float, new_member: tuple[Entry, Any] | None = None
-    ) -> bool:
-        """Write plain data, and with it that of a new member. Returns False, and writes nothing, if
-        the value has changed since `entry` was read.
+    ) -> Entry | None:
+        """Write plain data, and with it that of a new member, and return the new entry. Returns
+        None, and writes nothing, if the value has changed since `entry` was read.
         """
         expires_at = entry.read_at + keep_s
         puts = dict([expiry_of(entry.key, expires_at)])
@@ -91,11 +92,15 @@ class ExpiringValues:
         if entry.stamp != ABSENT and _expiry_key_of(entry) not in puts:
             deletes.append(_expiry_key_of(entry))
         value = pack(data, entry.read_at, expires_at)
-        return self._write(entry, value, list(puts.items()), deletes)
+        stamp = _new_stamp()
+        if not self._write(Write(entry.key, entry.stamp, stamp, value, [*puts.items()], deletes)):
+            return None
+        return Entry(entry.key, entry.read_at, stamp, data, entry.read_at, expires_at)
 
-    def create(self, name: str, data: Any, now: float, keep_s: float) -> bool:
-        """Write a new value without a read. Returns False, and writes nothing, if it exists."""
-        return self.replace(Entry(_key_of(name), now), data, keep_s)
+    @staticmethod
+    def absent(name: str, now: float) -> Entry:
+        """Return the entry with which `replace` creates a value without a read."""
+        return Entry(_key_of(name), now)
 
     def put(self, name: str, data: Any, keep_s: float) -> None:
         """Write plain data, whatever the value has been."""
@@ -109,7 +114,8 @@ class ExpiringValues:
             entry = self.get(name)
             if entry.stamp == ABSENT:
                 return
-            if self._write(entry, None, [], [_expiry_key_of(entry), *member_keys]):
+            deletes = [_expiry_key_of(entry), *member_keys]
+            if self._write(Write(entry.key, entry.stamp, _new_stamp(), None, (), deletes)):
                 return
 
     def _entries(self, row_keys: Sequence[bytes]) -> list[Entry]:
@@ -126,16 +132,7 @@ class ExpiringValues:
         snapshot = self._in_this_thread(lambda connection: connection.read(ranges, ()))
         return snapshot or self._run(read_on_loop)
 
-    def _write(
-        self,
-        entry: Entry,
-        value: bytes | None,
-        puts: Sequence[tuple[bytes, bytes]],
-        deletes: Sequence[bytes],
-    ) -> bool:
-        stamp = int.from_bytes(os.urandom(8)) >> 1 or 1
-        write = Write(entry.key, entry.stamp, stamp, value, puts, deletes)
-
+    def _write(self, write: Write) -> bool:
         async def write_on_loop() -> bool:
             connection = self._client._jobs.connection
             async with connection.time_limit():
@@ -143,7 +140,7 @@ class ExpiringValues:
                     return True
                 # The attempt in the caller's thread may have been applied, although it failed.
                 (row,) = await connection.get([write.key])
-                return row is not None and row.stamp == stamp
+                return row is not None and row.stamp == write.stamp
 
         response = self._in_this_thread(lambda connection: connection.commit_one(write))
         if response is None:
@@ -154,6 +151,16 @@ class ExpiringValues:
     def _in_this_thread(self, operation: Callable[[BlockingConnection], T]) -> T | None:
         run_here = getattr(self._client._used_store, "run_here", None)
         return None if run_here is None else run_here(operation)
+
+
+async def read_values(connection: StoreConnection, names: Sequence[str]) -> list[Any]:
+    """Return the data of some values, and None for each that is missing."""
+    rows = await connection.get(list(map(_key_of, names)))
+    return [None if row is None else _entry_of(row.key, [row], 0.0).data for row in rows]
+
+
+def _new_stamp() -> int:
+    return int.from_bytes(os.urandom(8)) >> 1 or 1
 
 
 def _key_of(name: str) -> bytes:

@@ -408,6 +408,19 @@ class JobStore:
         (row,) = await self.connection.get([keys.job_input(job_id)])
         return None if row is None else JobInput.of(row.value).value
 
+    async def queued_inputs(self) -> dict[str, bytes]:
+        """Return the serialized input of one queued job for each flow that has any."""
+        ranges = [keys.under(prefix, 1) for prefix in await self.lists(["queued"])]
+        snapshot = await self.connection.read(ranges)
+        job_ids = [unpack(rows[0].value)[0] for rows in snapshot.rows if rows]
+        heads = await self.connection.get(list(map(keys.head, job_ids)))
+        inputs = await self.connection.get(list(map(keys.job_input, job_ids)))
+        return {
+            Head.of(head.value).flow: JobInput.of(job_input.value).value
+            for head, job_input in zip(heads, inputs, strict=True)
+            if head is not None and job_input is not None
+        }
+
     async def lists(self, statuses: Sequence[str] = STATUSES) -> list[bytes]:
         """Return the prefix of each status and flow that has jobs."""
         return await self.listed.in_use(statuses)

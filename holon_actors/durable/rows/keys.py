@@ -30,6 +30,7 @@ first byte shows what a row is for:
     v c NAME ...                      values that belong to no job, see `expiring_values`
     v k FLOW KEY                      the permit of a queue, see `sibling_queues`
     v f FLOW | v f "" DIGEST          the flows of engines that have stopped, see `declarations`
+    v m ...                           short-lived messages between processes, see `mailboxes`
     i TIME ... | v b | v t            calls from applications' transactions, see `staged_rows`
     c NAME                            the schedules that engines declare
     r NAME | y ...                    stored schedules, see `schedule_rows`
@@ -61,6 +62,7 @@ LEASES = b"e"
 LEASES_CHANGED = b"ve"
 LISTS = b"l"
 KEY_MARKERS = b"n"
+MAILBOXES = b"vm"
 OWNED = b"o"
 QUEUE = b"q"
 QUEUE_PERMITS = b"vk"

@@ -25,6 +25,7 @@ class Peers:
     SOURCES = "sources"  # A worker's target and imports, or an empty list. It is new in 0.6.0.
     FULL = "full"  # The engine had no free slot at its last renewal.
     DRAINING = "draining"  # The engine is shutting down, and takes no further job.
+    CONSUMER = "consumer"  # The lease is that of a `JobConsumer`, and not of an engine.
 
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
         self.leases = sorted(leases, key=lambda lease: (lease.started_at, lease.engine))

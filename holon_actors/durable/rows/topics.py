@@ -18,7 +18,7 @@ from holon_actors.storage.store import ABSENT, Write
 
 JOBS = 1  # an engine may have something to claim, to wake, or to wait for
 RESULTS = 2  # a job has finished or paused
-OUTPUT = 4
+OUTPUT = 4  # a job has new output, or a mailbox has a new message
 ENTITIES = 8
 
 BUSY_S = 0.2
@@ -54,6 +54,10 @@ def topics_of(applied: Iterable[Write]) -> int:
     """Return the topics of some writes."""
     topics = 0
     for write in applied:
+        if write.key.startswith(keys.MAILBOXES):
+            if write.expected == ABSENT:
+                topics |= OUTPUT
+            continue
         creates_or_deletes = write.expected == ABSENT or write.value is None
         if creates_or_deletes and write.key.startswith(_SETTINGS):
             topics |= JOBS

@@ -1,28 +1,32 @@
 """Celery's result backend on a store. A task's state is a value there, in Celery's serialization.
 
 Callers that wait for a result poll for it: often at first, and less often the longer they wait.
+The notification that a job has finished makes them poll sooner.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import closing
 from itertools import islice
-from typing import Any
+from typing import Any, NoReturn
 
 from celery import exceptions, states
 from celery.backends.base import BaseBackend
 from celery.result import result_from_tuple
 from kombu.exceptions import EncodeError
 
-from holon_actors.durable.client import ExpiringValues
+from holon_actors.durable.client import Entry, ExpiringValues
 from holon_actors.flows import now
 from holon_actors.integrations.celery.chords import Chord
-from holon_actors.integrations.celery.task_store import GROUP, STATE, TaskStore
+from holon_actors.integrations.celery.task_store import GROUP, STATE, TaskStore, no_redis_client
 
 _FOREVER_S = 100 * 365 * 86_400.0
 _FIRST_POLL_S = 0.005
 _POLL_S = 0.5
+# Listening takes a further connection, and gains nothing while polls are this frequent.
+_LISTEN_AFTER_S = 0.05
 
 Meta = dict[str, Any]  # Celery's record of a task: "status", "result", "traceback" and more.
 
@@ -33,6 +37,13 @@ class Backend(BaseBackend):
     supports_autoexpire = True
     supports_native_join = True
     supports_result_compression = True
+
+    _last_start: Entry | None = None
+
+    @property
+    def client(self) -> NoReturn:
+        """Raises `AttributeError`, for code that expects the backend of Redis."""
+        raise no_redis_client("result backend")
 
     @property
     def _values(self) -> ExpiringValues:
@@ -77,8 +88,7 @@ class Backend(BaseBackend):
     def _write_state(self, name: str, state: str, payload: Any) -> None:
         values = self._values
         data = [state, payload]
-        # For most tasks, the success is the first state that is stored.
-        if state == states.SUCCESS and values.create(name, data, now().timestamp(), self._keep_s):
+        if state in (states.STARTED, states.SUCCESS) and self._write_unread(name, data):
             return
         while True:
             entry = values.get(name)
@@ -86,6 +96,19 @@ class Backend(BaseBackend):
             # As in Celery's backends, a late update does not replace a success.
             if stored_state == states.SUCCESS or values.replace(entry, data, self._keep_s):
                 return
+
+    def _write_unread(self, name: str, data: list[Any]) -> bool:
+        """Write a state without a read. That succeeds for most tasks, because they have no state
+        yet, or only the start that this backend has stored.
+        """
+        expected = self._values.absent(name, now().timestamp())
+        last_start = self._last_start
+        if last_start is not None and last_start.key == expected.key:
+            expected = last_start._replace(read_at=expected.read_at)
+        written = self._values.replace(expected, data, self._keep_s)
+        state, _ = data
+        self._last_start = written if state == states.STARTED else None
+        return written is not None
 
     def reset_if_finished(self, task_id: str) -> None:
         """Make a finished task pending, because it will run again."""
@@ -140,7 +163,8 @@ class Backend(BaseBackend):
     ) -> Iterator[tuple[Any, Meta]]:
         """Yield tasks as they finish. `on_message` gets each new state that a poll finds."""
         unfinished = dict.fromkeys(task_ids, "")  # The values show the last reported states.
-        for _poll in islice(_polls(timeout, interval or _POLL_S), max_iterations):
+        polls = _polls(TaskStore.of(self.app), timeout, interval or _POLL_S)
+        for _poll in islice(polls, max_iterations):
             polled_ids = list(unfinished)
             for task_id, meta in zip(polled_ids, self._read_metas(polled_ids), strict=True):
                 has_state = meta["status"] != states.PENDING
@@ -189,15 +213,20 @@ class Backend(BaseBackend):
             Chord(self.app, request.group).finish_task(request, state, result)
 
 
-def _polls(timeout_s: float | None, interval_s: float) -> Iterator[None]:
+def _polls(store: TaskStore, timeout_s: float | None, interval_s: float) -> Iterator[None]:
     """Yield whenever it is time to poll. Raises Celery's `TimeoutError`."""
     started = time.monotonic()
-    while True:
-        yield
-        waited_s = time.monotonic() - started
-        delay_s = min(max(waited_s / 10, _FIRST_POLL_S), interval_s)
-        if timeout_s is not None:
-            if waited_s >= timeout_s:
-                raise exceptions.TimeoutError("The operation timed out.")
-            delay_s = min(delay_s, timeout_s - waited_s)
-        time.sleep(delay_s)
+    with closing(store.watch_results()) as watch:
+        while True:
+            yield
+            waited_s = time.monotonic() - started
+            delay_s = min(max(waited_s / 10, _FIRST_POLL_S), interval_s)
+            if timeout_s is not None:
+                if waited_s >= timeout_s:
+                    raise exceptions.TimeoutError("The operation timed out.")
+                delay_s = min(delay_s, timeout_s - waited_s)
+            if waited_s < _LISTEN_AFTER_S:
+                time.sleep(delay_s)
+            else:
+                # Other jobs finish too, so notifications may cause only a few times as many polls.
+                watch.sleep(delay_s / 5, delay_s)

@@ -1,6 +1,7 @@
 """The names of Celery that its reference does not document, and a check that they still exist.
 
-A result backend has to implement or call the methods in `_NAMES`, as all of Celery's own do.
+A result backend has to implement or call the methods in `_NAMES`, as all of Celery's own do. A
+channel of kombu likewise implements those in `_CHANNEL_NAMES`.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from celery.backends.base import KeyValueStoreBackend
+from kombu.transport.virtual import Channel
 
 from holon_actors.util.private_names import missing_private_name
 
@@ -20,6 +22,7 @@ _NAMES = (
     "_restore_group",
     "_delete_group",
 )
+_CHANNEL_NAMES = ("_put", "_purge")
 
 
 def check_names() -> None:
@@ -27,6 +30,9 @@ def check_names() -> None:
     for name in _NAMES:
         if not hasattr(KeyValueStoreBackend, name):
             raise missing_private_name("celery", f"Backend.{name}", "use_holon")
+    for name in _CHANNEL_NAMES:
+        if not hasattr(Channel, name):
+            raise missing_private_name("kombu", f"Channel.{name}", "use_holon")
 
 
 def drop_cached_parts(app: Any) -> None:

@@ -17,6 +17,7 @@ from celery import maybe_signature, states
 from celery.exceptions import ChordError
 from celery.result import GroupResult, result_from_tuple
 
+from holon_actors.integrations.celery.publishing import publishing_callback_of
 from holon_actors.integrations.celery.task_store import CHORD, TaskStore
 
 # The values of a chord that never finishes are deleted after this time.
@@ -77,7 +78,7 @@ class Chord:
 
     def finish_task(self, request: Any, state: str, result: Any) -> None:
         """Count a task. If it is the last one, publish the callback or fail it."""
-        counts = self._count(request, state, result)
+        counts, is_repeated = self._count(request, state, result)
         is_complete = counts.size is not None and counts.finished == counts.size + counts.added
         if not is_complete or counts.last_task_id != str(request.id):
             return
@@ -85,7 +86,8 @@ class Chord:
         parts = sorted(_Part(*member.data) for member in members)
         callback = maybe_signature(request.chord, app=self._app)
         try:
-            callback.delay(self._results_of(parts, counts))
+            with publishing_callback_of(str(request.group), is_repeated=is_repeated):
+                callback.delay(self._results_of(parts, counts))
         except ChordError as error:
             self._backend.chord_error_from_stack(callback, error)
         except Exception as error:  # noqa: BLE001  # The callback fails with it.
@@ -94,18 +96,19 @@ class Chord:
         self._values.delete(self._name, members)
         self._values.delete(self._nesting_name)
 
-    def _count(self, request: Any, state: str, result: Any) -> _Counts:
+    def _count(self, request: Any, state: str, result: Any) -> tuple[_Counts, bool]:
+        """Return the counts with this task, and whether they have had it before."""
         task_id = str(request.id)
         payload = self._backend.encode([self._backend.encode_result(result, state)])
         while True:
             entry, member = self._values.get_with_member(self._name, task_id)
             counts = _Counts(*entry.data or ())
             if member.data is not None:
-                return counts
+                return counts, True
             counts = counts._replace(finished=counts.finished + 1, last_task_id=task_id)
             part = _Part(request.group_index or 0, counts.finished, task_id, state, payload)
             if self._values.replace(entry, counts, _KEEP_S, (member, part)):
-                return counts
+                return counts, False
             # Another task was first. Without a delay, all others would collide again.
             time.sleep(random.uniform(0, _BACKOFF_MAX_S))  # noqa: S311
 

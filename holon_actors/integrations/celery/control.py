@@ -1,4 +1,4 @@
-"""`app.control`: it revokes tasks, and rejects the commands that are for Celery's workers.
+"""`app.control`: Celery's own remote control, which also stores each revocation.
 
 A revocation is a value in the store, for which a worker looks before each attempt. So it also
 stops a task that is published later, and the task's signal and chord still learn of it.
@@ -6,13 +6,15 @@ stops a task that is published later, and the task's signal and chord still lear
 
 from __future__ import annotations
 
-from typing import Any, NoReturn
+from typing import Any
 
 from celery import states
 from celery.app import control
 from celery.utils.functional import maybe_list
 
+from holon_actors.durable.client import Peers
 from holon_actors.errors import ConfigError
+from holon_actors.integrations.celery.publishing import submit_further_job
 from holon_actors.integrations.celery.task_store import (
     DISCARDED,
     REVOKED,
@@ -21,7 +23,6 @@ from holon_actors.integrations.celery.task_store import (
     TaskStore,
     tag_of,
 )
-from holon_actors.integrations.celery.transport import submit_further_job
 
 # A revocation is kept this long after its task was due.
 _KEEP_S = 30 * 86_400.0
@@ -35,10 +36,10 @@ class Control(control.Control):
         task_id: Any,
         destination: Any = None,
         terminate: bool = False,
-        *_: Any,
+        *args: Any,
         reply: bool = False,
-        **__: Any,
-    ) -> list[dict[str, Any]] | None:
+        **options: Any,
+    ) -> Any:
         """Keep a task, or a list of tasks, from starting. `terminate` also stops a running one."""
         store = TaskStore.of(self.app)
         task_ids = list(map(str, maybe_list(task_id)))
@@ -47,18 +48,24 @@ class Control(control.Control):
             ((state, job),) = store.values.get_with_jobs(STATE, [revoked_id])
             due_in_s = job.wake_at - state.read_at if job and job.wake_at else 0.0
             store.values.put(REVOKED + revoked_id, DISCARDED, max(due_in_s, 0.0) + _KEEP_S)
+        celery_workers = _celery_workers_among(store.peers())
         for revoked_id in task_ids:
-            self._apply_revocation(store, revoked_id, terminate=terminate)
+            self._apply_revocation(revoked_id, celery_workers, terminate=terminate)
+        if celery_workers:
+            return super().revoke(task_ids, destination, terminate, *args, reply=reply, **options)
         return [{"holon": {"ok": f"revoked {', '.join(task_ids)}"}}] if reply else None
 
-    def _apply_revocation(self, store: TaskStore, task_id: str, *, terminate: bool) -> None:
+    def _apply_revocation(self, task_id: str, celery_workers: set[str], *, terminate: bool) -> None:
+        store = TaskStore.of(self.app)
         state = self.app.backend.get_state(task_id)
         if state in states.READY_STATES:
             return
         running_jobs = _running_jobs_of(store, task_id)
         if terminate:
             for job_id in running_jobs:
-                self._terminate(store, job_id)
+                # Celery's worker gets the command, and terminates the task with the given signal.
+                if store.jobs.describe(job_id).engine not in celery_workers:
+                    self._terminate(store, job_id)
         if not running_jobs and state in (states.PENDING, states.RETRY):
             self.app.backend.mark_as_revoked(task_id, "revoked")
 
@@ -71,12 +78,29 @@ class Control(control.Control):
         # A terminated job runs no more code, so a further job sends the signal and tells the chord.
         submit_further_job(store, message)
 
-    def broadcast(self, command: str, *_: Any, **__: Any) -> NoReturn:
-        """Raise `ConfigError`. All other commands, and those of `inspect`, call this method."""
-        raise ConfigError(
-            f"Holon's workers do not take Celery's command {command!r}: use `holon jobs` or the"
-            " dashboard for tasks, and the worker's option --health for health checks"
-        )
+    def broadcast(self, command: str, *args: Any, **options: Any) -> Any:
+        """Send a command. Raises `ConfigError` if all workers are Holon's, which take none."""
+        store = TaskStore.of(self.app)
+        if not store.workers:
+            with self.app.connection_for_write() as connection:
+                connection.connect()  # A health check must not wait for the store.
+        if command != "revoke" and not store.outboxes and _has_only_holon_workers(store.peers()):
+            raise ConfigError(
+                f"`holon worker` does not take Celery's command {command!r}: run `celery worker`,"
+                " or use `holon jobs` for tasks and the option --health for health checks"
+            )
+        return super().broadcast(command, *args, **options)
+
+
+def _celery_workers_among(peers: Peers) -> set[str]:
+    return {lease.engine for lease in peers.leases if Peers.CONSUMER in lease.capabilities}
+
+
+def _has_only_holon_workers(peers: Peers) -> bool:
+    flows = (name for lease in peers.leases for name, _ in lease.flows)
+    # Every application has this task.
+    has_workers = any(name.startswith("celery.backend_cleanup") for name in flows)
+    return has_workers and not _celery_workers_among(peers)
 
 
 def _running_jobs_of(store: TaskStore, task_id: str) -> list[str]:

@@ -14,6 +14,7 @@ from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
 FORMAT = 1  # The version of the format of `TaskMessage`.
+ATTEMPT_STEP = "celery.attempt"  # The name of the step in which a task runs.
 # After this many attempts, a retry gets a further job, because a job replays all its attempts.
 _ATTEMPTS_PER_JOB = 100
 

@@ -78,12 +78,14 @@ def _crash_of(attempt: Attempt, due_at: datetime, error: Exception) -> Interrupt
         reason = f"exit code {exit_code}"
     else:
         reason = f"{type(cause).__name__}: {cause}"
+    has_died_in_setup = getattr(cause, "in_setup", False)
+    has_no_process = has_died_in_setup or isinstance(error, ResourceError | WorkerStartError)
     return Interruption(
         attempt=attempt,
         due_at=due_at,
         reason=reason,
         exit_code=exit_code,
-        has_started=not isinstance(error, ResourceError | WorkerStartError),
+        has_started=not has_no_process,
     )
 
 

@@ -13,9 +13,15 @@ from celery.utils.time import rate
 from holon_actors import flows, needs
 from holon_actors.flows import flow, resource
 from holon_actors.integrations.celery import attempts, lifecycle
-from holon_actors.integrations.celery.application import DEFAULT_SCHEDULER
+from holon_actors.integrations.celery.application import BOOTSTEP, DEFAULT_SCHEDULER
 from holon_actors.integrations.celery.lifecycle import Worker, WorkerSettings
-from holon_actors.integrations.celery.messages import Attempt, Interruption, Outcome, flow_name
+from holon_actors.integrations.celery.messages import (
+    ATTEMPT_STEP,
+    Attempt,
+    Interruption,
+    Outcome,
+    flow_name,
+)
 from holon_actors.integrations.celery.task_flows import AnyFlow, task_flow
 from holon_actors.util.cgroups import available_cores
 from holon_actors.util.posix import IS_POSIX
@@ -88,7 +94,7 @@ def _steps_of(main_worker: Worker) -> tuple[AnyFlow, AnyFlow]:
     place = celery_process if settings.has_processes else celery_worker
 
     @flow(
-        name="celery.attempt",
+        name=ATTEMPT_STEP,
         isolation="process" if settings.has_processes else "thread",
         max_concurrency=settings.concurrency,
         idempotent=False,
@@ -117,8 +123,8 @@ def warnings_of(worker: Worker) -> Iterator[str]:
             yield f"Celery's signal {name} is not sent: {advice}"
     for task in app.tasks.values():
         if task.Strategy != Task.Strategy:
-            yield f"the Strategy of the task {task.name} is not used: keep it on Celery's worker"
-    if any(app.steps.values()):
+            yield f"the Strategy of the task {task.name} is not used: run it on `celery worker`"
+    if any(steps - {BOOTSTEP} for steps in app.steps.values()):
         yield "Celery's bootsteps do not run: use the signals worker_init and worker_shutdown"
     if app.conf.worker_pool in _GREEN_POOLS:
         yield f"tasks run in threads, and not on {app.conf.worker_pool}"

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from holon_actors.integrations.django.backend import Backend as Backend
     from holon_actors.integrations.django.backend import fakes_of as _fakes_of
     from holon_actors.integrations.django.client import atomic as atomic
+    from holon_actors.integrations.django.client import direct_jobs as _direct_jobs
     from holon_actors.integrations.django.project import load_project as _load_project
     from holon_actors.integrations.django.store_settings import jobs as jobs
     from holon_actors.integrations.django.task_flows import scheduled_call as _scheduled_call

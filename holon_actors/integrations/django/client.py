@@ -157,3 +157,4 @@ class _ProjectClient(_DirectClient):
 
 
 jobs: blocking.DurableEngine = _ProjectClient()
+direct_jobs: blocking.DurableEngine = _DirectClient()  # It joins no transaction.

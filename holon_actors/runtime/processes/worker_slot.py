@@ -232,6 +232,8 @@ class WorkerSlot:
         succeeded, error = await self._request(call, None, "prepare")
         if succeeded:
             self._loaded.update(stage.resources)
+        elif isinstance(error, WorkerCrashed):
+            vars(error)["in_setup"] = True  # No code of the flow itself has run.
         return succeeded, error
 
     async def _request(

@@ -6,8 +6,10 @@ import json
 import sys
 import time
 from contextlib import ExitStack
+from itertools import count
 from pathlib import Path
 
+import pytest
 from celery import Celery
 
 from holon_actors.integrations.celery import use_holon
@@ -17,6 +19,17 @@ from tests.integrations.django.kit import Project
 WAIT_S = 60
 
 
+def on_shops(*always, among=("sqlite", "postgres", "django-sqlite", "django-postgres")):
+    """Run a test with each kind of the fixture `shop`. Only the full gate runs all of them."""
+    kinds = []
+    for kind in among:
+        marks = [] if kind in always else [pytest.mark.full]
+        if "postgres" in kind:
+            marks.append(pytest.mark.services("postgres"))
+        kinds.append(pytest.param(kind, marks=marks))
+    return pytest.mark.parametrize("shop", kinds, indirect=True)
+
+
 def new_app(store, **settings):
     app = Celery("client", set_as_current=False, fixups=[])
     app.conf.update(settings)
@@ -24,11 +37,17 @@ def new_app(store, **settings):
     return app
 
 
+def jobs_of(app):
+    return TaskStore.of(app).jobs
+
+
 def wait_until(condition):
     deadline = time.monotonic() + WAIT_S
+    delay_s = 0.002
     while not condition():
         assert time.monotonic() < deadline, "the condition has not come true"
-        time.sleep(0.02)
+        time.sleep(delay_s)
+        delay_s = min(delay_s * 1.5, 0.1)
 
 
 class Shop(ExitStack):
@@ -45,19 +64,30 @@ class Shop(ExitStack):
         self._notes = directory / "notes"
         self._notes.touch()
         self._has_django = has_django
+        self._numbers = count(1)
+        self.variables = {}
 
     def project(self, **settings) -> Project:
         variables = {"SHOP_DATABASE": self.store, "SHOP_NOTES": str(self._notes)}
         variables["SHOP_SETTINGS"] = json.dumps(settings)
         if self._has_django:
             variables["DJANGO_SETTINGS_MODULE"] = "settings"
-        return Project(Path(__file__).with_name("project"), **variables)
+        return Project(Path(__file__).with_name("project"), **variables, **self.variables)
 
     def start_worker(self, *options: str, **settings):
         command = ["holon_actors", "worker", "--import", "shop.tasks"]
         if self._has_django:
             command = ["django", "holon_worker"]
         command += ["--celery", "shop.celery:app", *options]
+        return self._start(command, settings)
+
+    def start_celery_worker(self, *options: str, **settings):
+        name = f"{next(self._numbers)}@test"
+        return self._start(
+            ["celery", "-A", "shop.celery", "worker", "-n", name, *options], settings
+        )
+
+    def _start(self, command, settings):
         log = self.enter_context(self.log.open("a"))
         project = self.project(worker_concurrency=1, **settings)
         return self.enter_context(project.running("-m", *command, stdout=log, stderr=log))
@@ -68,6 +98,7 @@ class Shop(ExitStack):
     def start_hanging(self, name: str = "hang"):
         result = self.task(name).apply_async(link_error=self.task("errback"))
         wait_until(lambda: result.state == "HANGING")
+        wait_until(lambda: self.jobs.describe(result.id).steps)
         return result
 
     def wait_for_job(self, job_id: str, status: str):

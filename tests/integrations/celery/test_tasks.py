@@ -1,4 +1,4 @@
-"""What callers, tasks and operators see. The tests share one worker, which has one process."""
+"""What callers, tasks and operators see on Holon's worker. The tests share one with one process."""
 
 import os
 import signal
@@ -7,6 +7,7 @@ import pytest
 from celery import chord, exceptions, group
 from kombu.exceptions import ContentDisallowed, EncodeError
 
+from holon_actors.errors import ConfigError
 from tests.integrations.celery.kit import WAIT_S, Shop, wait_until
 
 pytestmark = pytest.mark.system
@@ -88,7 +89,8 @@ def test_a_waiting_retry_holds_no_process_and_can_be_cancelled(shop):
 
 
 @pytest.mark.parametrize(
-    ("times", "queue", "further_jobs"), [(2, "celery", 0), (2, "mail", 1), (101, "celery", 1)]
+    ("times", "queue", "further_jobs"),
+    [(2, "celery", 0), (2, "mail", 1), pytest.param(101, "celery", 1, marks=pytest.mark.full)],
 )
 def test_retries_stay_in_their_job_unless_they_move_or_are_many(shop, times, queue, further_jobs):
     result = shop.task("retry", times, countdown=0, queue=queue).delay()
@@ -153,10 +155,11 @@ def test_a_soft_time_limit_raises_in_the_task(shop):
 
 
 def test_a_hard_time_limit_fails_a_task_despite_acks_late(shop):
-    result = shop.task("hang_late").apply_async(time_limit=0.2, link_error=shop.task("errback"))
+    result = shop.task("hang_late").apply_async(time_limit=1, link_error=shop.task("errback"))
     shop.wait_for_job(result.id, "failed")
     assert isinstance(result.result, exceptions.TimeLimitExceeded)
     assert f"errback {result.id} TimeLimitExceeded" in shop.notes()
+    assert shop.notes("cleanup after [1,")
 
 
 def test_the_death_of_its_process_fails_a_task(shop):
@@ -166,6 +169,7 @@ def test_the_death_of_its_process_fails_a_task(shop):
         result.get(WAIT_S)
 
 
+@pytest.mark.full
 def test_a_task_that_always_crashes_fails_in_the_end(shop):
     with pytest.raises(exceptions.WorkerLostError):
         shop.task("always_exit").delay().get(WAIT_S)
@@ -200,3 +204,17 @@ def test_an_application_that_had_no_backend_may_return_anything(shop):
     shop.wait_for_job(result.id, "done")
     with pytest.raises(EncodeError):
         result.get(WAIT_S)
+
+
+def test_a_command_for_celery_s_worker_names_what_to_use(shop):
+    shop.task("echo", 1).delay().get(WAIT_S)
+    with pytest.raises(ConfigError, match="celery worker"):
+        shop.app.control.ping()
+
+
+def test_a_task_is_not_failed_for_a_process_that_dies_in_its_setup(shop):
+    hanging = shop.start_hanging()
+    shop.log.with_name("crash-in-setup").touch()
+    os.kill(hanging.info["pid"], signal.SIGKILL)
+    assert shop.task("echo", 1).delay().get(WAIT_S) == 1
+    assert not shop.log.with_name("crash-in-setup").exists()

@@ -1,29 +1,18 @@
-"""Workers that are killed, stopped and run side by side."""
+"""Holon's workers, as they are killed, stopped and run side by side."""
 
 import subprocess
 
 import pytest
 from celery.exceptions import WorkerLostError
 
-from tests.integrations.celery.kit import WAIT_S, Shop, wait_until
+from holon_actors.integrations.celery.task_store import TaskStore
+from tests.integrations.celery.kit import WAIT_S, Shop, on_shops, wait_until
 
 pytestmark = pytest.mark.system
 
 
-@pytest.fixture(params=["plain", "django"])
-def each_shop(request, store_url, tmp_path):
-    with Shop(store_url, tmp_path, has_django=request.param == "django") as shop:
-        yield shop
-
-
-@pytest.fixture
-def shop(tmp_path):
-    with Shop(str(tmp_path / "jobs.db"), tmp_path) as shop:
-        yield shop
-
-
-def test_after_a_kill_only_a_task_with_acks_late_runs_again(each_shop):
-    shop = each_shop
+@on_shops("sqlite")
+def test_after_a_kill_only_a_task_with_acks_late_runs_again(shop):
     worker = shop.start_worker("--concurrency", "2")
     early = shop.start_hanging()
     late = shop.start_hanging("hang_late")
@@ -39,8 +28,8 @@ def test_after_a_kill_only_a_task_with_acks_late_runs_again(each_shop):
     assert shop.notes(early.id) == [f"{hook} {early.id} WorkerLostError" for hook in hooks]
 
 
-def test_two_workers_fire_a_schedule_once_and_also_run_flows(each_shop):
-    shop = each_shop
+@on_shops()
+def test_two_workers_fire_a_schedule_once_and_also_run_flows(shop):
     schedule = {"tick": {"task": "shop.tasks.note", "schedule": 0.2, "args": ["tick"]}}
     workers = [shop.start_worker(beat_schedule=schedule) for _ in range(2)]
     wait_until(lambda: shop.log.read_text().count("schedules: tick") == 2)
@@ -56,14 +45,32 @@ def test_two_workers_fire_a_schedule_once_and_also_run_flows(each_shop):
         assert len(shop.notes(name)) == 2
 
 
-def test_a_rollback_publishes_nothing_but_keeps_a_retry(store_url, tmp_path):
-    with Shop(store_url, tmp_path, has_django=True) as shop:
-        shop.start_worker("--queue", "celery", "--queue", "mail")
-        shop.task("note", "first use").apply_async(task_id="used-before").get(WAIT_S)
-        shop.task("check_out").apply_async(queue="mail").get(WAIT_S)
-        wait_until(lambda: len(shop.notes("commit")) == 2)
-        assert shop.jobs.count(flow="shop.tasks.echo") == 0
-        assert "warning" not in shop.log.read_text()
+def test_a_schedule_publishes_while_all_processes_are_busy(shop):
+    schedule = {"tick": {"task": "unknown", "schedule": 0.2}}
+    shop.start_worker(beat_schedule=schedule)
+    shop.start_hanging()
+    published_before = shop.jobs.count(flow="unknown")
+    wait_until(lambda: shop.jobs.count(flow="unknown") >= published_before + 3)
+
+
+@pytest.mark.parametrize(("options", "lease_s"), [([], 60), (["--import", "shop.tasks"], 10)])
+def test_the_lease_is_long_unless_the_worker_has_flows(shop, options, lease_s):
+    command = ["-m", "holon_actors", "worker", "--celery", "shop.celery:app", *options]
+    store = TaskStore.of(shop.app)
+    with shop.project(worker_pool="threads").running(*command):
+        wait_until(lambda: store.peers().leases)
+        assert [lease.lease_s for lease in store.peers().leases] == [lease_s]
+
+
+@on_shops("django-postgres", among=["django-sqlite", "django-postgres"])
+@pytest.mark.parametrize("start", [Shop.start_worker, Shop.start_celery_worker])
+def test_a_rollback_publishes_nothing_but_keeps_a_retry(shop, start):
+    start(shop, task_queues={"celery": {}, "mail": {"routing_key": "mail"}})
+    shop.task("note", "first use").apply_async(task_id="used-before").get(WAIT_S)
+    shop.task("check_out").apply_async(queue="mail").get(WAIT_S)
+    wait_until(lambda: len(shop.notes("commit")) == 2)
+    assert shop.jobs.count(flow="shop.tasks.echo") == 0
+    assert "warning:" not in shop.log.read_text()
 
 
 def test_threads_run_a_backlog_by_priority_and_idle_settings_are_reported(shop):
@@ -81,6 +88,7 @@ def test_threads_run_a_backlog_by_priority_and_idle_settings_are_reported(shop):
     assert f'"task": "shop.tasks.warn[{result.id}]"' in shop.log.read_text()
 
 
+@pytest.mark.full
 def test_a_task_waits_while_no_new_process_can_import_the_application(shop, tmp_path):
     shop.start_worker()
     hanging = shop.start_hanging()
@@ -98,7 +106,6 @@ def test_a_task_waits_while_no_new_process_can_import_the_application(shop, tmp_
         ("holon_actors worker --celery shop.missing:app", "No module named 'shop.missing'"),
         ("holon_actors worker --celery shop.tasks:double", "expected a Celery application"),
         ("holon_actors worker shop/tasks.py --queue mail", "--queue requires --celery"),
-        ("celery -A shop.celery worker --pool solo", "holon worker --celery"),
     ],
 )
 def test_a_wrong_command_names_its_fault(shop, command, error):

@@ -138,6 +138,8 @@ def _hang(self):
         threading.Event().wait()
     except SoftTimeLimitExceeded:
         return "soft limit"
+    finally:
+        note(f"cleanup after {self.request.timelimit}")
 
 
 hang = app.task(_hang, name="shop.tasks.hang", bind=True, base=Noting)
@@ -162,6 +164,35 @@ def check_out(self):
             raise self.retry(countdown=0)
         note.apply_async(["committed"], task_id="used-before")
         note.delay_on_commit("after the commit")
+
+
+@app.task(acks_late=True, reject_on_worker_lost=True, bind=True)
+def increment(self, number):
+    time.sleep(0.02)
+    if number % 3 == 0 and not self.request.retries:
+        raise self.retry(countdown=0.1)
+    note(f"incremented by {os.getpid()}")
+    return number + 1
+
+
+@app.task(acks_late=True, reject_on_worker_lost=True)
+def total(numbers):
+    return sum(numbers)
+
+
+@app.task
+def wait_for(file_name):
+    note(f"waiting for {file_name}")
+    while not Path(os.environ["SHOP_NOTES"]).with_name(file_name).exists():
+        time.sleep(0.02)
+    return os.getpid()
+
+
+@signals.worker_process_init.connect
+def crash_on_request(**_):
+    with suppress(FileNotFoundError):
+        Path(os.environ["SHOP_NOTES"]).with_name("crash-in-setup").unlink()
+        os._exit(9)
 
 
 @flow
