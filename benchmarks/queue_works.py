@@ -7,6 +7,7 @@ PGQUEUER = "PgQueuer"
 PROCRASTINATE = "Procrastinate"
 DBOS = "DBOS"
 CELERY = "Celery"
+SYNCED_CELERY = "Celery with fsync"
 HUEY = "Huey"
 NO_KEYS = "holon without keys"
 SILENT = "holon without NOTIFY"
@@ -41,13 +42,17 @@ def _times(factor: float, *peers: str) -> Relative:
 def _celery_work(
     name: str, title: str, unit: Unit, size: int, *targets: Relative | Absolute
 ) -> Work:
-    """The same Celery application on Holon's worker and on Celery's."""
+    """The same Celery application and worker, on Holon's store and on Valkey."""
     ours = Entrant(system=OURS, worker="job_queue", size=size, options=("bridge", "postgres"))
     return Work(
         name=f"celery-{name}",
         title=f"Celery tasks: {title}",
         unit=unit,
-        entrants=(ours, _entrant(CELERY, size, "valkey")),
+        entrants=(
+            ours,
+            _entrant(CELERY, size, "valkey"),
+            _entrant(SYNCED_CELERY, size, "valkey-synced"),
+        ),
         targets=targets,
     )
 
@@ -159,8 +164,11 @@ QUEUE_WORKS = (
     _work("drain-1-sqlite-order", "drain of orders, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
     _work("drain-2-sqlite", "drain, two workers, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
     _celery_work("submit", "calls of delay", THOUSANDS_PER_S, 800),
-    _celery_work("drain", "drain, empty tasks", THOUSANDS_PER_S, 1_500, _times(1, CELERY)),
+    _celery_work("drain", "drain, empty tasks", THOUSANDS_PER_S, 1_500, _times(0.9, CELERY)),
     _celery_work("drain-cpu", "CPU time to drain one", MICROSECONDS, 1_500),
-    _celery_work("drain-slow", "drain, tasks of 50 ms", THOUSANDS_PER_S, 600, _times(1, CELERY)),
+    _celery_work("drain-slow", "drain, tasks of 50 ms", THOUSANDS_PER_S, 600, _times(0.95, CELERY)),
+    _celery_work(
+        "drain-hooks", "drain, tasks with hooks", THOUSANDS_PER_S, 1_500, _times(0.7, CELERY)
+    ),
     _celery_work("chord", "a chord's callback", MILLISECONDS, 20, Absolute(bound=0.1)),
 )

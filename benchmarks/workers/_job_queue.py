@@ -80,12 +80,12 @@ class JobQueue:
 def new_queue(
     system: str, store: str, *, flows: int, is_silent: bool, has_orders: bool
 ) -> Iterator[JobQueue]:
-    """A queue on "postgres", "sqlite" or "valkey". A process can have only one."""
+    """A queue on "postgres", "sqlite", "valkey" or "valkey-synced". A process can have only one."""
     with ExitStack() as stack:
-        if store == "valkey":
+        if store.startswith("valkey"):
             from benchmarks.workers._queues import BROKER, valkey
 
-            stack.enter_context(valkey())
+            stack.enter_context(valkey(syncs=store == "valkey-synced"))
             url = os.environ[BROKER]
         else:
             url = stack.enter_context(new_store(store))

@@ -131,6 +131,12 @@ def drain_slow_tasks(queue: JobQueue, jobs: int) -> float:
     return _drain_rate(TASK_PROCESSES, queue, jobs)
 
 
+def drain_tasks_with_hooks(queue: JobQueue, jobs: int) -> float:
+    """As `drain`, with Celery tasks that store their start and have a hook."""
+    _one_by_one(queue.client.submit_with_hooks, jobs)
+    return _drain_rate(TASK_PROCESSES, queue, jobs)
+
+
 def chord_delay(queue: JobQueue, chords: int) -> float:
     """The median seconds from the last task of a chord to the start of its callback."""
     queue.start_workers(TASK_PROCESSES)
@@ -230,6 +236,7 @@ WORKS = {
     "celery-drain": _on_queue(partial(drain, TASK_PROCESSES)),
     "celery-drain-cpu": _on_queue(partial(drain_cpu, workers=TASK_PROCESSES)),
     "celery-drain-slow": _on_queue(drain_slow_tasks),
+    "celery-drain-hooks": _on_queue(drain_tasks_with_hooks),
     "celery-chord": _on_queue(chord_delay),
 }
 

@@ -1,6 +1,4 @@
-"""The application of `celery_app.py` with `use_holon`, on `holon worker --celery`."""
-
-import sys
+"""The application of `celery_app.py` with `use_holon`."""
 
 from benchmarks.workers.queue_apps import celery_app, job
 from holon_actors import blocking
@@ -16,8 +14,7 @@ def install() -> None:
 
 
 def worker_commands(processes: int) -> list[list[str]]:
-    options = ("--celery", f"{__name__}:app", "--concurrency", str(processes))
-    return [[sys.executable, "-m", "holon_actors", "worker", *options]]
+    return celery_app.worker_commands(processes, __name__)
 
 
 class Client(celery_app.Client):

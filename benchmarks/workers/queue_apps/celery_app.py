@@ -28,6 +28,11 @@ def _seconds_since_last(times: list[float]) -> float:
     return time.monotonic() - max(times)
 
 
+def _on_success(*_: object) -> None:
+    """Celery calls this hook only after it has stored the result."""
+
+
+run_with_hooks = app.task(job.run_json, name="hooks", track_started=True, on_success=_on_success)
 run_slowly = app.task(_run_slowly)
 now = app.task(_now)
 seconds_since_last = app.task(_seconds_since_last)
@@ -37,10 +42,10 @@ def install() -> None:
     """Valkey has no tables."""
 
 
-def worker_commands(processes: int) -> list[list[str]]:
+def worker_commands(processes: int, module: str = __name__) -> list[list[str]]:
     options = ("-c", str(processes), "--without-gossip", "--without-mingle", "-l", "error")
     return [
-        [sys.executable, "-W", "ignore", "-m", "celery", "-q", "-A", __name__, "worker", *options]
+        [sys.executable, "-W", "ignore", "-m", "celery", "-q", "-A", module, "worker", *options]
     ]
 
 
@@ -53,6 +58,9 @@ class Client:
 
     def submit_slow(self, number: int) -> None:
         run_slowly.delay(number)
+
+    def submit_with_hooks(self, number: int) -> None:
+        run_with_hooks.delay(job.json_of(number))
 
     def chord_delay_s(self) -> float:
         """Run a chord, and return the time from its last task to its callback."""
