@@ -25,7 +25,13 @@ def unfinished_jobs(shop):
 
 
 @pytest.mark.parametrize(
-    "pool", ["prefork", "threads", "gevent", pytest.param("solo", marks=pytest.mark.full)]
+    "pool",
+    [
+        "prefork",
+        pytest.param("threads", marks=pytest.mark.full),
+        "gevent",
+        pytest.param("solo", marks=pytest.mark.full),
+    ],
 )
 def test_a_shutdown_finishes_the_running_task_and_releases_the_others(shop, tmp_path, pool):
     worker = shop.start_celery_worker("--pool", pool)
@@ -68,7 +74,12 @@ def test_a_job_ends_when_celery_or_an_operator_kills_its_task(shop):
     [
         (Shop.start_celery_worker, Shop.start_worker, signal.SIGKILL),
         (Shop.start_worker, Shop.start_celery_worker, signal.SIGKILL),
-        (Shop.start_celery_worker, Shop.start_celery_worker, signal.SIGQUIT),
+        pytest.param(
+            Shop.start_celery_worker,
+            Shop.start_celery_worker,
+            signal.SIGQUIT,
+            marks=pytest.mark.full,
+        ),
     ],
 )
 def test_each_kind_of_worker_continues_what_another_has_begun(
@@ -93,7 +104,7 @@ def test_each_kind_of_worker_continues_what_another_has_begun(
     assert len(shop.notes(f"errback {early.id}")) == 1
 
 
-@on_shops("sqlite", "django-postgres")
+@on_shops("django-postgres")
 @pytest.mark.parametrize(
     "start_peer",
     [Shop.start_celery_worker, pytest.param(Shop.start_worker, marks=pytest.mark.full)],

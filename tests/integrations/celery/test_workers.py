@@ -54,6 +54,7 @@ def test_a_schedule_publishes_while_all_processes_are_busy(shop):
 
 
 @pytest.mark.parametrize(("options", "lease_s"), [([], 60), (["--import", "shop.tasks"], 10)])
+@pytest.mark.full
 def test_the_lease_is_long_unless_the_worker_has_flows(shop, options, lease_s):
     command = ["-m", "holon_actors", "worker", "--celery", "shop.celery:app", *options]
     store = TaskStore.of(shop.app)
@@ -63,7 +64,9 @@ def test_the_lease_is_long_unless_the_worker_has_flows(shop, options, lease_s):
 
 
 @on_shops("django-postgres", among=["django-sqlite", "django-postgres"])
-@pytest.mark.parametrize("start", [Shop.start_worker, Shop.start_celery_worker])
+@pytest.mark.parametrize(
+    "start", [pytest.param(Shop.start_worker, marks=pytest.mark.full), Shop.start_celery_worker]
+)
 def test_a_rollback_publishes_nothing_but_keeps_a_retry(shop, start):
     start(shop, task_queues={"celery": {}, "mail": {"routing_key": "mail"}})
     shop.task("note", "first use").apply_async(task_id="used-before").get(WAIT_S)
