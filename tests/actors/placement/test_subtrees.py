@@ -121,11 +121,11 @@ async def deploy(scene):
     return scene.home.clock() - began
 
 
-async def deploy_while_asking(scene, refs, message, interval_s=0.2):
+async def deploy_while_asking(scene, refs, message, interval_s=0.2, sender=None):
     asks = []
     deploying = None
     while deploying is None or not deploying.done():
-        asks += [asyncio.create_task(ref.ask(message)) for ref in refs]
+        asks += [asyncio.create_task(ref.ask(message, sender=sender)) for ref in refs]
         await asyncio.sleep(interval_s)
         deploying = deploying or asyncio.create_task(deploy(scene))
     await asyncio.gather(*asks)
@@ -195,6 +195,20 @@ def test_new_asks_wait_for_the_next_instance_while_answers_come_by_tell():
         scene.home.ask_timeout = 5
         consult = Do("consult", scene.home.spawn(Backend))
         assert await deploy_while_asking(scene, [parent], consult, 0.02) < 2
+
+    run(scenario)
+
+
+class AnonymousBackend(Actor):
+    def receive(self, message, sender):
+        self.system.loop.call_later(2, sender.tell, ("answer", 0))
+
+
+def test_a_slow_answer_needs_no_sender_if_the_asks_have_one():
+    async def scenario(scene):
+        parent = await parent_on_a(scene)
+        consult = Do("consult", scene.home.spawn(AnonymousBackend))
+        assert await deploy_while_asking(scene, [parent], consult, 0.1, scene.home.spawn(Actor)) < 6
 
     run(scenario)
 

@@ -139,6 +139,7 @@ class GuestFinishing(Finishing):
         self._needs_tells = False
         self._needs_asks = False
         self._got_only_tells = False  # Whether the latest release has left the asks out.
+        self._has_anonymous_asks = False
         self._asks_after_s = _ASKS_AFTER_S
         super().__init__(cell, limit_s, on_finished)
 
@@ -166,13 +167,20 @@ class GuestFinishing(Finishing):
         tells, others = split_tells(self.held)
         # While asks are needed, the two kinds of release alternate, to see if tells alone help.
         are_asks_due = self._needs_asks and not open_work.is_running
-        has_answers = any(sender is not None for _, sender, *_ in tells)
-        if has_answers and not (are_asks_due and self._got_only_tells):
+        if self._may_answer(tells, others) and not (are_asks_due and self._got_only_tells):
             self._got_only_tells = True
             self._release(tells, keep=others)
         elif are_asks_due and self.held:
             self._got_only_tells = False
             self._release(self.held, keep=[])
+
+    def _may_answer(self, tells: list[Any], others: list[Any]) -> bool:
+        """Return whether the guest may get its answers from such tells, without the other items."""
+        if any(sender is None for _, sender, *_ in others):
+            self._has_anonymous_asks = True
+        if self._has_anonymous_asks:  # The next tell without a sender would wait behind those.
+            return any(sender is not None for _, sender, *_ in tells)
+        return bool(tells)
 
     def _is_waiting(self, open_work: OpenWork) -> bool:
         """Return whether only a message can advance the guest, or else the whole subtree."""
