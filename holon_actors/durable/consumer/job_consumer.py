@@ -42,7 +42,7 @@ from holon_actors.durable.connection import (
 from holon_actors.durable.consumer.claimed_job import ClaimedJob
 from holon_actors.durable.consumer.queue_reader import QueueReader
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Peers, keys, staged_rows, topics
+from holon_actors.durable.rows import Head, Peers, keys, staged_rows, topics
 from holon_actors.storage.store import Range, Row, Store
 
 _CLAIMS = 256  # One poll claims at most this many jobs.
@@ -269,11 +269,9 @@ class JobConsumer:
         written_until = self._leases.written_until
         has_upkeep = self._is_upkeep_due or not self._has_backlog
         lease_ranges = self._leases.ranges() if has_upkeep else []
-        groups = [
-            lease_ranges,
-            self._upkeep_ranges() if has_upkeep else [],
-            [keys.under(keys.SUSPENDED), *queues.ranges(limit)] if room else [],
-        ]
+        upkeep_ranges = self._upkeep_ranges() if has_upkeep else []
+        queue_ranges = [keys.under(keys.SUSPENDED), *queues.ranges(limit)] if room else []
+        groups = [lease_ranges, upkeep_ranges, queue_ranges]
         # The program need not ask for a poll while this one may still bring it enough jobs.
         self._has_backlog = False
         snapshot = await self.connection.read(list(chain(*groups)))
@@ -308,7 +306,7 @@ class JobConsumer:
         for job_id, rows in zip(job_ids, await self._claimer.jobs(job_ids), strict=True):
             if job_id in self._owned:
                 self._owned[job_id].confirm_ownership()
-            elif rows is not None and (rows.head.ready_at is not None or rows.head.held_by):
+            elif rows is not None and _is_claimable(rows.head):
                 ready.append(rows)
         if round(self._spread) > 1:
             # Other consumers read the same jobs, so each picks some of a priority by chance.
@@ -393,3 +391,7 @@ class JobConsumer:
             return math.inf
         self._polling.trigger()
         return 0.0
+
+
+def _is_claimable(head: Head) -> bool:
+    return head.ready_at is not None or head.held_by is not None
