@@ -66,7 +66,7 @@ class Program(Protocol):
     def needs_jobs(self) -> bool:
         """True if it has room, and may soon have nothing to do."""
 
-    async def take(self, jobs: Sequence[ClaimedJob]) -> None:
+    def take(self, jobs: Sequence[ClaimedJob]) -> None:
         """Take jobs that were claimed."""
 
 
@@ -265,7 +265,7 @@ class JobConsumer:
         """Poll once. Returns the seconds until the next poll."""
         queues = self._queues
         room = self._room()
-        limit = round(room * self._spread) + len(self._claimer.unreadable.keys)
+        limit = self._candidates_for(2 * room)  # Quick jobs make further room during the read.
         written_until = self._leases.written_until
         has_upkeep = self._is_upkeep_due or not self._has_backlog
         lease_ranges = self._leases.ranges() if has_upkeep else []
@@ -294,11 +294,15 @@ class JobConsumer:
     def _room(self) -> int:
         return min(self._program.room, _CLAIMS) if self.has_lease else 0
 
+    def _candidates_for(self, room: int) -> int:
+        return round(room * self._spread) + len(self._claimer.unreadable.keys)
+
     async def _claim_among(
         self, queues: QueueReader, rows_by_range: Sequence[Sequence[Row]], limit: int
     ) -> bool:
         """Claim jobs and hand them to the program. Returns whether the store may have more."""
         suspensions, *queue_rows = rows_by_range
+        limit = min(limit, self._candidates_for(self._room()))
         job_ids = queues.next_ids(queue_rows, limit, held_names(suspensions))
         if job_ids is None or queues is not self._queues:
             return True
@@ -321,7 +325,7 @@ class JobConsumer:
         lost = len(jobs) - len(claimed)
         self._spread = next_spread(self._spread, len(jobs), lost, len(self._leases.holders) or 1)
         if claimed:
-            await self._program.take(claimed)
+            self._program.take(claimed)
         return len(job_ids) == limit or len(jobs) < len(ready)
 
     async def _claim(self, job: ClaimedJob) -> None:

@@ -169,7 +169,7 @@ class Deliveries(bootsteps.StartStopStep):
         """True once half of the prefetched tasks have started, so that claims come in batches."""
         return self.room >= max(len(self._unstarted), 1)
 
-    async def take(self, jobs: Sequence[ClaimedJob]) -> None:
+    def take(self, jobs: Sequence[ClaimedJob]) -> None:
         """Pass claimed jobs to the worker's thread."""
         positions = {}
         for job in jobs:
@@ -179,11 +179,16 @@ class Deliveries(bootsteps.StartStopStep):
             except Exception as error:  # noqa: BLE001  # No input may stop the worker.
                 _log.error("the job %r is rejected: %s", job.head.id, text_of(error))
                 job.finish(TaskFailed(text_of(error)))
-        names = []
         for delivery in positions:
             self._by_tag[delivery.tag] = delivery
             self._unstarted.add(delivery)
             self._unacknowledged.add(delivery)
+        # The next poll does not wait for this read, or a pool with quick tasks would fall idle.
+        self._consumer.tasks.spawn(self._read_values_and_pass_on(positions))
+
+    async def _read_values_and_pass_on(self, positions: dict[Delivery, Position]) -> None:
+        names = []
+        for delivery in positions:
             names.append(REVOKED + delivery.message.id)
             if delivery.job.head.id != delivery.message.id:
                 names.append(STATE + delivery.message.id)
