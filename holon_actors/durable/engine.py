@@ -135,6 +135,7 @@ class DurableEngine(ScheduleClient):
         max_active: the number of entities in memory; those that were idle longest are passivated.
         exclusive: it claims only the jobs that require one of its `labels`.
         resources: those that are opened for all steps and entity handlers, as for `Engine`.
+        failed_retention: how long a failed job is kept, and can be resumed; by default `retention`.
 
     Raises:
         ConfigError: a setting or the store's address is invalid, or a flow is a generator.
@@ -157,6 +158,7 @@ class DurableEngine(ScheduleClient):
         max_active: int = 100_000,
         exclusive: bool = False,
         resources: Resources = (),
+        failed_retention: Duration | None = None,
     ) -> None:
         if max_concurrency is not None:
             check_integer("DurableEngine(max_concurrency)", max_concurrency, 1)
@@ -165,6 +167,9 @@ class DurableEngine(ScheduleClient):
         require("DurableEngine(system)", system, is_system, "ActorSystem(...) or None")
         self._lease_s = seconds_of("DurableEngine(lease)", lease)
         retention_s = seconds_of("DurableEngine(retention)", retention)
+        if failed_retention is None:
+            failed_retention = retention
+        self._failed_retention_s = seconds_of("DurableEngine(failed_retention)", failed_retention)
         own_labels = _labels_of(labels)
         require("DurableEngine(exclusive)", exclusive, isinstance(exclusive, bool), "True or False")
         is_possible = bool(own_labels) or not exclusive
@@ -391,6 +396,7 @@ class DurableEngine(ScheduleClient):
             max_concurrency=self.max_concurrency,
             lease_s=self._lease_s,
             retention_s=self._retention_s,
+            failed_retention_s=self._failed_retention_s,
             on_unloaded=partial(self._job_unloaded, jobs),
         )
         if self._max_jobs is not None:

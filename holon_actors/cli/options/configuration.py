@@ -54,6 +54,7 @@ VARIABLES = {
     "--processes": "HOLON_PROCESSES",
     "--redis": "HOLON_REDIS_URL",
     "--retention": "HOLON_RETENTION",
+    "--failed-retention": "HOLON_FAILED_RETENTION",
     "--security": "HOLON_SECURITY",
     "--store": "HOLON_STORE",
     "--tokens": "HOLON_TOKENS",

@@ -34,7 +34,7 @@ store_option = option(
 
 
 def engine_options(function: F) -> F:
-    """Add `--store`, `--lease` and `--retention`, for `settings_of`."""
+    """Add `--store`, `--lease` and the retentions, for `settings_of`."""
     lease = option(
         "--lease",
         type=DURATION,
@@ -46,7 +46,12 @@ def engine_options(function: F) -> F:
         type=DURATION,
         help="With --store, how long a finished job and its ID are kept.  [default: 7d]",
     )
-    return store_option(lease(retention(function)))
+    failed_retention = option(
+        "--failed-retention",
+        type=DURATION,
+        help="With --store, how long a failed job is kept, if not for --retention.",
+    )
+    return store_option(lease(retention(failed_retention(function))))
 
 
 def store_or_coordinator(address: str | None, where: str | None) -> str | None:
@@ -77,7 +82,7 @@ def settings_of(options: dict[str, Any], coordinator: str | None = None) -> Stor
     UsageError.
     """
     store_address = options.pop("store_address")
-    durations = {name: options.pop(name) for name in ("lease", "retention")}
+    durations = {name: options.pop(name) for name in ("lease", "retention", "failed_retention")}
     address = _chosen_store(store_address, coordinator)
     if address is not None:
         return {"store": address} | {

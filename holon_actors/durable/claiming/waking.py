@@ -160,6 +160,7 @@ class Timers:
 
     _claimer: Claimer
     _retention_s: float
+    _failed_retention_s: float
     _spans: JobSpans
     # Called for each job that `wake_jobs` has finished.
     _on_stopped: Callable[[Head, Outcome], None]
@@ -266,7 +267,8 @@ class Timers:
         head = job.head
         if head.owner is not None or self._is_other_engine(head.last_owner):
             return []
-        retention_s = self._claimer.leases.peers.retention_s(head.flow, self._retention_s)
+        peers = self._claimer.leases.peers
+        retention_s = peers.retention_s(head.flow, self._retention_s)
         if head.status not in FINISHED and termination is not None:
             stopped = await read_records(connection, head.id)
             job.terminate(stopped, connection.now(), retention_s)
@@ -274,13 +276,14 @@ class Timers:
             is_cancelled = cancellation is not None
             records = None
             if is_cancelled:
-                records = await records_to_stop(connection, head, self._claimer.leases.peers)
+                records = await records_to_stop(connection, head, peers)
             job.wake(
                 connection.now(),
                 retention_s,
                 cancel=is_cancelled,
                 has_message=bool(markers),
                 records=records,
+                failed_retention_s=peers.failed_retention_s(head.flow, self._failed_retention_s),
             )
 
         has_ended = head.status in FINISHED and not head.is_being_deleted

@@ -208,6 +208,7 @@ class JobRunner:
         max_concurrency: int,
         lease_s: float,
         retention_s: float,
+        failed_retention_s: float,
         on_unloaded: Callable[[Head, Outcome | None], None],
     ) -> None:
         self.id = f"{connection.rng.getrandbits(48):012x}"
@@ -233,6 +234,7 @@ class JobRunner:
             running_steps=self._running_steps,
         )
         self.leases.capabilities[Peers.RETENTION] = retention_s
+        self.leases.capabilities[Peers.FAILED_RETENTION] = failed_retention_s
         self.capacity = Capacity(max_concurrency, self.leases, self._fill_free_slot)
         self.capacity.suspended.with_other_names = registry.with_other_names
         self.leases.is_full = lambda: self.capacity.free_slots <= 0 < len(self.runs)
@@ -256,6 +258,7 @@ class JobRunner:
             report=self.report,
             spans=self._spans,
             retention_s=retention_s,
+            failed_retention_s=failed_retention_s,
         )
         # The runs that only wait, the longest waiting one first.
         self._waiting: dict[Any, None] = {}
@@ -285,7 +288,13 @@ class JobRunner:
         connection = self.connection
         leases = self.leases
         takeover = Takeover(claimer)
-        timers = Timers(claimer, self.retention_s, self._spans, self.report.job_stopped)
+        timers = Timers(
+            claimer,
+            self.retention_s,
+            self._services.failed_retention_s,
+            self._spans,
+            self.report.job_stopped,
+        )
         limits = self.steps.limits
         reservations = Reservations(limits, self.tasks, self.poll_soon)
         wait_list_jobs = self._services.wait_list_jobs

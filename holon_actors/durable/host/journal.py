@@ -465,7 +465,9 @@ def finish_job(
             error = load_error(children[0].data)
             causes = children
         else:
-            outcome = rows.finish_stopped(records, now, services.retention_s)
+            outcome = rows.finish_stopped(
+                records, now, services.retention_s, services.failed_retention_s
+            )
             _name_causes(head, stops + causes + finished.causes.replaced)
             return outcome
 
@@ -480,7 +482,8 @@ def finish_job(
         journal.raised.setdefault(error_text(data), error)
     status: JobStatus = "done" if error is None else "failed"
     in_cleanup = finished.has_failed_cleanup or finished.was_cancelled
-    outcome = rows.finish(status, data, now, services.retention_s, in_cleanup=in_cleanup)
+    retention_s = services.retention_s if error is None else services.failed_retention_s
+    outcome = rows.finish(status, data, now, retention_s, in_cleanup=in_cleanup)
     if error is not None:
         _name_causes(head, causes)
     head.replaced_seqs = [record.seq for record in finished.causes.replaced] or None

@@ -322,6 +322,7 @@ class JobServices:
     report: Report
     spans: JobSpans
     retention_s: float
+    failed_retention_s: float
 
     def note_start(self, head: Head, job_input: JobInput, flow: Flow[Any, Any]) -> Pause | None:
         """Note that a job's code is about to run, or return a pause if it is another flow's."""

@@ -399,6 +399,7 @@ class JobRows:
         cancel: bool,
         has_message: bool = False,
         records: Sequence[JobRecord] | None = None,
+        failed_retention_s: float | None = None,
     ) -> None:
         """Bring an unfinished job up to date. It has no owner, or no effects.
 
@@ -413,9 +414,9 @@ class JobRows:
         if action == "stop" and life_cycle.has_no_effects(head):
             self._dismiss_owner()
             self.reset(now)
-            self.finish_stopped((), now, retention_s)
+            self.finish_stopped((), now, retention_s, failed_retention_s)
         elif action == "stop" and has_no_children:
-            self.finish_stopped(records or (), now, retention_s)
+            self.finish_stopped(records or (), now, retention_s, failed_retention_s)
         elif action != "stay":
             self.enqueue(now)
 
@@ -484,7 +485,11 @@ class JobRows:
         return outcome
 
     def finish_stopped(
-        self, records: Iterable[JobRecord], now: float, retention_s: float
+        self,
+        records: Iterable[JobRecord],
+        now: float,
+        retention_s: float,
+        failed_retention_s: float | None = None,
     ) -> Outcome:
         """Finish a job that was cancelled or has timed out."""
         head = self.head
@@ -494,7 +499,7 @@ class JobRows:
             cancelled = JobCancelled(f"job {head.id!r} was cancelled{how}")
             return self.finish("cancelled", dump_error(cancelled), now, retention_s)
         late = JobTimeout(f"job {head.id!r} did not finish within {head.timeout_s:g} s")
-        return self.finish("failed", dump_error(late), now, retention_s)
+        return self.finish("failed", dump_error(late), now, failed_retention_s or retention_s)
 
     def terminate(self, records: Sequence[JobRecord], now: float, retention_s: float) -> Outcome:
         """Finish a job as cancelled, on any engine, and ask its children to terminate too."""

@@ -9,6 +9,7 @@ has to do.
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Sequence
+from typing import Any
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Lease
@@ -20,6 +21,7 @@ class Peers:
 
     # The names of entries in `Lease.capabilities`. An engine of 0.3.0 has none of them.
     RETENTION = "retention"  # The engine's retention, in seconds.
+    FAILED_RETENTION = "failed-retention"  # The same for failed jobs. It is new in 0.6.0.
     FALLBACKS = "fallbacks"  # The flows that the engine runs while no engine has them registered.
     LEFT_TO_OTHERS = "left"  # The flows that it imports, but leaves to engines that have stopped.
     SOURCES = "sources"  # A worker's target and imports, or an empty list. It is new in 0.6.0.
@@ -59,9 +61,20 @@ class Peers:
 
     def retention_s(self, flow: str, default: float) -> float:
         """Return the longest retention among the engines that may run a flow."""
-        hosts = (lease for lease in self.leases if any(name == flow for name, _ in lease.flows))
-        retentions = (host.capabilities.get(self.RETENTION, default) for host in hosts)
+        retentions = (host.get(self.RETENTION, default) for host in self._capabilities_for(flow))
         return max(retentions, default=default)
+
+    def failed_retention_s(self, flow: str, default: float) -> float:
+        """Like `retention_s`, for a job that fails."""
+        retentions = (
+            host.get(self.FAILED_RETENTION, host.get(self.RETENTION, default))
+            for host in self._capabilities_for(flow)
+        )
+        return max(retentions, default=default)
+
+    def _capabilities_for(self, flow: str) -> list[dict[str, Any]]:
+        hosts = (lease for lease in self.leases if any(name == flow for name, _ in lease.flows))
+        return [host.capabilities for host in hosts]
 
     def position_among(self, engine: str, flows: Container[str]) -> tuple[int, int]:
         """Return the index of `engine` among the engines with any of `flows`, and their number."""
