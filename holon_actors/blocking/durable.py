@@ -271,7 +271,7 @@ class DurableEngine:
 
     def jobs(self, most: int = 1_000, **filters: Any) -> list[durable.JobInfo]:
         """Return the newest jobs, newest first. The filters are `status`, `flow`, `key`, `tag`,
-        `since`, `until` and `before`.
+        `since`, `until`, `finished_since`, `finished_until`, `error`, `retrying` and `before`.
         """
         return self._read(lambda: self._engine.jobs(most, **filters))
 
@@ -288,6 +288,10 @@ class DurableEngine:
     ) -> int:
         """Resume the failed and paused jobs that match all filters, and return their number."""
         return self._loop.run(self._engine.resume_all(force=force, dry_run=dry_run, **filters))
+
+    def retry_now(self, *, dry_run: bool = False, **filters: Unpack[JobFilters]) -> int:
+        """End the backoffs of the retrying jobs that match all filters, and return their number."""
+        return self._loop.run(self._engine.retry_now(dry_run=dry_run, **filters))
 
     def delete_all(self, *, dry_run: bool = False, **filters: Unpack[JobFilters]) -> int:
         """Delete the finished jobs that match all filters, and return their number."""

@@ -20,7 +20,7 @@ import click
 from holon_actors.cli.cluster_client import failure_of
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.output.durable_views import check_text, details_text, jobs_text
+from holon_actors.cli.output.durable_views import check_text, details_text, errors_text, jobs_text
 from holon_actors.cli.output.pipes import until_stdout_closes, write_stdout
 from holon_actors.cli.output.progress import job_progress
 from holon_actors.cli.output.reporting import counted, note
@@ -45,7 +45,6 @@ from holon_actors.durable.client import (
     JobStore,
     export_job,
     info_of,
-    position_of,
 )
 from holon_actors.jobs import FINISHED
 from holon_actors.typed_values.json_walker import fields_of
@@ -128,14 +127,16 @@ class StoredJobs:
 
     async def _newest(self, limit: int, selected: JobFilter) -> list[JobInfo]:
         jobs: list[JobInfo] = []
-        while size := min(_PAGE, limit - len(jobs)):
-            before = position_of(jobs[-1].accepted_at, jobs[-1].id) if jobs else None
+        lists = self.store.listed
+        size = _PAGE if selected.needs_heads else min(_PAGE, limit)
+        async with responding(self.engine, self.timeout_s):
+            prefixes = await lists.prefixes(selected)
+        before: bytes | None = b""
+        while before is not None and len(jobs) < limit:
             async with responding(self.engine, self.timeout_s):
-                page = await self.store.listed.newest(size, selected, before)
-            jobs += map(info_of, page)
-            if len(page) < size:
-                break
-        return jobs
+                heads, before = await lists.page(selected, prefixes, before, size)
+            jobs += map(info_of, heads)
+        return jobs[:limit]
 
     async def show(self, job_id: str) -> None:
         """Show a job with its input and its steps, and its result if it has one."""
@@ -336,6 +337,26 @@ class Selection:
         async with time_limit("counting the jobs", self.wait_timeout_s):
             count = await jobs.store.listed.count(self.selected)
         jobs.print({"count": count}, str(count))
+
+    async def errors(self, jobs: StoredJobs, *, limit: int | None) -> None:
+        """Print the largest groups of the failed, paused and retrying jobs."""
+        async with time_limit("grouping the errors", self.wait_timeout_s):
+            groups = await admin.read_error_groups(jobs.store, self.selected)
+        largest = groups[:limit]
+        if jobs.as_json:
+            names = ("flow", "error", "count", "first_at", "last_at", "example")
+            entries = [{name: getattr(group, name) for name in names} for group in largest]
+            click.echo(json_line(entries))
+            return
+        click.echo(errors_text(largest))
+        if len(groups) > len(largest):
+            note(f"left out {counted(len(groups) - len(largest), 'group')}: raise --limit")
+
+    async def retry_now(self, jobs: StoredJobs) -> None:
+        """End the backoffs of the retrying jobs."""
+        async with time_limit("retrying the jobs", self.wait_timeout_s):
+            count = await jobs.store.selections.retry_now(self.selected, dry_run=self.dry_run)
+        self._print(jobs, "would retry" if self.dry_run else "retrying", count, {})
 
     async def cancel(self, jobs: StoredJobs) -> None:
         """Cancel the unfinished jobs."""

@@ -42,6 +42,9 @@ class JobInfo:
     - "paused": it cannot continue safely, see `JobPaused`. Only at a store.
     - "done", "failed" or "cancelled": it has finished.
     - "unknown": a coordinator's handle has not found the job, or its client has stopped.
+
+    While a job of a store waits in the backoff of a `retry`, `retry_at` is the time of its next
+    attempt, and `last_error` is the error of its last one.
     """
 
     id: str
@@ -57,6 +60,8 @@ class JobInfo:
     error: str = ""
     key: str | None = None  # only at a store, like the tags
     tags: tuple[str, ...] = ()
+    last_error: str = ""
+    retry_at: float | None = None
 
 
 @wire_named("holon_actors.distributed.client.job.Progress")

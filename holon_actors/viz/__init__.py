@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.telemetry.tracer import SpanRecord as SpanRecord
     from holon_actors.viz.dashboard import Dashboard as Dashboard
+    from holon_actors.viz.dashboard.asgi import dashboard_app as dashboard_app
     from holon_actors.viz.debugger import Breakpoint as Breakpoint
     from holon_actors.viz.debugger import Debugger as Debugger
     from holon_actors.viz.debugger import DebuggerError as DebuggerError

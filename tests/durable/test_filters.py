@@ -163,3 +163,15 @@ async def test_the_details_of_a_job_have_its_input(world):
         details = await world.client.describe((await world.client.submit(target, given)).id)
         assert details.input == given
         assert "input" not in repr(details)
+
+
+@pytest.mark.slow
+@simulated
+async def test_a_filter_by_key_and_tag_continues_behind_a_page_that_has_other_jobs(world):
+    client = world.client
+    await client.submit_many("job", range(1_010), key="k", tags=["t"])
+    await client.submit("job", key="k")
+    await client.submit("job", tags=["t"])
+    assert len(await client.jobs(2_000, key="k", tag="t")) == 1_010
+    assert await client.count(key="k", tag="t") == 1_010
+    assert await client.cancel_all(key="k", tag="t", dry_run=True) == 1_010

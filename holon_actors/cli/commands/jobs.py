@@ -32,7 +32,7 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.job_filters import (
     FILTER_FLAGS,
     FILTERS,
-    filter_of,
+    filter_in,
     filter_options,
     only_value,
 )
@@ -92,6 +92,8 @@ _VERBS = {
     "terminate": _JobVerb("ID"),
     "delete": _JobVerb("[ID...]", _SELECTION),
     "count": _JobVerb("", FILTERS),
+    "errors": _JobVerb("", ("limit", *FILTERS)),
+    "retry-now": _JobVerb("", _SELECTION),
     "suspend": _JobVerb("FLOW", hint=_FLOW_HINT),
     "unsuspend": _JobVerb("FLOW", hint=_FLOW_HINT),
     "suspended": _JobVerb(),
@@ -117,6 +119,9 @@ others, and then exits with 1. There is no confirmation, and no time limit witho
 command is interrupted, repeat it. With a coordinator, only the list has filters: --status and
 --flow.
 
+`errors` masks the ids and numbers in a message, except for HTTP statuses. Beyond 10,000 groups, it
+merges the smallest into one for each flow and class of error.
+
 On a terminal, `result` and `holon submit --wait` show the progress on stderr. A number from 0 to 1
 is a bar, and so is `{"done": 3, "total": 12, "message": "a.txt"}`, where the message is optional.
 Any other value is shown as text.
@@ -128,8 +133,8 @@ is not done at the end. The exit code is 0 whatever becomes of the job: use `res
 Ctrl-C and a closed pipe stop the command without a message.
 
 JSON of `jobs`: a list of jobs with `id`, `flow`, `status`, `done`, `total`, `priority`, `durable`,
-`accepted_at`, `finished_at`, `retries`, `error`, `key`, `tags`. With a store also `progress`, and
-whether the flow is `suspended`.
+`accepted_at`, `finished_at`, `retries`, `error`, `key`, `tags`, `last_error`, `retry_at`. With a
+store also `progress`, and whether the flow is `suspended`.
 
 JSON of `jobs show`: `info`, as in the list; `trace` and `log`, as below; `traceback`, which is
 empty unless a task failed; `logged`, the number of all log lines so far.
@@ -160,6 +165,11 @@ JSON of `jobs delete`: `count`, `dry_run`, and the number of matching jobs that 
 
 JSON of `jobs count`: `count`.
 
+JSON of `jobs errors`: a list of groups with `flow`, `error`, `count`, `first_at`, `last_at`, and a
+job's ID as `example`. It has all groups, unless you pass --limit.
+
+JSON of `jobs retry-now`: `count`, `dry_run`.
+
 JSON of `jobs stream`: one object per line, with `id`, `value`, `step`, `attempt`.
 
 JSON of `jobs suspend`, `jobs unsuspend`: the flow as `suspended` or `unsuspended`, and `changed`.
@@ -187,13 +197,13 @@ same.
     default=100,
     show_default=True,
     metavar="N",
-    help="List only the N most recent jobs.",
+    help="List only the N most recent jobs, or with `errors` the N largest groups.",
 )
 @filter_options
 @click.option(
     "--dry-run",
     is_flag=True,
-    help="With `cancel`, `resume` or `delete`, change nothing, and print what would change.",
+    help="With `cancel`, `resume`, `retry-now` or `delete`, only print what would change.",
 )
 @click.option(
     "--after",
@@ -246,6 +256,8 @@ def command(
     \b
     With a store:
     count           Count the jobs.
+    errors          Group the failed, paused and retrying jobs by their cause.
+    retry-now       End the backoffs of the retrying jobs.
     stream ID       Print a job's output as it arrives, until the job ends.
     send ID NAME    Send an event to a job.
     resume ID       Continue a failed or paused job.
@@ -260,7 +272,7 @@ def command(
     schedules       List the schedules.
 
     With a store, cancel, resume and delete also take filters instead of an ID, and then apply to
-    all jobs that match all filters.
+    all jobs that match all filters. The filters of count, errors and retry-now are optional.
     """
     verb, rest = parse_verb("jobs", _VERBS, words)
     for name in FILTERS:
@@ -288,7 +300,7 @@ def _check_words(verb: str, rest: list[str], options: dict[str, Any], *, has_sto
         # With a coordinator, only the list (the empty verb) has filters, and only these two.
         filters = [name for name in FILTERS if verb or name not in ("status", "flow")]
         durable.reject([*filters, "dry_run"], durable.NEEDS_STORE)
-    if "dry_run" in _VERBS[verb].options:
+    if _VERBS[verb].words == "[ID...]":
         _check_selection(verb, rest, options, has_store=has_store)
     if verb == "suspend" and not rest[0]:
         raise click.UsageError(f"expected suspend FLOW: {_FLOW_HINT}")
@@ -359,11 +371,14 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
     if verb == "send":
         value = data_of(options["source"], options["max_input"], options["input_format"])
         return lambda jobs: jobs.send(first, rest[1], value, options["job_key"])
-    selected = filter_of(options, changes_jobs=verb in ("cancel", "resume", "delete"))
+    selected = filter_in(options, changes_jobs="dry_run" in _VERBS[verb].options)
     selection = Selection(selected, dry_run, wait_timeout_s)
+    has_all_groups = options["as_json"] and not is_chosen("limit")
     by_filter: dict[str, _Action] = {
         "": lambda jobs: jobs.list_jobs(options["limit"], selection.selected),
         "count": selection.count,
+        "errors": partial(selection.errors, limit=None if has_all_groups else options["limit"]),
+        "retry-now": selection.retry_now,
         "cancel": selection.cancel,
         "resume": partial(selection.resume, force=force),
         "delete": selection.delete,

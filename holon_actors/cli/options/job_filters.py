@@ -23,8 +23,19 @@ else:  # older versions of click have no generic class
 F = TypeVar("F", bound=Callable[..., Any])
 
 # The names of the filters' parameters. `--key` is "job_key", because `--security` uses "key".
-FILTERS = ("status", "flow", "job_key", "tag", "since", "until")
-FILTER_FLAGS = "--status, --flow, --key, --tag, --since or --until"
+FILTERS = (
+    "status",
+    "flow",
+    "job_key",
+    "tag",
+    "since",
+    "until",
+    "error",
+    "finished_since",
+    "finished_until",
+    "retrying",
+)
+FILTER_FLAGS = "--status, --flow, --key, --tag, --error and others"
 
 _EXAMPLES = "such as 2027-01-04T07:00Z or 2027-01-04T08:00+01:00"
 # The key in click's `ctx.meta` for the warning that a duration such as "6M" is ambiguous.
@@ -60,7 +71,7 @@ class _PastType(_DelayType):
     ) -> datetime:
         from holon_actors.typed_values.units import may_mean_months  # noqa: PLC0415  # keeps startup fast
 
-        # Only note the doubt here. `filter_of` knows whether it calls for a warning or an error.
+        # Only note the doubt here. `filter_in` knows whether it calls for a warning or an error.
         if ctx is not None and param is not None and may_mean_months(str(value)):
             ctx.meta[_MONTHS] = f'"M" in {param.opts[0]} {value} could mean minutes or months'
             value = str(value).lower()
@@ -103,7 +114,26 @@ def filter_options(function: F) -> F:
             "two hours ago.",
         },
         ("--until",): {"type": _PastType(), "help": "Only the jobs submitted before this time."},
+        ("--error",): {
+            "metavar": "TEXT",
+            "help": "Only the jobs whose error has this text in its class or message, in any "
+            "letter case. For a retrying job, that is the error of its last attempt.",
+        },
+        ("--finished-since",): {
+            "type": _PastType(),
+            "help": "Only the jobs that finished at this time or later.",
+        },
+        ("--finished-until",): {
+            "type": _PastType(),
+            "help": "Only the jobs that finished before this time.",
+        },
     }
+    function = click.option(
+        "--retrying",
+        is_flag=True,
+        callback=lambda _ctx, _param, is_set: (True,) if is_set else (),
+        help="Only the jobs that wait in the backoff of a retry.",
+    )(function)
     for names, settings in reversed(described.items()):
         function = click.option(*names, multiple=True, **settings)(function)
     return function
@@ -114,11 +144,15 @@ def only_value(name: str, values: tuple[Any, ...], *, takes_last: bool) -> Any:
     an ignored condition would select more jobs.
     """
     if len(set(values)) > 1 and not takes_last:
-        raise click.UsageError(f"--{name.removeprefix('job_')} can be given only once")
+        raise click.UsageError(f"{_flag_of(name)} can be given only once")
     return values[-1] if values else None
 
 
-def filter_of(options: dict[str, Any], *, changes_jobs: bool) -> JobFilter:
+def _flag_of(name: str) -> str:
+    return "--" + name.removeprefix("job_").replace("_", "-")
+
+
+def filter_in(options: dict[str, Any], *, changes_jobs: bool) -> JobFilter:
     """Return the filter for the values of `only_value`. Raises `ConfigError` and UsageError."""
     from holon_actors.durable import client  # noqa: PLC0415  # only with a store
 
@@ -128,18 +162,10 @@ def filter_of(options: dict[str, Any], *, changes_jobs: bool) -> JobFilter:
         if changes_jobs:
             raise click.UsageError(f"{doubt}: {advice}")
         click.echo(f"warning: {doubt}, and is read as minutes: {advice}", err=True)
-    status, flow, key, tag, since, until = (options[name] for name in FILTERS)
-    if key is not None:
-        client.check_id("--key", key)
-    if tag is not None:
-        client.check_tags("--tag", [tag])
-    if since is not None and until is not None and since > until:
-        raise ConfigError("--since is later than --until, so no job can match")
-    return client.JobFilter(
-        statuses=STATUSES if status is None else [status],
-        flow=flow,
-        key=key,
-        tag=tag,
-        since=None if since is None else since.timestamp(),
-        until=None if until is None else until.timestamp(),
-    )
+    for since, until in (("since", "until"), ("finished_since", "finished_until")):
+        if options[since] and options[until] and options[since] > options[until]:
+            raise ConfigError(
+                f"{_flag_of(since)} is later than {_flag_of(until)}, so no job can match"
+            )
+    filters = {name.removeprefix("job_"): options[name] for name in FILTERS}
+    return client.checked_filter(filters, _flag_of)

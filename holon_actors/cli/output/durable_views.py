@@ -16,7 +16,7 @@ from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
 from holon_actors.util.values.progress_values import shown_progress
 
 if TYPE_CHECKING:
-    from holon_actors.durable.admin import CheckReport
+    from holon_actors.durable.admin import CheckReport, ErrorGroup
 
 
 _STEPS_MAX = 200
@@ -41,7 +41,8 @@ def jobs_text(jobs: Sequence[JobInfo], progress: Sequence[Any], width: int | Non
             "priority": job.priority,
             "accepted": time_text(job.accepted_at),
             "took s": took_s(job),
-            "error": shortened(job.error),
+            "retry at": "" if job.retry_at is None else time_text(job.retry_at),
+            "error": shortened(job.error or job.last_error),
         }
         for job, value in zip(jobs, progress, strict=True)
     ]
@@ -53,6 +54,18 @@ def jobs_text(jobs: Sequence[JobInfo], progress: Sequence[Any], width: int | Non
     return table_text(narrowed_rows, of="jobs", width=width, whole=["id", "status"])
 
 
+def errors_text(groups: Sequence[ErrorGroup]) -> str:
+    """Return two lines for each group of errors: its cause, and below that its jobs."""
+    lines = []
+    for group in groups:
+        counts = {"failed": group.failed, "paused": group.paused, "retrying": group.retrying}
+        statuses = ", ".join(f"{count} {status}" for status, count in counts.items() if count)
+        times = f"{time_text(group.first_at)} to {time_text(group.last_at)}"
+        lines.append(f"{group.count:>6}  {group.flow}: {' '.join(group.error.split())}")
+        lines.append(f"{'':6}  {statuses}; {times}; such as {group.example}")
+    return "\n".join(map(visible, lines)) or "(no failed, paused or retrying jobs)"
+
+
 def _column_widths(rows: Sequence[dict[str, Any]]) -> dict[str, int]:
     """Return the width that each column with a value needs, with its margin."""
     widths: dict[str, int] = {}
@@ -61,7 +74,7 @@ def _column_widths(rows: Sequence[dict[str, Any]]) -> dict[str, int]:
             if value == "":
                 continue
             text = str(value)
-            if name in ("id", "accepted"):
+            if name in ("id", "accepted", "retry at"):
                 needed = len(text)
             else:  # the cell can wrap at spaces
                 longest_word = max(map(len, text.split()), default=0)
@@ -96,6 +109,7 @@ def details_text(
         ("fork of", details.forked_from),
         ("caller", details.caller),
         ("error", error),
+        ("retry", _retry_text(job)),
         ("input", shortened(json_line(details.input), _VALUE_CHARS)),
         ("result", result_text),
     ]
@@ -116,6 +130,12 @@ def details_text(
         sent_at = time_text(unread.sent_at)
         lines.append(printable(f"unread event {unread.name!r} at {sent_at}: {value}"))
     return "\n".join([*lines, *map(visible, details.traceback.splitlines())])
+
+
+def _retry_text(job: JobInfo) -> str | None:
+    if job.retry_at is None:
+        return None
+    return f"at {time_text(job.retry_at)}, after {job.last_error or 'an error'}"
 
 
 def _step_row(step: StepInfo) -> dict[str, Any]:

@@ -17,15 +17,20 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.durable.admin.entity_queries import StateProblem as StateProblem
     from holon_actors.durable.admin.entity_queries import StateReport as StateReport
     from holon_actors.durable.admin.entity_queries import TypeInfo as TypeInfo
+    from holon_actors.durable.admin.error_groups import ErrorGroup as ErrorGroup
+    from holon_actors.durable.admin.error_groups import read_error_groups as read_error_groups
+    from holon_actors.durable.admin.error_survey import ErrorSurvey as ErrorSurvey
     from holon_actors.durable.admin.job_checks import CheckReport as CheckReport
     from holon_actors.durable.admin.job_checks import JobProblem as JobProblem
     from holon_actors.durable.admin.job_checks import check_histories as check_histories
     from holon_actors.durable.admin.job_checks import check_jobs as check_jobs
+    from holon_actors.durable.admin.job_search import SEARCH_FIELDS as SEARCH_FIELDS
     from holon_actors.durable.admin.job_search import Resumed as Resumed
     from holon_actors.durable.admin.job_search import Search as Search
     from holon_actors.durable.admin.job_search import check_resumable as check_resumable
     from holon_actors.durable.admin.job_search import find_jobs as find_jobs
     from holon_actors.durable.admin.job_search import resume_selected as resume_selected
+    from holon_actors.durable.admin.job_search import search_of as search_of
     from holon_actors.durable.admin.job_search import selected_by as selected_by
     from holon_actors.durable.admin.job_views import COUNT_MAX as COUNT_MAX
     from holon_actors.durable.admin.job_views import FILTERS as FILTERS

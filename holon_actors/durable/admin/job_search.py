@@ -9,13 +9,22 @@ limited number of ids for each page.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, tzinfo
+from typing import Any
 
-from holon_actors.durable.client import JobFilter, JobStore, plan_resume, position_of
+from holon_actors.durable.admin.error_groups import with_errors
+from holon_actors.durable.client import (
+    JobFilter,
+    JobStore,
+    checked_filter,
+    look_up_retries,
+    plan_resume,
+    position_of,
+)
 from holon_actors.durable.rows import Head, keys, unpack
 from holon_actors.errors import ConfigError
-from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range
 
 # The most rows of lists that a search by id reads.
@@ -26,6 +35,13 @@ TESTED_MAX = 400
 _SHORT = 64
 
 _PAGE = 1_000
+# A search that the lists cannot answer, such as for an error, tests this many of their pages.
+_TESTED_PAGES = 20
+
+_TIMES = ("finished_since", "finished_until")
+_FILTERS = ("status", "flow", "key", "tag", "error", "retrying", *_TIMES)
+# The fields of a form that `search_of` reads. A "cause" is that of an `ErrorGroup`.
+SEARCH_FIELDS = frozenset({"prefix", "cause", *_FILTERS})
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,27 +49,46 @@ class Search:
     """What to search for. `after` is the `next` of the previous page."""
 
     prefix: str = ""
-    status: str | None = None
-    flow: str | None = None
+    filter: JobFilter = field(default_factory=JobFilter)
     after: bytes = b""
     limit: int = 50
-    key: str | None = None
-    tag: str | None = None
-
-    @property
-    def filter(self) -> JobFilter:
-        """All conditions but the prefix."""
-        statuses = STATUSES if self.status is None else [self.status]
-        return JobFilter(statuses, self.flow, self.key, self.tag)
 
     def matches(self, head: Head) -> bool:
         """Return whether a job meets all conditions of the search."""
         return self.filter.matches(head) and head.id.startswith(self.prefix)
 
 
+def search_of(form: Mapping[str, str], zone: tzinfo = UTC) -> Search:
+    """Return the search for the `SEARCH_FIELDS` and `after` of a web page. Empty fields are not
+    set, and a time without a zone is in `zone`. Raises `ConfigError`.
+    """
+    filters: dict[str, Any] = {name: form[name] for name in _FILTERS if form.get(name)}
+    for name, text in filters.items():
+        if name in _TIMES:
+            filters[name] = _time_of(name, text, zone)
+        elif name == "retrying":
+            filters[name] = {"true": True, "1": True, "false": False, "0": False}.get(text, text)
+    selected = checked_filter(filters, str)
+    if form.get("cause"):
+        selected = with_errors(selected, form["cause"])
+    try:
+        after = bytes.fromhex(form.get("after", ""))
+    except ValueError:
+        raise ConfigError(f"{form['after']!r} is not a page of jobs") from None
+    return Search(form.get("prefix", ""), selected, after)
+
+
+def _time_of(name: str, text: str, zone: tzinfo) -> datetime:
+    try:
+        time = datetime.fromisoformat(text)
+    except ValueError:
+        raise ConfigError(f"{name}={text!r}: expected a time such as 2027-01-04T07:00Z") from None
+    return time if time.tzinfo else time.replace(tzinfo=zone)
+
+
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A page of jobs. If it `is_partial`, it is short because `TESTED_MAX` jobs were tested."""
+    """A page of jobs. If it `is_partial`, it is short because not all jobs were tested."""
 
     heads: list[Head]
     next: bytes | None = None
@@ -71,15 +106,24 @@ async def find_jobs(jobs: JobStore, search: Search) -> Found:
     page = page or await _by_id(jobs, search)
     # The job whose id is exactly the prefix comes first. It is read by its id, because a long id is
     # shortened in its key, and could otherwise turn up on any page.
-    exact = [] if search.after else await _heads(jobs, [search.prefix], search)
+    exact = [] if search.after else await jobs.listed.matching([search.prefix], search.filter)
     longer_ids = [head for head in page.heads if head.id != search.prefix]
     return Found(exact + longer_ids, page.next, page.is_partial)
 
 
 async def _newest(jobs: JobStore, search: Search) -> Found:
-    heads = await jobs.listed.newest(search.limit + 1, search.filter, search.after)
+    selected = search.filter
+    prefixes = await jobs.listed.prefixes(selected)
+    size = _PAGE if selected.needs_heads else search.limit + 1
+    heads: list[Head] = []
+    before: bytes | None = search.after
+    for _ in range(_TESTED_PAGES):
+        matching, before = await jobs.listed.page(selected, prefixes, before, size)
+        heads += matching
+        if before is None or len(heads) > search.limit:
+            break
     if len(heads) <= search.limit:
-        return Found(heads)
+        return Found(heads, before, is_partial=before is not None)
     last = heads[search.limit - 1]
     return Found(heads[: search.limit], position_of(last.created_at, last.id))
 
@@ -115,6 +159,7 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
         if not rows:
             return Found(heads)
         head = Head.of(rows[0].value)
+        await look_up_retries(jobs.connection, [head])
         if search.matches(head):
             if len(heads) == search.limit:
                 return Found(heads, last)
@@ -125,18 +170,12 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
 
 async def _page(jobs: JobStore, entries: Sequence[tuple[bytes, str]], search: Search) -> Found:
     """Return the first page of these positions and ids."""
-    heads = await _heads(jobs, [job_id for _, job_id in entries[: search.limit]], search)
+    ids = [job_id for _, job_id in entries[: search.limit]]
+    heads = await jobs.listed.matching(ids, search.filter)
     if len(entries) <= search.limit:
         return Found(heads)
     last_position, _ = entries[search.limit - 1]
-    return Found(heads, last_position)
-
-
-async def _heads(jobs: JobStore, ids: Sequence[str], search: Search) -> list[Head]:
-    """Return those of these jobs that still exist, and still match."""
-    rows = await jobs.connection.get([keys.head(job_id) for job_id in ids])
-    heads = (Head.of(row.value) for row in rows if row is not None)
-    return [head for head in heads if search.matches(head)]
+    return Found(heads, last_position, is_partial=len(heads) < search.limit)
 
 
 # --- acting on the jobs that an operator has selected, by their ids or by a search ---
@@ -172,8 +211,10 @@ async def check_resumable(jobs: JobStore, job_id: str, *, force: bool) -> None:
 
 
 async def selected_by(jobs: JobStore, search: Search) -> JobFilter:
-    """Return the filter for the jobs on all pages of a search."""
-    if not search.prefix:
+    """Return the filter for the jobs on all pages of a search. Those of a prefix or a cause are
+    selected by their ids.
+    """
+    if not search.prefix and search.filter.condition is None:
         return search.filter
     ids = set[str]()
     after: bytes | None = b""

@@ -20,7 +20,14 @@ from holon_transports import CodecError
 from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of, read_secret_flows, shown_input
-from holon_actors.durable.client import JobStore, read_schedules, why_held, with_paused_children
+from holon_actors.durable.client import (
+    JobFilter,
+    JobStore,
+    look_up_retries,
+    read_schedules,
+    why_held,
+    with_paused_children,
+)
 from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.entities import Hosts
@@ -55,7 +62,7 @@ _PAUSED_SHOWN = 5
 # The newest failed jobs among which `summary` looks for recent failures.
 _FAILED_READ = 20
 # For this long after its failure, a job is listed as needing attention.
-_RECENT_S = 900.0
+RECENT_S = 900.0
 _EVENTS_SHOWN = 20
 _SCHEDULES_SHOWN = 100
 # The characters of a value that are shown.
@@ -190,7 +197,7 @@ def _entry(record: JobRecord, attempt: int) -> dict[str, Any]:
         "finished_at": record.finished_at,
         "due": record.due,
         "child": record.child,
-        "error": record.error[:_ERROR_MAX],
+        "error": "" if record.kind == "backoff" else record.error[:_ERROR_MAX],
     }
 
 
@@ -238,6 +245,8 @@ def summary_of(head: Head) -> dict[str, Any]:
         "reason": head.pause_reason,
         "step": head.step,
         "error": head.error[:_ERROR_MAX],
+        "last_error": "" if head.retry is None else head.retry.error[:_ERROR_MAX],
+        "retry_at": None if head.retry is None else head.retry.due_at,
     }
 
 
@@ -261,9 +270,9 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
     counted = [keys.under(keys.listed(status), COUNT_MAX) for status in STATUSES]
     snapshot = await jobs.connection.read([keys.under(keys.LEASES)], counted)
     counts = dict(zip(STATUSES, snapshot.counts, strict=True))
-    paused = await find_jobs(jobs, Search(status="paused", limit=_PAUSED_SHOWN))
-    failed = (await find_jobs(jobs, Search(status="failed", limit=_FAILED_READ))).heads
-    since = snapshot.now - _RECENT_S
+    paused = await find_jobs(jobs, Search(filter=JobFilter(["paused"]), limit=_PAUSED_SHOWN))
+    failed = (await find_jobs(jobs, Search(filter=JobFilter(["failed"]), limit=_FAILED_READ))).heads
+    since = snapshot.now - RECENT_S
     recent = {head.flow: head for head in reversed(failed) if (head.stopped_at or 0) > since}
     peers = Peers.of(snapshot.rows[0], snapshot.now)
     queued = await _firsts(jobs, await jobs.lists(["queued"]))
@@ -306,6 +315,7 @@ async def _firsts(jobs: JobStore, lists: Sequence[bytes]) -> list[Head]:
 async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str, Any]:
     """Return a job without its steps. Raises `JobNotFound`."""
     (head,) = await with_paused_children(jobs.connection, [(await jobs.find(job_id)).head])
+    await look_up_retries(jobs.connection, [head])
     ranges = [
         keys.under(keys.LEASES),
         keys.under(keys.inbox(job_id, head.nonce) + b"e", _EVENTS_SHOWN),

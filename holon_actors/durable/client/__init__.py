@@ -42,6 +42,7 @@ from holon_actors.durable.client.new_jobs import (
     check_flow_name,
     check_id,
     check_tags,
+    checked_filter,
     child_job,
     many_inputs,
     new_job,
@@ -52,7 +53,13 @@ from holon_actors.durable.client.new_jobs import (
 from holon_actors.durable.client.outcomes import FinalState, with_paused_children
 from holon_actors.durable.client.output_pages import Version, version_range
 from holon_actors.durable.client.receipt_rows import fence_receipt
-from holon_actors.durable.client.records import read_job, read_records, records_to_stop
+from holon_actors.durable.client.records import (
+    RETRYING,
+    look_up_retries,
+    read_job,
+    read_records,
+    records_to_stop,
+)
 from holon_actors.durable.client.reports import (
     DurableJobDetails,
     InvalidEvent,
@@ -76,6 +83,7 @@ from holon_actors.durable.rows import SCHEDULING, JobRecord, Peers, needs_force
 __all__ = [
     "CANCEL_WAIT_S",
     "ID_MAX",
+    "RETRYING",
     "SCHEDULING",
     "AfterCommit",
     "BlockingCall",
@@ -116,6 +124,7 @@ __all__ = [
     "check_flow_name",
     "check_id",
     "check_tags",
+    "checked_filter",
     "child_job",
     "export_job",
     "fence_receipt",
@@ -125,6 +134,7 @@ __all__ = [
     "history_text",
     "info_of",
     "load_history",
+    "look_up_retries",
     "many_inputs",
     "measure_queue",
     "needs_force",

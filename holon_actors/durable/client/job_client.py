@@ -31,10 +31,10 @@ from holon_actors.durable.client.new_jobs import (
     IfQueued,
     JobFilters,
     JobOptions,
+    KeywordFilters,
     ManyInputs,
     ManyJobOptions,
     NewJob,
-    SubmitFilters,
     SubmitOptions,
     Tags,
     check_flow_name,
@@ -488,13 +488,19 @@ class JobClient:
         status: str | None = None,
         flow: Any = None,
         before: JobInfo | None = None,
-        **filters: Unpack[SubmitFilters],
+        **filters: Unpack[KeywordFilters],
     ) -> list[JobInfo]:
         """Return the newest jobs that match all filters, newest first. For the next page, pass the
         last job of a page as `before`.
 
-        The filters are `status`, `flow`, `key`, `tag`, `since` and `until`. The last two are
-        datetimes with a time zone: a job was submitted at `since` or later, and before `until`.
+        The filters are `status`, `flow`, `key`, `tag`, and these:
+
+        - `since`, `until`: a job was submitted at `since` or later, and before `until`. Both are
+          datetimes with a time zone.
+        - `finished_since`, `finished_until`: the same for its end. A paused job has not finished.
+        - `error`: the class or the message of its error contains this text, in any letter case. For
+          a retrying job, that is the error of its last attempt.
+        - `retrying`: whether it waits in the backoff of a `retry`.
         """
         check_integer("jobs(most)", most, 1)
         selected = filter_of("jobs", {"status": status, "flow": flow, **filters}, self._registry)
@@ -522,6 +528,15 @@ class JobClient:
         """
         selected = filter_of("resume_all", filters, self._registry, is_required=True)
         return await self._jobs.selections.resume_all(selected, force=bool(force), dry_run=dry_run)
+
+    async def retry_now(self, *, dry_run: bool = False, **filters: Unpack[JobFilters]) -> int:
+        """End the backoffs of the retrying jobs that match all filters, or of all without a filter,
+        and return the number of those jobs. With `dry_run`, it only counts them.
+
+        It shortens no sleep or delay, and adds no attempt. See `jobs` for the filters.
+        """
+        selected = filter_of("retry_now", filters, self._registry)
+        return await self._jobs.selections.retry_now(selected, dry_run=dry_run)
 
     async def delete_all(self, *, dry_run: bool = False, **filters: Unpack[JobFilters]) -> int:
         """Delete the jobs that match all filters, and return their number. It skips those that

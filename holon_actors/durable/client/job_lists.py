@@ -3,20 +3,23 @@
 The store has a *list* for each status and flow, in the order of submission. There are three sets of
 such lists: one of all jobs, one for each key, and one for each tag. A list is the rows under one
 *prefix*, and a job's *position* is the rest of its key there. A filter reads only the lists that it
-selects, and then the own row (the *head*) of each job.
+selects, and then the own row (the *head*) of each job. No list knows errors, retries or times of
+finishing, so those filters test each job of the statuses that can match.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
 from heapq import merge
 from itertools import islice
+from typing import NamedTuple
 
+from holon_actors.durable.client.records import RETRYING, look_up_retries
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRows, keys, unpack
-from holon_actors.jobs import STATUSES
+from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Range, Row
 
 # The oldest jobs of a queue that `measure_queue` reads.
@@ -85,7 +88,7 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
 @dataclass(frozen=True, slots=True)
 class JobFilter:
     """Selects the jobs that match all fields. They were submitted at `since` or later, and before
-    `until`.
+    `until`. `checked_filter` makes one from what a user has given.
     """
 
     statuses: Sequence[str] = STATUSES
@@ -96,9 +99,33 @@ class JobFilter:
     until: float | None = None
     # With ids, `pages` reads these jobs directly, and no list.
     ids: frozenset[str] | None = None
+    error: str | None = None
+    finished_since: float | None = None
+    finished_until: float | None = None
+    retrying: bool | None = None
+    condition: Callable[[Head], bool] | None = None  # Any further test of a job.
+
+    @property
+    def needs_heads(self) -> bool:
+        """True if the selected lists also have other jobs, so that their lengths are no count."""
+        tag = self.tag if self.key is None else None
+        by_lists = JobFilter(self.statuses, self.flow, self.key, tag, self.since, self.until)
+        return self != by_lists
+
+    @property
+    def possible_statuses(self) -> list[str]:
+        """Those of `statuses` with which a job can match the other fields."""
+        possible = set[str](STATUSES)
+        if self.error is not None:
+            possible -= {"queued", "done"}
+        if self.finished_since is not None or self.finished_until is not None:
+            possible &= FINISHED
+        if self.retrying:
+            possible &= set(RETRYING)
+        return [status for status in self.statuses if status in possible]
 
     def matches(self, head: Head) -> bool:
-        """Return whether a job is selected."""
+        """Return whether a job is selected. Its `retry` must have been looked up."""
         submitted = keys.time(head.created_at)
         return (
             head.status in self.statuses
@@ -109,7 +136,22 @@ class JobFilter:
             and (self.since is None or submitted >= keys.time(self.since))
             and (self.until is None or submitted < keys.time(self.until))
             and not head.is_being_deleted
+            and self.retrying in (None, head.retry is not None)
+            and (self.error is None or self.error.casefold() in head.current_error.casefold())
+            and self._matches_finish(head)
+            and (self.condition is None or self.condition(head))
         )
+
+    def _matches_finish(self, head: Head) -> bool:
+        since = self.finished_since
+        until = self.finished_until
+        if since is None and until is None:
+            return True
+        if head.status not in FINISHED or head.stopped_at is None:
+            return False
+        finished = keys.time(head.stopped_at)
+        is_late_enough = since is None or finished >= keys.time(since)
+        return is_late_enough and (until is None or finished < keys.time(until))
 
     def range_of(self, prefix: bytes, before: bytes | None = None) -> Range:
         """Return the selected part of a list, newest first."""
@@ -125,6 +167,13 @@ def position_of(submitted_at: float, job_id: str) -> bytes:
     return keys.time(submitted_at) + keys.text(job_id)
 
 
+class Page(NamedTuple):
+    """The jobs that match among some entries of the lists. Even an empty page may have a next."""
+
+    heads: list[Head]
+    next: bytes | None  # The `before` of the next page, or None if this is the last.
+
+
 class JobLists:
     """The lists of a store. The time for a page does not depend on how many jobs are stored."""
 
@@ -137,8 +186,7 @@ class JobLists:
     ) -> list[Head]:
         """Return the newest jobs, of those whose position is below `before`."""
         newest: list[Head] = []
-        has_both = selected.key is not None and selected.tag is not None
-        page_size = _PAGE if has_both else min(limit, _PAGE)
+        page_size = _PAGE if selected.needs_heads else min(limit, _PAGE)
         async for heads in self.pages(selected, before, page_size):
             newest += heads
             if len(newest) >= limit:
@@ -147,7 +195,7 @@ class JobLists:
 
     async def count(self, selected: JobFilter) -> int:
         """Return the number of jobs."""
-        if selected.key is not None and selected.tag is not None:
+        if selected.needs_heads:
             return sum([len(heads) async for heads in self.pages(selected)])
         return await self._count(selected, await self.prefixes(selected))
 
@@ -157,42 +205,50 @@ class JobLists:
         """Yield the jobs, newest first. Each page is of one snapshot of all lists, so a job that
         moves to another selected status is found once. Raises `StoreUnavailable`.
         """
-        connection = self._connection
         if selected.ids is not None:
             yield await self._by_id(sorted(selected.ids), selected)
             return
         prefixes = await self.prefixes(selected)
         while prefixes:
-            ranges = [selected.range_of(prefix, before)._replace(limit=size) for prefix in prefixes]
-            async with connection.time_limit():
-                snapshot = await connection.read(ranges)
-                lists = [
-                    [(row.key[len(prefix) :], row.value) for row in rows]
-                    for prefix, rows in zip(prefixes, snapshot.rows, strict=True)
-                ]
-                entries = [*islice(merge(*lists, reverse=True), size)]
-                job_ids = [unpack(value)[0] for _, value in entries]
-                rows = await connection.get([keys.head(job_id) for job_id in job_ids])
-            heads = []
-            for (position, _), row in zip(entries, rows, strict=True):
-                job = self._unreadable.job_of(row)
-                if job is None or not selected.matches(job.head):
-                    continue
-                # A later job with the same id has another position.
-                if position_of(job.head.created_at, job.head.id) == position:
-                    heads.append(job.head)
+            heads, before = await self.page(selected, prefixes, before, size)
             yield heads
-            if len(entries) < size:
+            if before is None:
                 return
-            before, _ = entries[-1]
+
+    async def page(
+        self,
+        selected: JobFilter,
+        prefixes: Sequence[bytes],
+        before: bytes | None,
+        size: int = _PAGE,
+    ) -> Page:
+        """Test the next `size` jobs in the lists of `prefixes`."""
+        ranges = [selected.range_of(prefix, before)._replace(limit=size) for prefix in prefixes]
+        async with self._connection.time_limit():
+            snapshot = await self._connection.read(ranges)
+        lists = [
+            [(row.key[len(prefix) :], row.value) for row in rows]
+            for prefix, rows in zip(prefixes, snapshot.rows, strict=True)
+        ]
+        entries = [*islice(merge(*lists, reverse=True), size)]
+        positions = {position for position, _ in entries}
+        heads = await self.matching([unpack(value)[0] for _, value in entries], selected)
+        # A later job with the same id has another position.
+        heads = [head for head in heads if position_of(head.created_at, head.id) in positions]
+        return Page(heads, min(positions) if len(entries) == size else None)
+
+    async def matching(self, ids: Sequence[str], selected: JobFilter) -> list[Head]:
+        """Return those of these jobs that exist and match, in the same order."""
+        async with self._connection.time_limit():
+            rows = await self._connection.get([*map(keys.head, ids)])
+        heads = [job.head for job in map(self._unreadable.job_of, rows) if job is not None]
+        await look_up_retries(self._connection, heads)
+        return [*filter(selected.matches, heads)]
 
     async def _by_id(self, ids: Sequence[str], selected: JobFilter) -> list[Head]:
         heads: list[Head] = []
         for start in range(0, len(ids), _PAGE):
-            async with self._connection.time_limit():
-                rows = await self._connection.get([*map(keys.head, ids[start : start + _PAGE])])
-            jobs = map(self._unreadable.job_of, rows)
-            heads += [job.head for job in jobs if job is not None and selected.matches(job.head)]
+            heads += await self.matching(ids[start : start + _PAGE], selected)
         return sorted(heads, key=lambda head: position_of(head.created_at, head.id), reverse=True)
 
     async def prefixes(self, selected: JobFilter) -> list[bytes]:
@@ -221,7 +277,7 @@ class JobLists:
         return [prefix for prefixes in flows.values() for prefix in prefixes]
 
     async def _prefixes_in(self, root: bytes, selected: JobFilter) -> list[bytes]:
-        statuses = selected.statuses
+        statuses = selected.possible_statuses
         if selected.flow is None:
             async with self._connection.time_limit():
                 names = [*await self._flows(root, statuses)]

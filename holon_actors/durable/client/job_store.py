@@ -29,7 +29,7 @@ from holon_actors.durable.client.job_trees import (
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits, why_held
 from holon_actors.durable.client.many_submits import ManySubmits
 from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
-from holon_actors.durable.client.records import read_records
+from holon_actors.durable.client.records import may_be_retrying, next_retry, read_records
 from holon_actors.durable.client.selections import Selections
 from holon_actors.durable.client.staged_calls import StagedCalls
 from holon_actors.durable.codec import error_traceback, values
@@ -365,6 +365,8 @@ class JobStore:
         invalid, unread, leases, origin, *outcome = snapshot.rows
 
         (head,) = await outcomes.with_paused_children(connection, [head])
+        if may_be_retrying(head):
+            head.retry = next_retry(records)
         info = reports.info_of(head)
         reason = head.pause_reason
         is_queued = head.ready_at is not None or head.status == "queued"

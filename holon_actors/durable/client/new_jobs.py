@@ -454,17 +454,21 @@ class ManyJobOptions(_SharedOptions, total=False):
     tags: Callable[[Any], Tags | None] | Tags | None
 
 
-class SubmitFilters(TypedDict, total=False):
-    """The filters for the options and the time of a job's submit."""
+class KeywordFilters(TypedDict, total=False):
+    """The filters that `jobs` has no parameter of its own for."""
 
     key: str | None
     tag: str | None
     since: datetime | None
     until: datetime | None
+    error: str | None
+    finished_since: datetime | None
+    finished_until: datetime | None
+    retrying: bool | None
 
 
-class JobFilters(SubmitFilters, total=False):
-    """The filters of `jobs`, `count`, `cancel_all`, `resume_all` and `delete_all`."""
+class JobFilters(KeywordFilters, total=False):
+    """The filters of `jobs`, `count`, `cancel_all`, `resume_all`, `delete_all` and `retry_now`."""
 
     status: str | None
     flow: Any
@@ -592,31 +596,42 @@ def filter_of(
     """Return the filter for the arguments of the method `where`. Raises `ConfigError`."""
     _check_names(where, filters, JobFilters)
     if is_required and all(value is None for value in filters.values()):
-        raise ConfigError(f"{where}() needs a filter: status, flow, key, tag, since or until")
+        raise ConfigError(f"{where}() needs a filter, such as status, flow, key, tag or error")
     for name, value in filters.items():
-        if is_required and value is None and name in ("key", "tag"):
+        if is_required and value is None and name in ("key", "tag", "error"):
             text = "%s(%s=None) selects all jobs, whatever their %s: omit it if you mean that"
             _log.warning(text, where, name, name)
-    status = filters.get("status")
-    if status is not None:
-        check_one_of(f"{where}(status)", status, STATUSES)
-    key = filters.get("key")
-    if key is not None:
-        check_id(f"{where}(key)", key)
-    tag = filters.get("tag")
-    if tag is not None:
-        check_tag(f"{where}(tag)", tag)
     flow = filters.get("flow")
-    since = filters.get("since")
-    until = filters.get("until")
-    return JobFilter(
-        statuses=STATUSES if status is None else [status],
-        flow=None if flow is None else name_of(f"{where}(flow)", flow, registry),
-        key=key,
-        tag=tag,
-        since=None if since is None else timestamp_of(f"{where}(since)", since),
-        until=None if until is None else timestamp_of(f"{where}(until)", until),
-    )
+    flow_name = None if flow is None else name_of(f"{where}(flow)", flow, registry)
+    return checked_filter({**filters, "flow": flow_name}, lambda name: f"{where}({name})")
+
+
+def checked_filter(filters: Mapping[str, Any], setting_of: Callable[[str], str]) -> JobFilter:
+    """Return the filter for `JobFilters` whose flow is a name. Methods, commands and pages all use
+    it, and `setting_of` returns what their users call a filter. Raises `ConfigError`.
+    """
+    fields: dict[str, Any] = {}
+    for name, value in filters.items():
+        if value is None:
+            continue
+        setting = setting_of(name)
+        fields[name] = value
+        match name:
+            case "status":
+                check_one_of(setting, value, STATUSES)
+                fields["statuses"] = [fields.pop(name)]
+            case "key":
+                check_id(setting, value)
+            case "tag":
+                check_tag(setting, value)
+            case "error":
+                has_text = isinstance(value, str) and bool(value.strip())
+                require(setting, value, has_text, "a part of an error's text, which is not empty")
+            case "retrying":
+                require(setting, value, isinstance(value, bool), "True or False")
+            case "since" | "until" | "finished_since" | "finished_until":
+                fields[name] = timestamp_of(setting, value)
+    return JobFilter(**fields)
 
 
 def name_of(setting: str, flow: object, registry: Registry) -> str:

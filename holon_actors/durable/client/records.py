@@ -2,10 +2,14 @@
 
 A *replay* runs a job's code again and takes the results of its steps from the records, in order to
 continue the job. A client needs the records to describe, resume or stop a job. A job's own row is
-its *head*, and `Peers` are the running engines.
+its *head*, and `Peers` are the running engines. A job is *retrying* while it waits in a *backoff*,
+the time between two attempts of a `retry`.
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 
 from holon_actors.durable.connection import SharedReads, StoreConnection
 from holon_actors.durable.rows import (
@@ -14,10 +18,19 @@ from holon_actors.durable.rows import (
     JobRecord,
     OutputState,
     Peers,
+    Retry,
     keys,
     output_rows,
 )
+from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range
+
+# The statuses of a retrying job. It is "running" if another of its branches has work.
+RETRYING = ("running", "waiting")
+
+# `look_up_retries` reads the first records of many jobs at once. Few jobs have more.
+_JOBS_IN_READ = 200
+_FIRST_RECORDS = 50
 
 
 async def read_records(connection: StoreConnection, job_id: str) -> list[JobRecord]:
@@ -75,3 +88,55 @@ async def _has_engine_above(connection: StoreConnection, head: Head, peers: Peer
         if peers.can_run(head.flow):
             return True
     return False
+
+
+# --- retrying jobs ---
+
+
+def may_be_retrying(head: Head) -> bool:
+    """Return False if a job's row shows that it is not retrying. Otherwise its records decide."""
+    if head.status not in RETRYING:
+        return False
+    if head.has_backoff is not None:
+        return head.has_backoff
+    may_have_timer = head.owner or head.wake_at or head.ready_at
+    return head.status == "waiting" and bool(may_have_timer)
+
+
+def is_waiting_backoff(record: JobRecord) -> bool:
+    """Return whether a record is that of a backoff whose next attempt has not started."""
+    return record.kind == "backoff" and record.status == "waiting"
+
+
+def next_retry(records: Iterable[JobRecord]) -> Retry | None:
+    """Return the attempt that is due first, if a job with these records is retrying."""
+    retries = []
+    # A backoff of Holon 0.5.0 has no error. It gets that of the last failure in its branch, or
+    # else in the job.
+    errors: dict[tuple[int, str], str] = {}
+    last_error = ""
+    for record in records:
+        branch = record.loop, record.scope
+        if record.status == "failed":
+            last_error = errors[branch] = record.error
+        elif is_waiting_backoff(record):
+            error = record.error or errors.get(branch, last_error)
+            retries.append(Retry(record.due or record.started_at, error, record.started_at))
+    return min(retries, default=None)
+
+
+async def look_up_retries(connection: StoreConnection, heads: Sequence[Head]) -> None:
+    """Fill in `Head.retry` for those of these jobs that are retrying."""
+    candidates = [*filter(may_be_retrying, heads)]
+    for start in range(0, len(candidates), _JOBS_IN_READ):
+        batch = candidates[start : start + _JOBS_IN_READ]
+        ranges = [keys.under(keys.records(head.id), _FIRST_RECORDS) for head in batch]
+        async with connection.time_limit():
+            snapshot = await connection.read(ranges)
+        for head, rows in zip(batch, snapshot.rows, strict=True):
+            with suppress(ConfigError):  # One damaged record must not keep jobs out of a list.
+                if len(rows) < _FIRST_RECORDS:
+                    head.retry = next_retry(JobRecord.of(row.value) for row in rows)
+                else:
+                    async with connection.time_limit():
+                        head.retry = next_retry(await read_records(connection, head.id))

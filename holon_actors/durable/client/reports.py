@@ -122,9 +122,11 @@ def info_of(head: Head) -> JobInfo:
         accepted_at=head.created_at,
         finished_at=head.stopped_at if is_finished else None,
         retries=head.retries,
-        error=f"{head.pause_reason}: {head.error}" if head.pause_reason else head.error,
+        error=head.full_error,
         key=head.key,
         tags=tuple(tag for tag in head.tags or () if not is_origin_tag(tag)),
+        last_error="" if head.retry is None else head.retry.error,
+        retry_at=None if head.retry is None else head.retry.due_at,
     )
 
 

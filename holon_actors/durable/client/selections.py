@@ -1,4 +1,4 @@
-"""Cancels, resumes or deletes the jobs that match a filter.
+"""Cancels, resumes, retries or deletes the jobs that match a filter.
 
 An operation first reads its *selection*, the jobs that match, so it ends even if jobs keep arriving
 or failing. If a job and its descendant are both selected, the operation is applied only to the
@@ -164,6 +164,22 @@ class Selections:
                 raise
             report(job.head.id, error)
         return None
+
+    async def retry_now(self, selected: JobFilter, *, dry_run: bool = False) -> int:
+        """End the backoffs of the retrying jobs. A child job has to match the filter itself."""
+        from holon_actors.durable.client.backoffs import end_backoffs  # noqa: PLC0415  # rarely used
+
+        if selected.retrying is False:
+            return 0
+        pages = self._lists.pages(replace(selected, retrying=True))
+        targets = [_JobId(head.id, head.nonce) async for heads in pages for head in heads]
+        changed = 0
+        async for jobs in self._batches(targets[::-1], _RESUMED_BATCH):
+            async with self._connection.time_limit():
+                work = (end_backoffs(self._connection, job, dry_run=dry_run) for job in jobs)
+                changed += sum(await asyncio.gather(*work))
+            self._on_change()
+        return changed
 
     async def delete_all(self, selected: JobFilter, *, dry_run: bool = False) -> int:
         """Delete the finished jobs, unless their parents are unfinished."""

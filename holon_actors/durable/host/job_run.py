@@ -48,7 +48,15 @@ from holon_actors.durable.host.step_run import (
 )
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import Finished, JobCall, Pause, Permit, Program, ReadResult, Start
-from holon_actors.durable.rows import JobInput, JobRecord, JobRows, Outcome, OutputState, life_cycle
+from holon_actors.durable.rows import (
+    JobInput,
+    JobRecord,
+    JobRows,
+    Outcome,
+    OutputState,
+    keys,
+    life_cycle,
+)
 from holon_actors.flows import Flow
 
 LINGER_S = 50.0  # A job that only waits stays in memory for this long.
@@ -656,7 +664,9 @@ class JobRun:
         if result.call is not None or "finish" not in self._possible or program.replay.is_complete:
             return True
         waits = self.operations.waits
-        return result.key is not None and waits.has_child(waits.nonce_in(result.key))
+        nonce = waits.nonce_in(result.key or b"")
+        is_retry_request = keys.last_seq_in(nonce) is not None
+        return is_retry_request or waits.has_child(nonce)
 
     def _deliver(self, program: Program, call: JobCall) -> None:
         if not call.future.done():
@@ -678,6 +688,7 @@ class JobRun:
         is_busy = operations.is_busy
         is_waiting = not (is_busy or operations.has_work)
         head.status = "waiting" if is_waiting else "running"
+        head.has_backoff = bool(operations.waits.backoffs)
         now = self._services.connection.local_time()
         self._waiting_since = (self._waiting_since or now) if is_waiting else None
         # A timer that is held back would fire again and again. The step wakes the job instead.

@@ -38,7 +38,7 @@ from holon_actors.durable.client import (
     renew_places,
     resume_tree,
 )
-from holon_actors.durable.codec import dump_error, load_error, values
+from holon_actors.durable.codec import dump_error, error_text, load_error, values
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun, Timeouts
@@ -417,6 +417,8 @@ class Operations:
                 record.due = self._due(call)
                 if call.kind == "sleep":
                     self._journal.rows.save_result(record, values.dump(call.subject.length))
+                elif call.kind == "backoff":
+                    record.error = error_text(dump_error(call.subject.error))
             self.waits.add(call)
 
     def _due(self, call: JobCall) -> float | None:
@@ -429,7 +431,7 @@ class Operations:
                 seconds = subject.seconds
                 until = subject.until
             case "backoff":
-                seconds, until = subject(connection.local_time())
+                seconds, until = subject.wait(connection.local_time())
                 if until is not None:
                     until = min(until, connection.now() + WAIT_MAX_S)
             case _:
@@ -720,7 +722,10 @@ class Operations:
         if result.key is not None:
             journal.rows.put(result.key, None)
             nonce = self.waits.nonce_in(result.key)
-            if nonce in self.waits.stopping:
+            last_seq = keys.last_seq_in(nonce)
+            if last_seq is not None:
+                self._end_backoffs(last_seq)
+            elif nonce in self.waits.stopping:
                 assert isinstance(content, Outcome)
                 self.children.note_stopped(nonce, content)
         if call is None:
@@ -744,6 +749,15 @@ class Operations:
         else:
             journal.succeed(record, self._timer_result(call))
         return call
+
+    def _end_backoffs(self, last_seq: int) -> None:
+        """Make the backoffs due now, for `retry_now`. Those after `last_seq` keep their time."""
+        waits = self.waits
+        for call, record in tuple(waits.backoffs.items()):
+            if record.seq <= last_seq:
+                record.due = min(record.due or waits.read_at, waits.read_at)
+                self._journal.save(record)
+                waits.add(call)
 
     def _reject_if_invalid(self, call: JobCall, result: WaitResult) -> bool:
         """Move an event to the invalid ones if it is not valid for the call. Returns True if so."""

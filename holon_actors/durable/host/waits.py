@@ -4,7 +4,7 @@ Everything that has happened is taken in the order of its time in the store. So 
 running sees an event that came before its timeout, and not one that came after it.
 
 The job's *inbox* has its events, and its *messages*: the outcomes of children, and the requests to
-cancel or terminate it. `plan_read` says which of those rows to read, and `take_read` keeps them.
+cancel, terminate or retry it. `plan_read` says which rows to read, and `take_read` keeps them.
 Then `peek` returns the earliest thing that has happened, and `take` removes it.
 
 A *call* is one thing that the job's code waits for. A *nonce* is random bytes that identify a job.
@@ -49,6 +49,7 @@ class Waits:
     def __init__(self, head: Head) -> None:
         # The waiting calls. That of a child job has the child's nonce as its value.
         self.calls: dict[JobCall, bytes | None] = {}
+        self.backoffs: dict[JobCall, JobRecord] = {}  # Those of them that precede a retry.
         self.stopping: dict[bytes, JobRecord] = {}  # the cancelled children, by their nonce
         self.is_cancelled = False  # True if the inbox has a request to cancel the job.
         self.is_terminated = False  # True if it has a request to terminate the job.
@@ -89,6 +90,8 @@ class Waits:
             for name in call.subject.types:
                 self._by_name.setdefault(name, {})[call] = None
                 self._note_first(name)
+        elif call.kind == "backoff":
+            self.backoffs[call] = call.record
         if call.record.due is not None:
             self._timer_count += 1
             heappush(self._timers, (call.record.due, self._timer_count, call))
@@ -98,6 +101,7 @@ class Waits:
         if call not in self.calls:
             return
         nonce = self.calls.pop(call)
+        self.backoffs.pop(call, None)
         if nonce is not None:
             del self._by_nonce[nonce]
         elif call.kind == "event":

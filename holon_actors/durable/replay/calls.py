@@ -224,7 +224,7 @@ class JobCall:
     # - a step: its `Step`
     # - a child: its flow
     # - a sleep or an event: the body of the flow that waits
-    # - a backoff: a function that returns its `RetryWait`
+    # - a backoff: its `BackoffPlan`
     # - a timeout: the seconds and its `Watch`
     # - the "loop" call of a `retry`: the records to delete
     subject: Any = None

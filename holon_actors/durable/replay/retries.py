@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from sys import _getframe
 from types import FrameType
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_transports.errors import CodecError
 
@@ -46,9 +46,14 @@ from holon_actors.util.loops.asyncio_private import suspended_frames
 
 ATTEMPTS_KEPT = 4
 
-# Returns the wait before the next attempt. It is called when the backoff starts, and so not again
-# in a replay.
-BackoffPlan = Callable[[float], RetryWait]
+
+class BackoffPlan(NamedTuple):
+    """What follows a failed attempt."""
+
+    error: Exception
+    # Returns the wait before the next attempt. It is called when the backoff starts, and so not
+    # again in a replay.
+    wait: Callable[[float], RetryWait]
 
 
 class LateAttempts:
@@ -219,7 +224,8 @@ class _Retry:
         if self._is_cancelled():
             return None
         if not isinstance(error, OutcomeUnknown) and body.may_retry(counted, error):
-            return partial(body.next_backoff, counted, error) if counted > 0 else _no_backoff
+            wait = partial(body.next_backoff, counted, error) if counted > 0 else _no_backoff
+            return BackoffPlan(error, wait)
         if counted > body.policy.max_retries and self._backoff is not None:
             failures = self.position.program.failures
             failures.retry_exhausted(current_job_task(), error, self._backoff, self._failed)

@@ -57,6 +57,7 @@ from holon_actors.durable.rows.layouts import (
     Kind,
     Lease,
     Outcome,
+    Retry,
     pack,
     unpack,
 )
@@ -116,6 +117,7 @@ __all__ = [
     "QueueState",
     "Reminder",
     "Resumption",
+    "Retry",
     "ScheduleRow",
     "SendId",
     "Source",

@@ -224,6 +224,18 @@ def termination(job_id: str, nonce: bytes) -> bytes:
     return messages(job_id, nonce) + b"\x00"
 
 
+def retry_request(job_id: str, nonce: bytes, last_seq: int) -> bytes:
+    """Return the key of the request to end a job's backoffs, up to that of the record `last_seq`.
+    Holon 0.5.0 discards it, as the outcome of an unknown child.
+    """
+    return messages(job_id, nonce) + number(last_seq)
+
+
+def last_seq_in(suffix: bytes) -> int | None:
+    """Return the number of a `retry_request`, given the key of any message without its prefix."""
+    return int.from_bytes(suffix) if len(suffix) == len(number(0)) else None
+
+
 def paused_in(tree: bytes) -> bytes:
     """Return the prefix of the paused child jobs with this `Head.tree`."""
     return b"u" + tree

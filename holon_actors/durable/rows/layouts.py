@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, fields
 from operator import attrgetter
-from typing import Any, ClassVar, Literal, Self, cast
+from typing import Any, ClassVar, Literal, NamedTuple, Self, cast
 
 import msgpack
 from holon_transports.codec.limits import new_packer
@@ -102,6 +102,14 @@ class Layout:
             raise ConfigError(_DAMAGED) from error
 
 
+class Retry(NamedTuple):
+    """The next attempt of a job that waits in a backoff."""
+
+    due_at: float
+    error: str  # The error of the attempt before it.
+    failed_at: float
+
+
 @dataclass(slots=True)
 class Head(Layout):
     """The state of a job. Every write of the job's rows is guarded by this row. Times are by the
@@ -177,7 +185,10 @@ class Head(Layout):
     # Another module whose flow of this name may run the job, because of a `resume` with `force`.
     accepted_module: str | None = None
     input_classes: list[str] | None = None  # see `EncodedInput`
-    # This field is not stored. A reader of the job looks it up.
+    # Whether the job had a backoff when it last waited. It is None after a write by Holon 0.5.0.
+    has_backoff: bool | None = None
+    # These fields are not stored. A reader of the job looks them up.
+    retry: Retry | None = field(default=None, init=False)
     paused_child: str | None = field(default=None, init=False)
 
     def packed(self, format_number: int = FORMAT) -> bytes:
@@ -192,6 +203,16 @@ class Head(Layout):
     def is_being_deleted(self) -> bool:
         """True once some rows of the job may be gone."""
         return self.expires_at == 0
+
+    @property
+    def full_error(self) -> str:
+        """The job's `error`, with the reason if it is paused."""
+        return f"{self.pause_reason}: {self.error}" if self.pause_reason else self.error
+
+    @property
+    def current_error(self) -> str:
+        """The job's `full_error`, or that of the last attempt if it is retrying."""
+        return self.full_error if self.retry is None else self.retry.error
 
     @property
     def needs_place(self) -> bool:
@@ -262,7 +283,7 @@ class JobRecord(Layout):
     is_exempt: bool = False  # True if a replay need not make this call again.
     due: float | None = None  # When a sleep, a backoff, a timeout or the wait for an event is over.
     child: str | None = None  # the id of the child job
-    error: str = ""
+    error: str = ""  # While a backoff waits, it has the error of the attempt before it.
     is_large: bool = False  # `inline` is empty, and the result has a row of its own
     # The result or the error, unless it is large. A sleep has its length here from its start on.
     inline: bytes = b""

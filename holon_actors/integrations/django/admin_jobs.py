@@ -18,8 +18,16 @@ from urllib.parse import unquote
 
 from django.conf import settings
 from django.core.exceptions import BadRequest
+from django.utils.timezone import get_current_timezone
 
-from holon_actors.durable.admin import Search, Window, find_jobs, job_views, read_timeline
+from holon_actors.durable.admin import (
+    Search,
+    Window,
+    find_jobs,
+    job_views,
+    read_timeline,
+    search_of,
+)
 from holon_actors.durable.client import JobStore
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.flows.signatures.json_input import InputTypes
@@ -41,7 +49,12 @@ _id_of = partial(unquote, errors="surrogatepass")  # turns a `pk` back into the 
 def read_page(pk: str | None, query: Mapping[str, str], *, with_values: bool) -> Any:
     """Return the context for a job, or for the list. Raises `HolonError` and `BadRequest`."""
     if pk is None:
-        return _run(lambda store: _list(store, query))
+        form = dict(query.items()) | {"prefix": query.get("q", "")}
+        try:
+            search = search_of(form, get_current_timezone())
+        except ConfigError as error:
+            raise BadRequest(str(error)) from error
+        return _run(lambda store: _list(store, search))
     if with_values:
         # This imports the project, which may use the ORM, and so must not run in the event loop.
         _plain_flows()
@@ -107,14 +120,13 @@ def _plain_flows() -> set[str]:
     return names - with_classes_or_secrets
 
 
-async def _list(store: JobStore, query: Mapping[str, str]) -> dict[str, Any]:
-    """Return the template context of the list: one page of the jobs that match `query`."""
-    status, flow, key, tag = (query.get(name) or None for name in ("status", "flow", "key", "tag"))
-    after = bytes.fromhex(query.get("after", ""))
-    search = Search(query.get("q", ""), status, flow, after, key=key, tag=tag)
+async def _list(store: JobStore, search: Search) -> dict[str, Any]:
+    """Return the template context of the list: one page of the jobs that match."""
     # The store has no index for a key and a tag together. With both, it searches by the key, and
     # `search.matches` tests the tag below.
-    indexed = replace(search, tag=None, limit=_TESTED_MAX) if key and tag else search
+    indexed = search
+    if search.filter.key and search.filter.tag:
+        indexed = replace(search, filter=replace(search.filter, tag=None), limit=_TESTED_MAX)
     listing = await find_jobs(store, indexed)
     rows = [_shown(job_views.summary_of(head)) for head in listing.heads if search.matches(head)]
     next_page = listing.next.hex() if listing.next else listing.next

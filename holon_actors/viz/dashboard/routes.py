@@ -4,11 +4,14 @@ Each module in `MODULES` offers an `Api` of JSON routes. The routes read from wh
 `Shown`: a store, and a `Source` for each actor system, which talks to its `/system/admin` actor.
 
 The *page* is the dashboard in a browser, and a *view* is one of its screens, such as Flows. A
-*store* is the database of durable jobs. A request *may control* if it has a valid token.
+*store* is the database of durable jobs. A request *may control* if it has a valid token, or
+if the `authorize` of a `dashboard_app` says so.
 """
 
 from __future__ import annotations
 
+import asyncio
+import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
@@ -25,6 +28,10 @@ if TYPE_CHECKING:
 
 
 _TIMEOUT_S = 5.0
+_WAIT_S = 0.5  # A page waits so long for fresh facts.
+_Read = Callable[[], Awaitable[Mapping[str, Any]]]  # the function `facts` of an `Api`
+
+BODY_MAX = 1_000_000  # The most bytes in the body of a request.
 
 # Each has a function `api(shown: Shown) -> Api | None`, which returns None if it does not apply.
 MODULES: list[str] = [
@@ -98,6 +105,22 @@ class Route:
     respond: Callable[[Request], Awaitable[Any]]
     control: bool = False
 
+    async def serve(
+        self, query: Mapping[str, str], body: bytes, *, may_control: bool
+    ) -> tuple[int, Any]:
+        """Return the status and the JSON data for a request that its server has admitted."""
+        try:
+            command = json.loads(body) if self.control else {}
+        except (ValueError, RecursionError):
+            command = None
+        if not isinstance(command, dict):
+            return 400, {"error": "the body must be a JSON object"}
+        try:
+            return 200, await self.respond(Request(query, command, may_control))
+        except (HolonError, ValueError) as error:
+            # Browsers log any status from 400 on as an error of the page.
+            return 200, {"error": str(error)}
+
 
 @dataclass(frozen=True, slots=True)
 class Api:
@@ -114,3 +137,54 @@ def apis_of(shown: Shown) -> list[Api]:
     """Return the routes of all modules that apply."""
     apis = [import_module(module).api(shown) for module in MODULES]
     return [api for api in apis if api is not None]
+
+
+class Facts:
+    """Collects what the page needs on every view from the `Api` of each module.
+
+    A slow module does not delay the page, which then gets that module's previous facts.
+    """
+
+    def __init__(self, shown: Shown, apis: Sequence[Api]) -> None:
+        self._shown = shown
+        self._reads = [api.facts for api in apis if api.facts is not None]
+        self._stops = [api.stop for api in apis if api.stop is not None]
+        self._running: dict[_Read, asyncio.Task[None]] = {}
+        self._latest: dict[_Read, Mapping[str, Any]] = {}
+        self._errors: dict[_Read, str] = {}
+
+    async def read(self) -> dict[str, Any]:
+        """Return the facts. `complete` is false until every module has responded once."""
+        for read in self._reads:
+            if read not in self._running or self._running[read].done():
+                self._running[read] = asyncio.create_task(self._update(read))
+        if self._running:
+            await asyncio.wait(self._running.values(), timeout=_WAIT_S)
+        of_modules: dict[str, Any] = {}
+        for facts in self._latest.values():
+            of_modules.update(facts)
+        return {
+            **of_modules,
+            "system": bool(self._shown.sources),
+            "store": self._shown.store is not None,
+            "processes": list(self._shown.sources),
+            "complete": len(self._latest) == len(self._reads),
+            "errors": list(self._errors.values()),
+        }
+
+    async def _update(self, read: _Read) -> None:
+        try:
+            self._latest[read] = await read()
+        except HolonError as error:
+            self._latest.setdefault(read, {})
+            self._errors[read] = str(error)
+        else:
+            self._errors.pop(read, None)
+
+    async def stop(self) -> None:
+        """Cancel the reads that are in flight."""
+        for task in self._running.values():
+            task.cancel()
+        await asyncio.gather(*self._running.values(), return_exceptions=True)
+        for stop in self._stops:
+            await stop()

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict
 from itertools import chain
@@ -40,7 +40,8 @@ from holon_actors.viz.dashboard.guards import HEADERS, may_control
 from holon_actors.viz.dashboard.page_files import page_files
 from holon_actors.viz.dashboard.parts import PartsReader
 from holon_actors.viz.dashboard.routes import (
-    Api,
+    BODY_MAX,
+    Facts,
     Request,
     RequestRefused,
     Route,
@@ -49,11 +50,7 @@ from holon_actors.viz.dashboard.routes import (
     apis_of,
 )
 
-_WAIT_S = 0.5  # A page waits so long for fresh facts.
-_Read = Callable[[], Awaitable[Mapping[str, Any]]]  # the function `facts` of an `Api`
-
 PAGES_MAX = 50  # The most pages that may be open at a time.
-_BODY_MAX = 1_000_000
 _UNREAD_MAX = 20  # the most messages of an actor's mailbox that are shown
 # Matches the classes of Holon's own actors outside of `holon_actors.actors`. Their messages contain
 # the inputs of flows and entities.
@@ -62,57 +59,6 @@ _WITH_INPUTS = re.compile(r"holon_actors\.(?!actors\.)")
 # buffer is full.
 _OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no", **HEADERS}
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
-
-
-class Facts:
-    """Collects what the page needs on every view from the `Api` of each module.
-
-    A slow module does not delay the page, which then gets that module's previous facts.
-    """
-
-    def __init__(self, shown: Shown, apis: Sequence[Api]) -> None:
-        self._shown = shown
-        self._reads = [api.facts for api in apis if api.facts is not None]
-        self._stops = [api.stop for api in apis if api.stop is not None]
-        self._running: dict[_Read, asyncio.Task[None]] = {}
-        self._latest: dict[_Read, Mapping[str, Any]] = {}
-        self._errors: dict[_Read, str] = {}
-
-    async def read(self) -> dict[str, Any]:
-        """Return the facts. `complete` is false until every module has responded once."""
-        for read in self._reads:
-            if read not in self._running or self._running[read].done():
-                self._running[read] = asyncio.create_task(self._update(read))
-        if self._running:
-            await asyncio.wait(self._running.values(), timeout=_WAIT_S)
-        of_modules: dict[str, Any] = {}
-        for facts in self._latest.values():
-            of_modules.update(facts)
-        return {
-            **of_modules,
-            "system": bool(self._shown.sources),
-            "store": self._shown.store is not None,
-            "processes": list(self._shown.sources),
-            "complete": len(self._latest) == len(self._reads),
-            "errors": list(self._errors.values()),
-        }
-
-    async def _update(self, read: _Read) -> None:
-        try:
-            self._latest[read] = await read()
-        except HolonError as error:
-            self._latest.setdefault(read, {})
-            self._errors[read] = str(error)
-        else:
-            self._errors.pop(read, None)
-
-    async def stop(self) -> None:
-        """Cancel the reads that are in flight."""
-        for task in self._running.values():
-            task.cancel()
-        await asyncio.gather(*self._running.values(), return_exceptions=True)
-        for stop in self._stops:
-            await stop()
 
 
 class PageServer:
@@ -132,7 +78,7 @@ class PageServer:
     def application(self) -> web.Application:
         """Return the application to serve."""
         guard = _guarded(self.admission)
-        application = web.Application(middlewares=[guard], client_max_size=_BODY_MAX)
+        application = web.Application(middlewares=[guard], client_max_size=BODY_MAX)
         for path, (data, kind) in self._files.items():
             application.router.add_get(path, _file(data, kind))
         application.router.add_get("/news", self._news)
@@ -153,16 +99,9 @@ class PageServer:
             allowed = self._allows(request)
             if route.control and not allowed:
                 return web.json_response({"error": "a valid token is required"}, status=403)
-            try:
-                body = json.loads(await request.read()) if route.control else {}
-            except ValueError:
-                body = None
-            if not isinstance(body, dict):
-                return web.json_response({"error": "the body must be a JSON object"}, status=400)
-            try:
-                return web.json_response(await route.respond(Request(request.query, body, allowed)))
-            except (HolonError, ValueError) as error:  # with status 200, see `_ask`
-                return web.json_response({"error": str(error)})
+            body = await request.read() if route.control else b""
+            status, data = await route.serve(request.query, body, may_control=allowed)
+            return web.json_response(data, status=status)
 
         return respond
 

@@ -1,7 +1,7 @@
 """The routes for a store: `GET /api/store/VIEW`, and `POST /api/store/command`.
 
 A *store* is the database of durable jobs, schedules and entities (actors with stored state). A
-request has *control rights* if it comes with a valid token.
+request has *control rights* if it has a valid token, or if `authorize` has granted them.
 
 Every response has `store` (its name) and `now` (its time). Instead of the data, it has
 `unreachable` if the store does not respond, or `error` if the request cannot be served.
@@ -27,8 +27,9 @@ from holon_actors.durable import StoreUnavailable
 from holon_actors.durable.admin import (
     COUNT_MAX,
     FILTERS,
+    SEARCH_FIELDS,
+    ErrorSurvey,
     Plain,
-    Search,
     Window,
     dead_letters,
     entity_queries,
@@ -38,17 +39,25 @@ from holon_actors.durable.admin import (
     read_timeline,
     replay_dead_letters,
     resume_selected,
+    search_of,
     selected_by,
 )
-from holon_actors.durable.client import JobFilter, JobStore, check_id, fork_job, needs_force
+from holon_actors.durable.client import (
+    JobFilter,
+    JobStore,
+    check_flow_name,
+    check_id,
+    fork_job,
+    needs_force,
+)
 from holon_actors.errors import ConfigError, HolonError
-from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
 
 PAGE = 50  # the rows in one page of a list
 
-_FILTERS = frozenset({"prefix", "status", "flow", "key", "tag"})
+_FOR_MANY_JOBS = ("resume_many", "cancel_many", "retry_many")
 
 Query = Mapping[str, str]
 Data = dict[str, Any]
@@ -146,22 +155,15 @@ def _message(message: Plain, with_values: bool) -> dict[str, Any]:
 # --- commands for many jobs ---
 
 
-def search_of(query: Mapping[str, str], after: bytes = b"") -> Search:
-    """Return the search for the filters of the page. Raises `ValueError`."""
-    status = _one_of(query, "status", STATUSES)
-    flow, key, tag = (query.get(name) or None for name in ("flow", "key", "tag"))
-    return Search(query.get("prefix", ""), status, flow, after, key=key, tag=tag)
-
-
 def _is_for_many_jobs(command: Any) -> bool:
     """Return whether a command is for many jobs."""
-    return isinstance(command, Mapping) and command.get("do") in ("resume_many", "cancel_many")
+    return isinstance(command, Mapping) and command.get("do") in _FOR_MANY_JOBS
 
 
 async def _change_many_jobs(jobs: JobStore, command: Mapping[str, Any]) -> dict[str, Any]:
     """Return the `count` of the changed jobs, and how many were `refused`. Raises `ValueError`.
 
-    A command is `{"do": "resume_many" or "cancel_many", "dry_run": BOOL}`, with either `ids` or
+    A command has one of `_FOR_MANY_JOBS` as `do`, a boolean `dry_run`, and either `ids` or
     `filter`. The page first counts with a dry run, and passes the time of that as `until`. So a job
     that is submitted while the user reads the confirmation is left alone.
     """
@@ -174,6 +176,8 @@ async def _change_many_jobs(jobs: JobStore, command: Mapping[str, Any]) -> dict[
     selected = replace(await _selected(jobs, command), until=until)
     if command["do"] == "cancel_many":
         return {"count": await jobs.selections.cancel_all(selected, dry_run=dry_run), "refused": 0}
+    if command["do"] == "retry_many":
+        return {"count": await jobs.selections.retry_now(selected, dry_run=dry_run), "refused": 0}
     outcome = await resume_selected(jobs, selected, dry_run=dry_run)
     return {
         "count": len(outcome.resumed),
@@ -189,13 +193,14 @@ async def _selected(jobs: JobStore, command: Mapping[str, Any]) -> JobFilter:
             return JobFilter(ids=frozenset(ids))
         case None, dict(query) if _is_filter(query):
             return await selected_by(jobs, search_of(query))
-    raise ValueError(f"the command needs either ids, or a filter by {', '.join(sorted(_FILTERS))}")
+    names = ", ".join(sorted(SEARCH_FIELDS))
+    raise ValueError(f"the command needs either ids, or a filter by {names}")
 
 
 def _is_filter(query: Mapping[str, Any]) -> bool:
     """Return whether a filter is valid. An unknown or empty condition would select too much."""
     are_strings = all(isinstance(text, str) and text for text in query.values())
-    return bool(query) and query.keys() <= _FILTERS and are_strings
+    return bool(query) and query.keys() <= SEARCH_FIELDS and are_strings
 
 
 # --- the routes ---
@@ -207,6 +212,7 @@ def api(shown: Shown) -> Api | None:
         return None
     views = _Views(shown.store)
     routes = [Route(f"store/{name}", partial(views.read, name)) for name in _VIEWS]
+    routes.append(Route("store/errors", views.errors))
     return Api([*routes, Route("store/command", views.carry_out, control=True)], views.facts)
 
 
@@ -235,10 +241,17 @@ class _Views:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._jobs = JobStore(store, _RETENTION_S)
+        self._errors = ErrorSurvey(self._jobs)
         self.name = store.name
 
     async def facts(self) -> Data:
-        return {"durable": await self._respond(lambda: job_views.summary(self._jobs))}
+        return {"durable": await self._respond(self._summary)}
+
+    async def _summary(self) -> Data:
+        return await job_views.summary(self._jobs) | {"causes": await self._errors.alerts()}
+
+    async def errors(self, _: Request) -> Data:
+        return await self._respond(self._errors.view)
 
     async def read(self, name: str, request: Request) -> Data:
         view = _VIEWS[name]
@@ -248,7 +261,10 @@ class _Views:
         advice = ". The command may have taken effect."
         if _is_for_many_jobs(request.body):  # each batch of jobs has its own time limit
             work = partial(_change_many_jobs, self._jobs, request.body)
-            return await self._respond(work, advice, limit_s=None)
+            response = await self._respond(work, advice, limit_s=None)
+            if not request.body.get("dry_run"):
+                self._errors.forget()
+            return response
         return await self._respond(lambda: _carry_out(self._jobs, request.body), advice)
 
     async def _respond(
@@ -293,11 +309,7 @@ def _one_of(query: Query, name: str, allowed: tuple[str, ...]) -> str | None:
 
 
 async def _jobs(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    try:
-        after = bytes.fromhex(query.get("after", ""))
-    except ValueError:
-        raise ValueError(f"{query['after']!r} is not a page of jobs") from None
-    page = await find_jobs(jobs, search_of(query, after))
+    page = await find_jobs(jobs, search_of(query))
     return {
         "jobs": await job_views.summaries(jobs, page.heads, with_values=with_values),
         "next": None if page.next is None else page.next.hex(),
@@ -355,7 +367,7 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
 
 
 async def _carry_out(jobs: JobStore, command: Any) -> Data:
-    """Run a command for one job or dead letter, and return the message for the page."""
+    """Run a command for one job, flow or dead letter, and return the message for the page."""
     match command:
         case {"do": "cancel" | "terminate" as verb, "id": str(job_id)}:
             stop = jobs.cancel if verb == "cancel" else jobs.terminate
@@ -370,6 +382,10 @@ async def _carry_out(jobs: JobStore, command: Any) -> Data:
             return await _forcible(fork, "The new job is")
         case {"do": "event", "id": str(job_id), "name": str(name), "value": str(text)}:
             return await _send_event(jobs, job_id, name, text, command.get("key"))
+        case {"do": "suspend" | "unsuspend" as verb, "flow": str(flow)}:
+            check_flow_name("the flow", flow)
+            await jobs.set_suspended(flow, is_suspended=verb == "suspend")
+            return {"message": f"The flow is {verb}ed."}
         case {"do": "replay", "id": str(letter_id)}:
             if not await replay_dead_letters(jobs.connection, [letter_id]):
                 raise ValueError("the dead letter has already been replayed or deleted")

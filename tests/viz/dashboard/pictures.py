@@ -1,4 +1,4 @@
-"""Takes the pictures of the manual: a server with a failing flow, as its dashboard shows it.
+"""Takes the pictures of the manual: the dashboards of a server with a failing flow, and of a store.
 
 make pictures
 """
@@ -7,16 +7,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from pathlib import Path
 
 from holon_actors import ActorSystem, Engine
+from holon_actors.durable import DurableEngine
 from holon_actors.integrations.http import HttpServer
+from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.viz import Dashboard
+from tests.durable.outage import Shop
 from tests.examples.pages import REPOSITORY
 from tests.viz.dashboard.application import FLOWS, send_requests
 from tests.viz.dashboard.browser import opened
+from tests.viz.dashboard.team import fail, served
 
-__all__ = ["FOLDER", "take_pictures"]
+__all__ = ["FOLDER", "take_outage_pictures", "take_pictures"]
 
 FOLDER = REPOSITORY / "docs" / "images"
 THEMES = ("light", "dark")
@@ -61,6 +66,30 @@ async def _pictures(address: str, folder: Path, requests: asyncio.Task[None]) ->
     return paths
 
 
+async def take_outage_pictures(folder: Path) -> None:
+    """Show an outage of the last quarter of an hour. The store's clock skips the minutes."""
+    failures = [4, 19, 38, 45, 41, 52, 47, 44, 50, 43, 48, 39, 42, 21]
+    minutes_ago = 55
+    store = MemoryStore(lambda: time.time() - 60 * minutes_ago)
+    while minutes_ago:
+        minutes_ago -= 1
+        first = 100 * (100 - minutes_ago)
+        async with DurableEngine(store, Shop().flows) as engine:
+            if minutes_ago % 8 == 0:
+                await fail(engine, "charge", [-first - 99])
+            if minutes_ago < len(failures):
+                await fail(engine, "charge", range(first, first + failures[-1 - minutes_ago]))
+                await fail(engine, "refund", [first])
+    async with served(store) as address, opened(1280, 580) as page:
+        await page.goto(f"{address}/login/control")
+        await page.get_by_text("533 jobs of charge").click()
+        await page.get_by_text("Failures over time").wait_for()
+        await page.mouse.move(0, 0)
+        for theme in THEMES:
+            await page.emulate_media(color_scheme=theme)
+            await page.screenshot(path=folder / f"dashboard-errors-{theme}.png")
+
+
 _WITHOUT_PATH = """(path) => {
   for (const each of document.querySelectorAll("#view dd, #view pre"))
     each.textContent = each.textContent.replaceAll(path, "/srv/shop/");
@@ -69,3 +98,4 @@ _WITHOUT_PATH = """(path) => {
 if __name__ == "__main__":
     logging.disable()  # each failed call would be logged
     asyncio.run(take_pictures(FOLDER))
+    asyncio.run(take_outage_pictures(FOLDER))

@@ -3,8 +3,10 @@
 import asyncio
 import html
 import re
+from pathlib import Path
 from urllib.parse import urljoin
 
+import httpx
 import pytest
 from accounts.tasks import Account, greet, reject, sync
 from django.contrib.admin.models import LogEntry
@@ -16,6 +18,7 @@ from django.test import Client
 from holon_actors import blocking, durable
 from holon_actors.integrations.django import jobs
 from tests.durable.kit import CountingStore
+from tests.durable.outage import Shop, until_count
 from tests.viz.dashboard.browser import opened
 
 LIST = "/admin/holon/job/"
@@ -48,6 +51,35 @@ def test_filters_select_jobs(admin_client, finished):
     assert listed(admin_client, flow="sync") == listed(admin_client, q="do") == ["done"]
     assert listed(admin_client, key="k") == ["keyed", "both"]
     assert listed(admin_client, tag="t") == listed(admin_client, key="k", tag="t") == ["both"]
+
+
+def test_filters_select_jobs_by_error_retry_and_end(admin_client, finished, store):
+    with blocking.DurableEngine(store, Shop().flows) as engine:
+        engine.submit("refund", 1, id="retrying")
+        engine._loop.run(until_count(engine._engine, 1, retrying=True))
+    assert listed(admin_client, error="valueerror") == ["failed"]
+    assert (
+        listed(admin_client, error="503") == listed(admin_client, retrying="true") == ["retrying"]
+    )
+    assert listed(admin_client, finished_since="2020-01-01T00:00", error="") == ["failed", "done"]
+    assert listed(admin_client, finished_until="2020-01-01T00:00") == []
+    assert re.search("(?s)retry at .*HTTP 503", admin_client.get(LIST).content.decode())
+    assert admin_client.get(LIST, {"finished_since": "soon"}).status_code == 400
+
+
+def test_the_manuals_asgi_file_admits_only_users_with_the_permission(admin_client):
+    page = (Path(__file__).parents[4] / "docs" / "dashboard.md").read_text()
+    code = re.search(r"(?s)from io import BytesIO.*?(?=```)", page)[0]
+    names = {}
+    exec(code.replace("postgresql:///shop", ":memory:"), names)
+
+    async def get(**cookies):
+        transport = httpx.ASGITransport(names["application"])
+        async with httpx.AsyncClient(transport=transport, cookies=cookies) as client:
+            return await client.get("http://testserver/ops/jobs/control")
+
+    assert asyncio.run(get()).status_code == 403
+    assert asyncio.run(get(sessionid=admin_client.cookies["sessionid"].value)).json()["allowed"]
 
 
 def test_pages_have_each_job_once(admin_client):

@@ -191,7 +191,7 @@ document.addEventListener("keydown", (event) => {
 });
 
 themeButton(find("theme"));
-poll(readFacts, () => (facts.processes && !router.isComplete ? 0.2 : 2));
+poll(readFacts, () => (facts.processes && router.isLoading ? 0.2 : 2));
 poll(readOther, 0.5, () => {}); // the page says that the connection is lost
 control.addEventListener("change", () => {
   if (detail.found) detail.paint();

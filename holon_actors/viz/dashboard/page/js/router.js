@@ -42,33 +42,63 @@ export function decoded(text) {
   }
 }
 
+// The facts arrive in parts, and decide which views apply. So the router goes through three states,
+// and never back:
+//
+//   state      it lasts until                      an address without a view   the home view
+//   LOADING    every module has sent its facts     "Waiting for data."         may change
+//   LOADED     actors are known, and a view fits   "nothing to show"           may change
+//   SETTLED    the page is closed                  "nothing to show"           stays
+//
+// The home view is that of "#/". It stays in the end, so that it does not change under the user.
+const LOADING = "loading";
+const LOADED = "loaded";
+const SETTLED = "settled";
+
 export class Router {
   constructor(views, facts) {
     this.views = views;
     this.facts = facts;
-    this.home = null; // chosen once, so that the page does not change under the user
-    this.view = null;
-    this.cleanup = null;
-    this.linked = "";
+    this.state = LOADING;
+    this.home = null;
+    this.view = null; // The view that is shown, or null if a note stands in its place.
+    this.note = null; // The text of that note.
+    this.cleanup = null; // Stops the view that is shown.
+    this.linked = ""; // Identifies the links in the navigation bar, to notice a change.
     addEventListener("hashchange", () => {
       this.render();
       scrollTo(0, 0);
     });
   }
 
+  get isLoading() {
+    return this.state === LOADING;
+  }
+
   // To be called after each change of the facts.
   update() {
     if (!this.facts.processes) return;
-    const available = this.views.filter((view) => view.isAvailable(this.facts));
-    const first = available.find((view) => view.isFirst?.(this.facts) ?? true);
-    if (!this.settled) this.home = first ?? available[0] ?? null;
-    const { complete, calls, system, hasActors } = this.facts;
-    const isKnown = complete && calls?.complete && (!system || hasActors !== undefined);
-    this.settled ||= isKnown && this.home !== null;
-    this.isComplete ||= complete && calls?.complete;
+    if (this.state !== SETTLED) {
+      const available = this.views.filter((view) => view.isAvailable(this.facts));
+      const first = available.find((view) => view.isFirst?.(this.facts) ?? true);
+      this.home = first ?? available[0] ?? null;
+      this.state = this.nextState();
+    }
     const { view } = this.resolve();
-    if (view !== this.view || (!view && !this.rendered)) this.render();
+    if (view !== this.view || this.noteFor(view) !== this.note) this.render();
     this.link();
+  }
+
+  nextState() {
+    const { complete, calls, system, hasActors } = this.facts;
+    if (!complete || !calls?.complete) return this.state;
+    const areActorsKnown = !system || hasActors !== undefined;
+    return areActorsKnown && this.home !== null ? SETTLED : LOADED;
+  }
+
+  noteFor(view) {
+    if (view) return null;
+    return this.isLoading ? "Waiting for data." : "There is nothing to show at this address.";
   }
 
   resolve() {
@@ -91,10 +121,11 @@ export class Router {
     // A new element, so that a late response to the previous view cannot be seen.
     const element = h("div", { class: "stack" });
     find("view").replaceChildren(element);
-    Object.assign(this, { view, rendered: Boolean(view || this.isComplete), cleanup: null });
-    const note = this.isComplete ? "There is nothing to show at this address." : "Waiting for data.";
+    this.view = view;
+    this.note = this.noteFor(view);
+    this.cleanup = null;
     if (view) this.cleanup = view.render(element, params, this.facts);
-    else fill(element, h("p", { class: "panel" }, note));
+    else fill(element, h("p", { class: "panel" }, this.note));
     this.link();
   }
 

@@ -1,7 +1,7 @@
 // What needs attention in a store, and what to do about it.
 
 import { href } from "../router.js";
-import { plural } from "../words.js";
+import { count, plural } from "../words.js";
 import { atLeast, jobHref, jobsHref } from "./parts.js";
 
 const ALERTS_MAX = 3; // of single jobs with one status
@@ -37,8 +37,10 @@ export function alerts({ durable }) {
       { level: "bad", title: `${title}: ${unreachable ?? error}`, text: `Retrying ${store}` },
     ];
   }
-  const found = ofPaused(durable);
-  for (const job of durable.failed.slice(0, ALERTS_MAX)) {
+  const found = [...durable.causes.map(ofCause), ...ofPaused(durable)];
+  const namedFlows = new Set(durable.causes.map((group) => group.flow));
+  const singleJobs = durable.failed.filter((job) => !namedFlows.has(job.flow));
+  for (const job of singleJobs.slice(0, ALERTS_MAX)) {
     const title = `Job ${job.id} of ${job.flow} has failed`;
     found.push({ level: "warn", title, text: job.error, href: jobHref(job.id) });
   }
@@ -47,7 +49,7 @@ export function alerts({ durable }) {
     found.push({ level: "warn", title, text: reason, href: jobsHref({ status: "queued", flow }) });
   }
   for (const flow of durable.suspended) {
-    const text = "No engine starts its jobs until you run holon jobs unsuspend.";
+    const text = "No engine starts its jobs until you unsuspend it.";
     const to = jobsHref({ status: "queued", flow });
     found.push({ level: "warn", title: `Flow ${flow} is suspended`, text, href: to });
   }
@@ -61,6 +63,18 @@ export function alerts({ durable }) {
     });
   }
   return found;
+}
+
+function ofCause(group) {
+  const { flow, failed, retrying } = group;
+  const jobs = `${group.is_complete ? "" : "At least "}${count(failed + retrying)} jobs of ${flow}`;
+  const states = [failed && "have failed", retrying && "are retrying"].filter(Boolean);
+  return {
+    level: group.is_serious ? "bad" : "warn",
+    title: `${jobs} ${states.join(" or ")}`,
+    text: group.error,
+    href: href(["store", "errors"], { cause: group.cause }),
+  };
 }
 
 function ofPaused({ paused, counts, count_max: most }) {

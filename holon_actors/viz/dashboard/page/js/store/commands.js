@@ -10,13 +10,15 @@ const FORCE = "It accepts the changed code, and runs the steps that have no reco
 const CANCEL = "Its steps in flight and its child jobs are cancelled, and its cleanup runs.";
 const TERMINATE = "It ends at once, with its child jobs. No cleanup runs, so nothing is undone.";
 const REPLAY = "It is delivered again. If it fails again, it becomes a new dead letter.";
+const SUSPEND = "No engine starts its jobs. Started jobs continue, and submits are accepted.";
+const UNSUSPEND = "Engines start its queued jobs again.";
 const TEXT = { autocomplete: "off", spellcheck: "false" };
 
 export class Commands {
   // `onDone` is called after each command. `status` is the element that says what became of it.
-  constructor(onDone) {
+  constructor(onDone, status = h("p", { class: "store-status", role: "status" })) {
     this.onDone = onDone;
-    this.status = h("p", { class: "store-status", role: "status" });
+    this.status = status;
     this.dialog = null;
   }
 
@@ -36,6 +38,13 @@ export class Commands {
       isOpen && button("Cancel job", id, cancel, "danger"),
       isUnfinished && button("Terminate job", id, terminate, "danger"),
     ];
+  }
+
+  forFlow(flow, isSuspended) {
+    const verb = isSuspended ? "Unsuspend flow" : "Suspend flow";
+    const command = { do: isSuspended ? "unsuspend" : "suspend", flow };
+    const change = () => this.confirmed(verb, flow, isSuspended ? UNSUSPEND : SUSPEND, command);
+    return control.allowed ? button(verb, flow, change) : null;
   }
 
   forLetter({ id, kind, type, key }) {
@@ -129,7 +138,7 @@ export class Commands {
   }
 }
 
-function button(verb, id, onclick, kind) {
+export function button(verb, id, onclick, kind) {
   return h("button", { type: "button", class: kind, "data-key": `${verb} ${id}`, onclick }, verb);
 }
 

@@ -3,12 +3,13 @@
 import { alerts } from "./advice.js";
 import * as engines from "./engines.js";
 import * as entities from "./entities.js";
+import * as errors from "./errors.js";
 import * as jobs from "./jobs.js";
 import * as letters from "./letters.js";
 import * as schedules from "./schedules.js";
 
 const isAvailable = (facts) => facts.store;
 
-const views = [{ ...jobs, alerts }, schedules, entities, letters, engines];
+const views = [{ ...jobs, alerts }, errors, schedules, entities, letters, engines];
 
 export const STORE_VIEWS = views.map((view) => ({ ...view, isAvailable }));

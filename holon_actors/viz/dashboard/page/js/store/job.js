@@ -111,6 +111,10 @@ function problemOf(job) {
     const traceback = job.traceback ? block("Traceback of the job", job.traceback) : null;
     return [note("is-bad", title, h("p", {}, job.error)), traceback];
   }
+  if (job.retry_at) {
+    const title = h("p", {}, h("b", {}, "Next attempt: "), when(job.retry_at));
+    return [note("is-warn", title, h("p", {}, job.last_error))];
+  }
   if (job.why_queued) return [note("is-warn", `It cannot run: ${job.why_queued}.`)];
   if (job.why_held) return [note("is-warn", `It is held back: ${job.why_held}.`)];
   const gone = "Its engine has stopped responding. Another engine with this flow will continue it.";

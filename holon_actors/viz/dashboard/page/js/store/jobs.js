@@ -6,7 +6,7 @@ import { h } from "../dom.js";
 import { remember } from "../router.js";
 import { badge, link, pager, panel, when } from "../widgets.js";
 import { count, duration } from "../words.js";
-import { adviceFor } from "./advice.js";
+import { Commands } from "./commands.js";
 import { renderJob } from "./job.js";
 import { Live } from "./live.js";
 import {
@@ -16,11 +16,13 @@ import {
   jobLink,
   jobsHref,
   keyLink,
+  oneLine,
   progressOf,
   quiet,
   rowsOf,
   searchField,
   tagLinks,
+  timeField,
 } from "./parts.js";
 import { filtersIn, Selection } from "./selection.js";
 
@@ -31,15 +33,23 @@ const STATUSES = ["queued", "running", "waiting", "paused", "done", "failed", "c
 
 export function render(element, params, facts) {
   if (params.route === routes[1]) return renderJob(element, params);
-  const { prefix, status, flow, key, tag, after } = params;
-  const query = { prefix, status, flow, key, tag, after };
-  const body = h("div");
-  const live = new Live(body, "jobs", (data) => paint(data, query, facts.durable, selection));
+  const { prefix, flow, key, tag, error, after } = params;
+  const query = { ...filtersIn(params), after };
+  const body = h("div", { class: "store-lines" });
+  const live = new Live(body, "jobs", (data) => [
+    statuses(query, facts.durable, flowButton()),
+    ...paint(data, query, facts.durable, selection),
+  ]);
   const selection = new Selection(
     query,
     () => live.repaint(),
     () => live.start(),
   );
+  const commands = new Commands(() => live.start(), selection.status);
+  function flowButton() {
+    const suspended = facts.durable?.suspended ?? [];
+    return query.flow ? commands.forFlow(query.flow, suspended.includes(query.flow)) : null;
+  }
   function search(change) {
     Object.assign(query, change, { after: null });
     selection.clear();
@@ -54,8 +64,15 @@ export function render(element, params, facts) {
   const ids = searchField("Job ID begins with", prefix, (text) => search({ prefix: text }));
   const keys = searchField("Key", key, (text) => search({ key: text }));
   const tags = searchField("Tag", tag, (text) => search({ tag: text }));
-  const fields = h("div", { class: "store-filters" }, ids, flows, keys, tags);
-  element.append(panel(title, fields, selection.status, body));
+  const errors = searchField("Error contains", error, (text) => search({ error: text }));
+  const fields = h("div", { class: "store-filters" }, ids, flows, keys, tags, errors);
+  const times = h(
+    "div",
+    { class: "store-filters store-times" },
+    timeField("Finished since", query.finished_since, (time) => search({ finished_since: time })),
+    timeField("Finished before", query.finished_until, (time) => search({ finished_until: time })),
+  );
+  element.append(panel(title, fields, times, selection.status, body));
   live.start({ ...query });
   return () => live.stop();
 }
@@ -75,7 +92,8 @@ function paint({ jobs, next, is_partial: isPartial, store }, query, summary, sel
   const first = query.after && jobsHref({ ...query, after: null });
   const later = next && jobsHref({ ...query, after: next });
   return [
-    statuses(query, summary),
+    query.cause &&
+      quiet("Only the jobs of one cause. ", link(jobsHref({ flow: query.flow }), "Show all")),
     control.allowed && selection.toolbar(jobs),
     rowsOf(title, names, rows, isPartial ? "No job matches so far." : empty),
     isPartial && quiet("Not all jobs have been searched. Continue, or narrow the search."),
@@ -88,11 +106,15 @@ function paint({ jobs, next, is_partial: isPartial, store }, query, summary, sel
 function columnsFor(jobs, selection, suspended) {
   const columns = [
     control.allowed && { name: "Select", cell: (job) => selection.checkbox(job) },
-    { name: "Job", cell: (job) => jobLink(job.id) },
+    { name: "Job", cell: (job) => oneLine(jobLink(job.id)) },
     { name: "Flow", cell: (job) => flowOf(job, suspended) },
-    jobs.some((job) => job.key) && { name: "Key", cell: (job) => keyLink(job.key) },
-    jobs.some((job) => job.tags.length) && { name: "Tags", cell: (job) => tagLinks(job.tags) },
+    jobs.some((job) => job.key) && { name: "Key", cell: (job) => oneLine(keyLink(job.key)) },
+    jobs.some((job) => job.tags.length) && {
+      name: "Tags",
+      cell: (job) => oneLine(tagLinks(job.tags)),
+    },
     { name: "Status", cell: jobBadge },
+    jobs.some((job) => job.retry_at) && { name: "Retry", cell: (job) => when(job.retry_at) },
     jobs.some((job) => job.progress) && { name: "Progress", cell: progressOf },
     { name: "Steps", isNumber: true, cell: (job) => count(job.steps_done) },
     { name: "Submitted", cell: (job) => when(job.created_at) },
@@ -112,18 +134,29 @@ function tookOf({ stopped_at: stoppedAt, created_at: createdAt, reason }) {
 }
 
 function problemOf(job) {
-  if (!job.reason) return job.status === "failed" ? h("span", { class: "bad" }, job.error) : "";
-  return h("div", {}, h("b", {}, job.reason), `: ${job.error}`, quiet(adviceFor(job.reason)));
+  if (job.reason) return oneLine([h("b", {}, job.reason), `: ${job.error}`]);
+  return job.status === "failed" ? oneLine(job.error, "bad") : oneLine(job.last_error);
 }
 
 // The numbers are those of the whole store, so they are left out during a search.
-function statuses(query, summary) {
-  const counts = query.prefix || query.flow || query.key || query.tag ? null : summary?.counts;
-  const links = ["", ...STATUSES].map((status) => {
-    const number = counts && status ? ` ${atLeast(counts[status], summary.count_max)}` : "";
-    const made = link(jobsHref({ ...query, status, after: null }), status || "all", number);
-    if (status === (query.status ?? "")) made.setAttribute("aria-current", "true");
-    return made;
+function statuses(query, summary, flowButton) {
+  const search = filtersIn({ ...query, status: null, retrying: null });
+  const counts = Object.keys(search).length ? null : summary?.counts;
+  function tab(text, filter, isCurrent) {
+    const element = link(jobsHref({ ...search, ...filter }), text);
+    if (isCurrent) element.setAttribute("aria-current", "true");
+    return element;
+  }
+  const tabs = STATUSES.map((status) => {
+    const number = counts ? ` ${atLeast(counts[status], summary.count_max)}` : "";
+    return tab(status + number, { status }, status === query.status);
   });
-  return h("nav", { class: "store-tabs", "aria-label": "Status" }, links);
+  return h(
+    "nav",
+    { class: "store-tabs", "aria-label": "Status" },
+    tab("all", {}, !query.status && !query.retrying),
+    tabs,
+    tab("retrying", { retrying: "true" }, query.retrying),
+    flowButton,
+  );
 }

@@ -23,7 +23,8 @@ export class Live {
       if (began < restsUntil) return;
       const data = await get(`store/${this.name}`, query);
       if (isStopped) return;
-      restsUntil = began + Math.min((performance.now() - began) / LOAD_MAX, REST_MAX_MS);
+      const restMs = Math.min((performance.now() - began) / LOAD_MAX, REST_MAX_MS);
+      restsUntil = data.is_complete === false ? 0 : began + restMs; // The user waits for the rest.
       this.take(data);
     };
     const stop = poll(update, this.seconds, () => this.take({ unreachable: true }));

@@ -3,7 +3,7 @@
 import { h } from "../dom.js";
 import { href } from "../router.js";
 import { table } from "../tables.js";
-import { badge, block, link } from "../widgets.js";
+import { badge, block, dateTime, link } from "../widgets.js";
 import { count, visible } from "../words.js";
 
 const TYPING_MS = 200;
@@ -17,8 +17,9 @@ export function entityLink(type, key, text = `${type} ${key}`) {
   return link(href(["store", "entities", type, key]), h("code", {}, text || '""'));
 }
 
-export function jobBadge({ status, stopping }) {
+export function jobBadge({ status, stopping, retry_at: retryAt }) {
   if (stopping) return badge(stopping === "timeout" ? "timing out" : "cancelling", "warn");
+  if (retryAt && status === "waiting") return badge("retrying");
   return badge(status, status === "running" ? "busy" : undefined);
 }
 
@@ -91,6 +92,20 @@ export function searchField(label, text, onChange) {
     timer = setTimeout(() => input.isConnected && onChange(input.value), TYPING_MS);
   });
   return h("span", { class: "field" }, input);
+}
+
+// A field for a local time. `time` and the argument of `onChange` are ISO times, or empty.
+export function timeField(label, time, onChange) {
+  const value = time && dateTime(Date.parse(time) / 1e3).slice(0, -":00".length);
+  const onchange = ({ target }) => onChange(new Date(target.value).toJSON() ?? "");
+  return h("label", {}, label, h("input", { type: "datetime-local", value, onchange }));
+}
+
+// Content that is cut at the end of its line. Its tooltip has all of it.
+export function oneLine(content, kind = "") {
+  const element = h("span", { class: `store-line ${kind}` }, content);
+  element.title = element.textContent;
+  return element;
 }
 
 // `options` are pairs of a value and its text.

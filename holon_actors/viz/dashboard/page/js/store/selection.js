@@ -1,16 +1,23 @@
-// Resumes or cancels many jobs: the checked ones, or all that match the filter.
+// Resumes, retries or cancels many jobs: the checked ones, or all that match the filter.
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
+import { dateTime } from "../widgets.js";
 import { plural, visible } from "../words.js";
 import { send } from "./commands.js";
 
+// Each filter, with the words for the jobs "that have" it.
 const FILTERS = {
-  prefix: "an ID that begins with",
-  status: "the status",
-  flow: "the flow",
-  key: "the key",
-  tag: "the tag",
+  prefix: (text) => `an ID that begins with "${text}"`,
+  status: (text) => `the status "${text}"`,
+  flow: (text) => `the flow "${text}"`,
+  key: (text) => `the key "${text}"`,
+  tag: (text) => `the tag "${text}"`,
+  error: (text) => `an error that contains "${text}"`,
+  finished_since: (time) => `finished since ${dateTime(Date.parse(time) / 1e3)}`,
+  finished_until: (time) => `finished before ${dateTime(Date.parse(time) / 1e3)}`,
+  retrying: (text) => (["true", "1"].includes(text) ? "a retry ahead" : "no retry ahead"),
+  cause: () => "the chosen cause",
 };
 
 const VERBS = {
@@ -19,6 +26,12 @@ const VERBS = {
     doing: "Resuming",
     done: "resumed",
     effect: "The steps that stopped them run again, and the others keep their results.",
+  },
+  retry: {
+    verb: "Retry",
+    doing: "Retrying",
+    done: "retried",
+    effect: "Their next attempts start now.",
   },
   cancel: {
     verb: "Cancel",
@@ -74,6 +87,7 @@ export class Selection {
       this.button("resume", "selected", size, chosen),
       this.button("cancel", "selected", size, chosen),
       this.button("resume", "all matching", isFiltered, matching),
+      this.query.retrying ? this.button("retry", "all matching", true, matching) : null,
       this.button("cancel", "all matching", isFiltered, matching),
     );
   }
@@ -86,17 +100,18 @@ export class Selection {
     return h("button", { ...attributes, onclick }, text);
   }
 
-  async run(name, target) {
+  // `scope` tells the user which jobs are meant. By default it is made from the target.
+  async run(name, target, scope) {
     if (this.isBusy) return;
     this.isBusy = true;
     try {
-      await this.confirmAndSend(name, target);
+      await this.confirmAndSend(name, target, scope);
     } finally {
       this.isBusy = false;
     }
   }
 
-  async confirmAndSend(name, target) {
+  async confirmAndSend(name, target, scope) {
     const { verb, doing, done, effect } = VERBS[name];
     const command = { do: `${name}_many`, ...target };
     this.report("Counting the jobs…");
@@ -106,7 +121,7 @@ export class Selection {
     if (!counted.count) return this.report(`None of these jobs can be ${done}.${refusals(counted)}`);
     this.report("");
     const jobs = plural(counted.count, "job");
-    const text = `${scopeOf(target, counted.count)} ${effect}`;
+    const text = `${scope ?? scopeOf(target, counted.count)} ${effect}`;
     if (!(await control.confirm(verb, jobs, text, `${verb} ${jobs}`))) return;
     this.report(`${doing} ${jobs}…`);
     // Jobs that were submitted after the count are left alone.
@@ -128,7 +143,7 @@ function scopeOf({ ids, filter }, applicable) {
     const skipped = ids.length - applicable;
     return skipped ? `Of the ${ids.length} selected jobs, it does not apply to ${skipped}.` : "";
   }
-  const parts = Object.entries(filter).map(([name, text]) => `${FILTERS[name]} "${visible(text)}"`);
+  const parts = Object.entries(filter).map(([name, text]) => FILTERS[name](visible(text)));
   return `This applies to the jobs on all pages that have ${parts.join(" and ")}.`;
 }
 

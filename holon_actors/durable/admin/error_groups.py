@@ -1,0 +1,132 @@
+"""Groups the failed, paused and retrying jobs of a store by their cause.
+
+A *cause* is a flow with the pattern of an error (see `error_patterns`). No index has errors, so the
+jobs are read a page at a time, and only the sums of each group stay in memory.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, replace
+from hashlib import blake2b
+
+from holon_actors.durable.admin.error_patterns import PLACEHOLDER, pattern_of
+from holon_actors.durable.client import RETRYING, JobFilter, JobStore
+from holon_actors.durable.rows import Head, pack
+
+RESUMABLE = ("failed", "paused")
+
+# With more causes, the rarer half is merged into one group for each flow and class of error.
+GROUPS_MAX = 10_000
+_ERROR_MAX = 300  # The characters of a pattern that a group keeps.
+
+
+@dataclass(slots=True)
+class ErrorGroup:
+    """The jobs with one cause."""
+
+    cause: str | None  # A digest of the cause, or None if rare causes were merged.
+    flow: str
+    error: str
+    first_at: float
+    last_at: float
+    example: str  # The id of the job that has failed last.
+    failed: int
+    paused: int
+    retrying: int
+
+    @classmethod
+    def of(cls, head: Head) -> ErrorGroup:
+        """Return a group with one job."""
+        # Holon's own errors quote the job's id, which need not have a digit.
+        error = head.current_error.replace(f"job {head.id!r}", f"job {PLACEHOLDER!r}")
+        pattern = pattern_of(error) or "(not recorded)"
+        failed_at = (head.stopped_at or 0.0) if head.retry is None else head.retry.failed_at
+        return cls(
+            cause=blake2b(pack(head.flow, pattern), digest_size=12).hexdigest(),
+            flow=head.flow,
+            error=pattern[:_ERROR_MAX],
+            first_at=failed_at,
+            last_at=failed_at,
+            example=head.id,
+            failed=int(head.status == "failed"),
+            paused=int(head.status == "paused"),
+            retrying=int(head.retry is not None),
+        )
+
+    @property
+    def count(self) -> int:
+        """The number of jobs."""
+        return self.failed + self.paused + self.retrying
+
+    def include(self, other: ErrorGroup) -> None:
+        """Add the jobs of another group."""
+        self.failed += other.failed
+        self.paused += other.paused
+        self.retrying += other.retrying
+        self.first_at = min(self.first_at, other.first_at)
+        if other.last_at > self.last_at:
+            self.last_at = other.last_at
+            self.example = other.example
+
+
+class ErrorGroups:
+    """Sums up jobs by their cause, and by the minute of their failure."""
+
+    def __init__(self) -> None:
+        self.by_minute = Counter[int]()
+        self._by_cause: dict[object, ErrorGroup] = {}
+        self._merged: dict[object, ErrorGroup] = {}
+
+    def add(self, head: Head) -> None:
+        """Count a failed, paused or retrying job."""
+        group = ErrorGroup.of(head)
+        self.by_minute[int(group.last_at // 60)] += 1
+        self._add_group(group)
+
+    def include(self, other: ErrorGroups) -> None:
+        """Add the sums of other jobs."""
+        self.by_minute.update(other.by_minute)
+        for group in other.largest_first():
+            self._add_group(replace(group))
+
+    def largest_first(self) -> list[ErrorGroup]:
+        """Return the groups. Of equal ones, that with the latest failure is first."""
+        groups = [*self._by_cause.values(), *self._merged.values()]
+        return sorted(groups, key=lambda group: (group.count, group.last_at), reverse=True)
+
+    def _add_group(self, group: ErrorGroup) -> None:
+        groups = self._by_cause if group.cause else self._merged
+        known = groups.setdefault(group.cause or (group.flow, group.error), group)
+        if known is not group:
+            known.include(group)
+        if len(self._by_cause) > GROUPS_MAX:
+            self._merge_rare_causes()
+
+    def _merge_rare_causes(self) -> None:
+        smallest_first = sorted(self._by_cause.values(), key=lambda group: group.count)
+        for group in smallest_first[: GROUPS_MAX // 2]:
+            del self._by_cause[group.cause]
+            error_class, _, _ = group.error.partition(": ")
+            self._add_group(replace(group, cause=None, error=f"{error_class}: (other messages)"))
+
+
+def with_errors(selected: JobFilter, cause: str | None = None) -> JobFilter:
+    """Narrow a filter to the failed, paused and retrying jobs, or to those with one cause."""
+
+    def condition(head: Head) -> bool:
+        if head.status not in RESUMABLE and head.retry is None:
+            return False
+        return cause is None or ErrorGroup.of(head).cause == cause
+
+    statuses = [status for status in selected.statuses if status in RESUMABLE + RETRYING]
+    return replace(selected, statuses=statuses, condition=condition)
+
+
+async def read_error_groups(jobs: JobStore, selected: JobFilter) -> list[ErrorGroup]:
+    """Return the groups of the selected jobs, the largest first."""
+    groups = ErrorGroups()
+    async for heads in jobs.listed.pages(with_errors(selected)):
+        for head in heads:
+            groups.add(head)
+    return groups.largest_first()
