@@ -108,14 +108,15 @@ class ClaimedJob:
     def _finish(self, outcome: object) -> None:
         now = self._connection.now()
         retention_s = self._consumer.retention_s
+        failed_retention_s = self._consumer.failed_retention_s
         self._is_owned = False
         self.head.has_crashed = False
         # Without records, a job that is resumed starts from its beginning on any owner.
         self._discard_records()
         if self.head.stopping:
-            self._rows.finish_stopped((), now, retention_s)
+            self._rows.finish_stopped((), now, retention_s, failed_retention_s)
         elif isinstance(outcome, BaseException):
-            self._rows.finish("failed", dump_error(outcome), now, retention_s)
+            self._rows.finish("failed", dump_error(outcome), now, failed_retention_s)
         else:
             self._rows.finish("done", values.dump_for_callers(outcome), now, retention_s)
 

@@ -85,11 +85,19 @@ class JobConsumer:
     `poll_soon` and `change`.
     """
 
-    def __init__(self, store: Store, program: Program, lease_s: float, retention_s: float) -> None:
+    def __init__(
+        self,
+        store: Store,
+        program: Program,
+        lease_s: float,
+        retention_s: float,
+        failed_retention_s: float,
+    ) -> None:
         self._jobs = JobStore(store, retention_s)
         self.connection = connection = self._jobs.connection.background
         self.id = f"{connection.rng.getrandbits(48):012x}"
         self.retention_s = retention_s
+        self.failed_retention_s = failed_retention_s
         self.tasks = BackgroundTasks(connection.loop, Context(), self.id)
         self._program = program
         self._owned: dict[str, ClaimedJob] = {}
@@ -108,6 +116,7 @@ class JobConsumer:
             running_steps=tuple,
         )
         self._leases.capabilities |= {Peers.RETENTION: retention_s, Peers.CONSUMER: True}
+        self._leases.capabilities[Peers.FAILED_RETENTION] = failed_retention_s
         self._claimer = Claimer(
             connection=connection,
             registry=self._names,
@@ -118,7 +127,9 @@ class JobConsumer:
         )
         self._takeover = Takeover(self._claimer)
         spans = JobSpans(connection, lambda: None)
-        self._timers = Timers(self._claimer, retention_s, spans, lambda head, outcome: None)
+        self._timers = Timers(
+            self._claimer, retention_s, failed_retention_s, spans, lambda head, outcome: None
+        )
         self._subscription = Subscription(connection, topics.JOBS, self._on_notification)
         self._upkeep_at = -math.inf
         self._has_backlog = False  # True if the last poll may have left jobs in the store.

@@ -59,6 +59,8 @@ class Deliveries(bootsteps.StartStopStep):
         self.has_processes = isinstance(worker.pool, prefork.TaskPool)
         self._lease_s = seconds_of("HOLON_LEASE", os.environ.get("HOLON_LEASE") or LEASE_S)
         self._retention_s = seconds_of("HOLON_RETENTION", os.environ.get("HOLON_RETENTION") or "7d")
+        failed_retention = os.environ.get("HOLON_FAILED_RETENTION") or self._retention_s
+        self._failed_retention_s = seconds_of("HOLON_FAILED_RETENTION", failed_retention)
         self._store = TaskStore.of(self.app)
         self._store.workers += 1
         self._is_open = False
@@ -86,7 +88,9 @@ class Deliveries(bootsteps.StartStopStep):
         self.note_queues()
 
     async def _open(self, jobs: JobStore) -> None:
-        self._consumer = JobConsumer(jobs.connection.store, self, self._lease_s, self._retention_s)
+        self._consumer = JobConsumer(
+            jobs.connection.store, self, self._lease_s, self._retention_s, self._failed_retention_s
+        )
         self._outbox = Outbox(self._consumer.connection)
         self._store.outboxes[os.getpid()] = self._outbox
         self._consumer.start(needs_keeper=not self.has_processes)

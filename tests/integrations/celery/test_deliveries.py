@@ -294,6 +294,21 @@ def test_events_without_a_receiver_write_nothing(app, new_worker):
     assert not snapshot.rows[0]
 
 
+def test_a_failed_task_has_its_own_retention(app, new_worker, monkeypatch):
+    monkeypatch.setenv("HOLON_FAILED_RETENTION", "30d")
+
+    @app.task(name="divide", shared=False)
+    def divide():
+        return 1 / 0
+
+    divide.delay()
+    new_worker().run()
+    wait_until(lambda: jobs_of(app).count(error="ZeroDivision"))
+    (job,) = jobs_of(app).jobs()
+    head = TaskStore.of(app).call(lambda jobs: jobs.find(job.id)).head
+    assert head.expires_at - job.finished_at == pytest.approx(30 * 86_400)
+
+
 def test_a_worker_deletes_what_has_expired(app, new_worker, monkeypatch):
     monkeypatch.setenv("HOLON_RETENTION", "1ms")
     app.conf.result_expires = 0.001

@@ -183,7 +183,7 @@ async def test_an_entity_has_its_state_reminders_and_history_in_pages(page, engi
 @application
 async def test_bad_requests_name_their_cause(page, *_):
     assert "nobody" in (await page.get("job", id="nobody"))["error"]
-    assert "status must be" in (await page.get("jobs", status="asleep"))["error"]
+    assert "expected one of queued" in (await page.get("jobs", status="asleep"))["error"]
     assert "not a page" in (await page.get("jobs", after="xyz"))["error"]
     assert "start must be" in (await page.get("job", id="order-1", start=-1))["error"]
     assert (await page.do("delete", "order-1"))["error"] == "not a valid command"
