@@ -10,15 +10,15 @@ from tests.durable.outage import Shop, until_count
 
 
 @pytest.fixture
-def store(holon, tmp_path):
+def store(holon, store_url):
     async def fail():
-        async with DurableEngine(tmp_path / "jobs.db", Shop().flows) as engine:
+        async with DurableEngine(store_url, Shop().flows) as engine:
             await engine.submit_many("charge", [1, 2, -3], id=str)
             await engine.submit("refund", 4, id="4")
             await until_count(engine, 4, error="HTTP")
 
     asyncio.run(fail())
-    return Store(holon, str(tmp_path / "jobs.db"))
+    return Store(holon, store_url)
 
 
 def test_errors_are_grouped_with_the_largest_first(store):

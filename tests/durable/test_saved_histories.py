@@ -327,7 +327,7 @@ async def test_all_fields_of_the_rows_survive_even_those_of_a_later_version(file
 
     assert load_history(file).rows[row.key] == longer
     assert load_history(file).head == Head.of(row.value)
-    assert size >= len(fields(Head))
+    assert size > sum(spec.init for spec in fields(Head))
 
 
 async def test_a_secret_that_was_submitted_by_name_is_not_shown(file):

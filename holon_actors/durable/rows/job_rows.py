@@ -569,6 +569,7 @@ class JobRows:
         head.stopped_at = now
         head.owner = head.ready_at = head.wake_at = head.pause_reason = head.held_by = None
         head.is_forced = False
+        head.has_backoff = None
         head.small_input = None
         if head.span is not None:
             span = JobSpan.of(head.span)

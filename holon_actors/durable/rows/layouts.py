@@ -185,7 +185,8 @@ class Head(Layout):
     # Another module whose flow of this name may run the job, because of a `resume` with `force`.
     accepted_module: str | None = None
     input_classes: list[str] | None = None  # see `EncodedInput`
-    # Whether the job had a backoff when it last waited. It is None after a write by Holon 0.5.0.
+    # Whether the job had a backoff when it last waited. It is None if that is unknown, as after a
+    # write by Holon 0.5.0.
     has_backoff: bool | None = None
     # These fields are not stored. A reader of the job looks them up.
     retry: Retry | None = field(default=None, init=False)

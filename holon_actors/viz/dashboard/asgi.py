@@ -157,7 +157,9 @@ class _Application:
             shown = Shown({}, self._store)
             apis = apis_of(shown)
             facts = Facts(shown, apis)
-            routes = {f"/api/{route.name}": route for api in apis for route in api.routes}
+            routes = {}
+            for api in apis:
+                routes |= {f"/api/{route.name}": route for route in api.routes}
             routes["/api/facts"] = Route("facts", lambda _: facts.read())
             self._routes_of_loop = asyncio.get_running_loop(), routes
         return routes
