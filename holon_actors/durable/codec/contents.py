@@ -495,15 +495,22 @@ def _error_message(error: BaseException) -> bytes:
 
 def _other(reader: ContentReader, value: Any, depth_left: int) -> Any:
     """Return the content of a value that no other reducer covers, or raise `CodecError`."""
+    from holon_transports.codec.database_values import advice_for, stored_type  # noqa: PLC0415
+
     if isroutine(value):
         return _named(reader, value, depth_left)
+    convert = stored_type(type(value))
+    if convert is not None:
+        return _content(reader, convert(value), depth_left)
     # The attributes of an iterator or a random generator do not show its state.
     has_attributes = hasattr(value, "__dict__") and not isinstance(value, Iterator | Random)
     if reader.has_names and has_attributes:
         public = {name: item for name, item in vars(value).items() if not name.startswith("_")}
         return _mapping(reader, public, depth_left)
     name = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
-    remedy = "pass data instead, and give a step its clients with needs()"
+    remedy = (
+        advice_for(type(value)) or "pass data instead, and give a step its clients with needs()"
+    )
     if isinstance(value, Iterator):
         remedy = "convert it with list()"
     raise CodecError(f"a {name} has no content that replay could recognize: {remedy}")

@@ -15,7 +15,7 @@ from types import MemberDescriptorType
 from typing import Any
 
 from holon_transports.codec._checks import LEAVES
-from holon_transports.codec._lowering import LOWERERS
+from holon_transports.codec._lowering import LOWERERS, is_asyncpg_uuid
 
 # A value that is nested more deeply does not count as data. This also ends the walk of a cycle.
 DATA_DEPTH_MAX = 8
@@ -27,7 +27,7 @@ def is_data(value: Any, depth_left: int = DATA_DEPTH_MAX) -> bool:
     """Return whether a value consists of built-in types, dates, decimals and UUIDs only."""
     cls = type(value)
     if cls not in _CONTAINERS:
-        return cls in LEAVES or cls in LOWERERS
+        return cls in LEAVES or cls in LOWERERS or is_asyncpg_uuid(cls)
     if depth_left <= 0:
         return False
     items = [*value, *value.values()] if cls is dict else value

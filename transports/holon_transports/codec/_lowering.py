@@ -164,6 +164,11 @@ LOWERERS: dict[type, Lowerer] = {
 }
 
 
+def is_asyncpg_uuid(cls: type) -> bool:
+    """Return whether a class is asyncpg's faster `UUID`, which programs take for the plain one."""
+    return issubclass(cls, uuid.UUID) and cls.__module__.startswith("asyncpg.")
+
+
 def lowerer_for(cls: type, reference: Reference | None) -> Lowerer:
     """Return the conversion for a class that is neither built-in nor a message class. Raises
     `CodecError` if its values cannot be sent.
@@ -181,6 +186,8 @@ def lowerer_for(cls: type, reference: Reference | None) -> Lowerer:
         return _reject_class
     if is_lazy(cls):
         raise LazyItemsFound
+    if is_asyncpg_uuid(cls):
+        return _uuid
     if django_values.is_django_string(cls):
         return lambda encoder, value, depth_left: django_values.plain_string(value)
     if django_values.is_choices(cls):
@@ -216,7 +223,12 @@ def _is_supported(cls: type) -> bool:
 
 def _reason_against(cls: type) -> str:
     """Return why the values of a class cannot be sent, and what the user can do instead."""
+    from holon_transports.codec.database_values import advice_for  # noqa: PLC0415
+
     name = f"{cls.__module__}.{cls.__qualname__}"
+    advice = advice_for(cls)
+    if advice is not None:
+        return f"a value of {name} cannot be serialized: {advice}"
     if dataclasses.is_dataclass(cls) or issubclass(cls, enum.Enum) or hasattr(cls, "_fields"):
         return (
             f"{name} is not a message class here: write @message above it, or call "

@@ -439,7 +439,9 @@ def _without_empty(notes: dict[str, Any]) -> dict[str, Any]:
     return {key: note for key, note in notes.items() if note}
 
 
-class _Model(Record):
+class ModelRecord(Record):
+    """How the instances of a pydantic model are stored."""
+
     kind = "pydantic"
 
     def __init__(self, cls: Any) -> None:
@@ -505,7 +507,7 @@ class _Model(Record):
         if not self._has_post_init and self._field_names.issubset(values):
             model = self.bare(values)
         else:
-            model = self.cls.model_construct(**values)
+            model = self._construct(values)
             vars(model).update(values)  # `model_post_init` may have changed the fields.
         if not notes and not self._allows_extra:
             return model
@@ -517,6 +519,10 @@ class _Model(Record):
             if name in self.cls.__private_attributes__:
                 model.__pydantic_private__[name] = attribute
         return model
+
+    def _construct(self, values: dict[str, Any]) -> Any:
+        """Return a model with defaults for its other fields, after its `model_post_init`."""
+        return self.cls.model_construct(**values)
 
 
 class _Enum(Record):
@@ -545,7 +551,7 @@ class _Enum(Record):
         )
 
 
-KINDS = frozenset({_NamedTuple.kind, _Dataclass.kind, _Model.kind, _Enum.kind})
+KINDS = frozenset({_NamedTuple.kind, _Dataclass.kind, ModelRecord.kind, _Enum.kind})
 
 
 @lru_cache(1024)
@@ -553,8 +559,12 @@ def record_of(cls: type) -> Record:
     """Return how a dataclass, a pydantic model, an enum or a named tuple is stored."""
     if issubclass(cls, enum.Enum):
         return _Enum(cls)
+    if is_model(cls) and hasattr(cls, "__mapper__"):
+        from holon_transports.codec._sqlmodel import TableRecord  # noqa: PLC0415
+
+        return TableRecord(cls)
     if is_model(cls):
-        return _Model(cls)
+        return ModelRecord(cls)
     if dataclasses.is_dataclass(cls):
         return _Dataclass(cls)
     return _NamedTuple(cls)
@@ -588,5 +598,5 @@ def without_class(
     if audience == "caller":
         values = values | notes.get(_NARROWED, {})
     visible = hidden.shown(values | notes.get(_EXTRA, {}), audience or "caller")
-    is_root_model = kind == _Model.kind and list(visible) == ["root"] and len(values) == 1
+    is_root_model = kind == ModelRecord.kind and list(visible) == ["root"] and len(values) == 1
     return visible["root"] if is_root_model else visible

@@ -24,7 +24,7 @@ from typing import Any
 
 from holon_actors.util.wire_names import stable_name
 from holon_transports.codec._extensions import Extensions
-from holon_transports.codec._lowering import LOWERERS
+from holon_transports.codec._lowering import LOWERERS, Lowerer
 from holon_transports.codec._marks import PACKED_MESSAGE
 from holon_transports.codec._records import KINDS, NOTES, record_of
 from holon_transports.codec._rows import BULK_MIN, SIMPLE, levels_of_rows
@@ -134,6 +134,16 @@ class StoredEncoder(Encoder):
         elif cls not in LOWERERS:
             self._check_array(value)
         return super().lower(value, depth_left)
+
+    def _lowerer(self, cls: type) -> Lowerer:
+        # Only a store converts result rows. Dask and Ray pickle them, which keeps their names.
+        if cls.__module__.startswith("sqlalchemy."):
+            from holon_transports.codec.database_values import stored_type  # noqa: PLC0415
+
+            convert = stored_type(cls)
+            if convert is not None:
+                return lambda encoder, row, depth_left: encoder.lower(convert(row), depth_left)
+        return super()._lowerer(cls)
 
     def lower_in_bulk(self, items: list[Any], depth_left: int) -> list[Any] | None:
         """Count and lower a list of rows or of flat records. Returns None for any other."""

@@ -1,0 +1,129 @@
+"""A stored row of SQLModel behaves like one whose session has closed."""
+
+import pickle
+from collections.abc import Iterator
+
+import pytest
+from sqlalchemy import StaticPool
+from sqlalchemy.orm.exc import DetachedInstanceError
+from sqlmodel import Session, create_engine, select
+
+from holon_actors import flow, flows, needs, resource, testing
+from holon_actors.durable.codec import values
+from tests.durable.clubs import Club, Player, Table
+from tests.support.last_release import THIS_VERSION
+
+
+@pytest.fixture
+def db():
+    options = {"check_same_thread": False}
+    database = create_engine("sqlite://", poolclass=StaticPool, connect_args=options)
+    Table.metadata.create_all(database)
+    with Session(database) as session:
+        session.add(Club(id=1, name="Rovers", players=[Player(id=1, name="Ada")]))
+        session.commit()
+        yield session
+    database.dispose()
+
+
+def stored(row):
+    return values.load(values.dump(row))
+
+
+@pytest.mark.parametrize("key", [None, 2])
+def test_a_new_row_is_inserted(db, key):
+    club = stored(Club(id=key, name="United"))
+    club.players.append(stored(Player(name="Bob")))
+    db.add(club)
+    db.commit()
+    assert [player.name for player in db.get(Club, 2).players] == ["Bob"]
+
+
+def test_a_loaded_row_saves_only_its_changes(db):
+    club = db.get(Club, 1)
+    club.name = "Wanderers"
+    club = stored(stored(club))
+    db.close()
+    db.get(Club, 1).city = "Kiel"
+    db.commit()
+    db.close()
+    db.add(club)
+    db.commit()
+    assert db.exec(select(Club.name, Club.city)).all() == [("Wanderers", "Kiel")]
+
+
+def test_a_relationship_raises_until_the_row_is_in_a_session(db):
+    club = stored(db.get(Club, 1))
+    with pytest.raises(DetachedInstanceError):
+        len(club.players)
+    assert len(db.merge(club).players) == 1
+
+
+def test_unsaved_related_rows_are_not_lost_in_silence(db):
+    with pytest.warns(RuntimeWarning, match="players has unsaved rows"):
+        club = stored(stored(Club(name="United", players=[Player(name="Bob")])))
+    with pytest.raises(DetachedInstanceError, match=r"Club\.players was not stored"):
+        len(pickle.loads(pickle.dumps(club)).players)
+    db.add(club)
+    db.flush()
+    assert club.players == []
+
+
+def test_rows_stay_equal_and_keep_their_private_attributes(db):
+    players = [Player(name=name) for name in "abcde"]
+    players[0]._goals = 3
+    assert stored(players) == players
+    assert [player._goals for player in stored(players)] == [3, 0, 0, 0, 0]
+    assert stored(db.get(Club, 1)) == db.get(Club, 1)
+
+
+@pytest.mark.parametrize("expires", [True, False])
+def test_steps_pass_rows_to_each_other_across_replays(db, expires):
+    @resource(scope="call")
+    def session() -> Iterator[Session]:
+        with Session(db.bind, expire_on_commit=expires) as own, own.begin():
+            yield own
+
+    @flow
+    def save(club: Club, *, own: Session = needs(session)) -> Club:
+        own.add(club)
+        return club
+
+    @flow
+    def names(*, own: Session = needs(session)) -> list[tuple[int, str]]:
+        return own.exec(select(Club.id, Club.name)).all()
+
+    @flow
+    def members(*, own: Session = needs(session)) -> list[tuple[Player, Club]]:
+        return own.exec(select(Player, Club).join(Club)).all()
+
+    @flow(durable=True)
+    async def found(club: Club) -> list[tuple[int, str]]:
+        club = await flows.step(save, club)
+        ((player, _),) = await flows.step(members)
+        await flows.sleep("1d")
+        club.name = player.name
+        await flows.step(save, club)
+        await flows.sleep("1d")
+        return await flows.step(names)
+
+    with testing.TestEngine([found]) as engine:
+        assert engine.execute(found, Club(name="United")) == [(1, "Rovers"), (2, "Ada")]
+
+
+@pytest.mark.system
+def test_a_process_that_has_never_used_the_class_reads_a_row(db):
+    data = values.dump(db.get(Player, 1)).hex()
+    assert THIS_VERSION.run("tests.durable.clubs", data, "unused").startswith("Ada ")
+
+
+@pytest.mark.system
+@pytest.mark.full
+def test_the_previous_release_and_this_one_read_each_others_rows(db, previous_release):
+    data = values.dump(db.get(Club, 1)).hex()
+    name, data = previous_release.run("tests.durable.clubs", data, "used").split()
+    club = values.load(bytes.fromhex(data))
+    assert name == club.name == "Rovers"
+    with pytest.raises(DetachedInstanceError):
+        len(club.players)
+    assert len(db.merge(club).players) == 1

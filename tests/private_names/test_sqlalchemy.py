@@ -1,0 +1,19 @@
+"""SQLAlchemy still lets one row have its own loader for a relationship."""
+
+import pytest
+
+
+@pytest.mark.slow
+def test_a_relationship_that_was_not_stored_raises_but_can_be_assigned():
+    pytest.importorskip("sqlmodel")
+    from sqlalchemy.orm.exc import DetachedInstanceError
+
+    from holon_actors.durable.codec import values
+    from tests.durable.clubs import Club, Player
+
+    with pytest.warns(RuntimeWarning):
+        player = values.load(values.dump(Player(name="Ada", club=Club(name="Rovers"))))
+    with pytest.raises(DetachedInstanceError):
+        str(player.club)
+    player.club = Club(name="United")
+    assert player.club.players == [player]

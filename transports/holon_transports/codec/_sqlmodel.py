@@ -1,0 +1,114 @@
+"""Stores and restores the rows of SQLModel: models that SQLAlchemy maps to a table.
+
+Beside its fields, a row has a *state* of SQLAlchemy, by which `session.add` chooses between an
+insert and an update. A note keeps what matters of it. So a row that the database has is restored as
+*detached*, like one whose session has closed, and any other row as new.
+
+Relationships are not stored. Reading one must then raise, because an empty list would be wrong.
+SQLAlchemy sees to that for a detached row, and `_load_relationship` for a new one.
+
+This module is imported only for a mapped class, so SQLAlchemy is installed.
+"""
+
+from __future__ import annotations
+
+import warnings
+from functools import partial
+from typing import Any
+
+import sqlalchemy
+from sqlalchemy.orm import PassiveFlag, make_transient_to_detached
+from sqlalchemy.orm.attributes import flag_modified
+from sqlalchemy.orm.exc import DetachedInstanceError
+
+from holon_transports.codec._records import ModelRecord
+
+# The keys of the notes. A row has one of them, unless a release before 0.6.0 has stored it. Each
+# note is a list of names within a list, because an empty note would be dropped.
+_SAVED = "saved/1"  # The database has the row. The names are the columns with unsaved changes.
+_NEW = "new/1"  # The names are the relationships that may not be empty.
+
+
+class TableRecord(ModelRecord):
+    """How the rows of one table are stored."""
+
+    def __init__(self, cls: Any) -> None:
+        super().__init__(cls)
+        self.may_be_flat = False
+        self._mapper = cls.__mapper__
+
+    def bare(self, values: dict[str, Any]) -> Any:
+        """Return a new row, without running code of its class."""
+        # No field can be read before this, which is otherwise done by a constructor or a query.
+        self._mapper.registry.configure(cascade=True)
+        row = super().bare(values)
+        self._mapper.class_manager.setup_instance(row)
+        return row
+
+    def _construct(self, values: dict[str, Any]) -> Any:
+        # `model_construct` would run `model_post_init` on a row that has no state yet.
+        row = self.bare(values)
+        for name, info in self.cls.model_fields.items():
+            if name not in values:
+                vars(row)[name] = info.get_default(call_default_factory=True)
+        if self._has_post_init:
+            # Pydantic gives private attributes their defaults only if this is None.
+            object.__setattr__(row, "__pydantic_private__", None)
+            row.model_post_init(None)
+        return row
+
+    def _notes(self, value: Any) -> dict[str, Any]:
+        notes = super()._notes(value)
+        state = sqlalchemy.inspect(value, raiseerr=False)
+        if state is None:  # `model_construct` has made the row.
+            return notes
+        changed = set(self._mapper.attrs.keys()) - state.unmodified
+        lost = []
+        for name in self._mapper.relationships.keys():  # noqa: SIM118  # It iterates over values.
+            has_related_rows = bool(vars(value).get(name))
+            if has_related_rows and name in changed:
+                _warn_of_unsaved(self.cls.__name__, name)
+            if has_related_rows or name in state.callables:
+                lost.append(name)
+        if state.identity == self._primary_key(value) and not state.was_deleted:
+            notes[_SAVED] = [sorted(changed.intersection(self.fields))]
+        else:
+            notes[_NEW] = [sorted(lost)]
+        return notes
+
+    def _primary_key(self, row: Any) -> tuple[Any, ...]:
+        columns = map(self._mapper.get_property_by_column, self._mapper.primary_key)
+        return tuple(vars(row).get(column.key) for column in columns)
+
+    def _build(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
+        row = super()._build(values, notes, checked)
+        if _SAVED in notes:
+            (changed,) = notes[_SAVED]
+            make_transient_to_detached(row)
+            for name in self._field_names.intersection(changed):
+                flag_modified(row, name)
+        else:
+            (lost,) = notes.get(_NEW, [self._mapper.relationships.keys()])
+            loaders = {name: partial(_load_relationship, name) for name in lost}
+            sqlalchemy.inspect(row).callables = loaders
+        return row
+
+
+def _load_relationship(name: str, state: Any, passive: PassiveFlag) -> Any:
+    """Load a relationship as SQLAlchemy does, but raise where a program would get an empty one."""
+    is_read_by_program = passive == PassiveFlag.PASSIVE_OFF
+    if is_read_by_program and not state.has_identity:
+        raise DetachedInstanceError(
+            f"the relationship {state.class_.__name__}.{name} was not stored with its row: read it"
+            " from session.merge(row)"
+        )
+    return state.manager[name].impl.callable_(state, passive)
+
+
+def _warn_of_unsaved(class_name: str, relationship: str) -> None:
+    warnings.warn(
+        f"{class_name}.{relationship} has unsaved rows, and a relationship is not stored with its"
+        " row: save them first, or set the foreign key",
+        RuntimeWarning,
+        stacklevel=1,
+    )
