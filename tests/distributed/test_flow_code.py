@@ -7,6 +7,7 @@ import pickle
 import sys
 import zlib
 from pathlib import Path
+from types import ModuleType
 
 import click
 import pytest
@@ -88,3 +89,19 @@ def test_an_edit_is_sent_once_the_program_has_reloaded_the_module(tmp_path: Path
     assert files_in(FlowCode.of(served), tmp_path) == before
     module = importlib.reload(sys.modules[served.__module__])
     assert b"Aachen" in files_in(FlowCode.of(module.city), tmp_path)["edited.py"]
+
+
+@pytest.mark.parametrize("has_autoreload", [True, False])
+def test_an_edit_is_sent_with_autoreload_and_gets_one_warning_without(
+    tmp_path, monkeypatch, caplog, has_autoreload
+):
+    if has_autoreload:
+        monkeypatch.setitem(sys.modules, "IPython.extensions.autoreload", ModuleType("autoreload"))
+    file = tmp_path / f"notebook_{has_autoreload}.py"
+    file.write_text(SOURCE)
+    served = load_file(str(file))
+    FlowCode.of(served)
+    file.write_text(SOURCE.replace("Köln", "Aachen"))
+    for _ in range(2):
+        assert (b"Aachen" in files_in(FlowCode.of(served), tmp_path)[file.name]) == has_autoreload
+    assert caplog.text.count(f"{file.name} was edited") == (0 if has_autoreload else 1)

@@ -12,12 +12,17 @@ from holon_actors.distributed.errors import NoWorkers
 from holon_actors.errors import ConfigError, MissingExtra
 
 
-def cluster_at(url: str) -> Cluster:
+def cluster_at(url: object) -> Cluster:
     """Return the cluster at an address such as `dask://HOST:8786` or `ray://auto`.
 
     Raises `ConfigError` if the address is none of these, and `MissingExtra` if the cluster's own
     package is not installed.
     """
+    if not isinstance(url, str):
+        raise ConfigError(
+            f"backend= takes an address, and not a {type(url).__name__}: pass 'dask://HOST:PORT'"
+            " with the address of the scheduler, 'ray://auto' or 'ray://HOST:PORT'"
+        )
     scheme, separator, address = url.partition("://")
     if not separator or not address or scheme not in ("dask", "ray"):
         raise ConfigError(

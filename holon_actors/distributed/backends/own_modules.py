@@ -2,7 +2,8 @@
 
 A module is the program's own if it was loaded as a flow file or a neighbour of one, or if its file
 is outside the standard library and `site-packages`. The source of a loaded module is read once, so
-a file that is edited later counts only after the program has reloaded it.
+a file that is edited later counts only after the program has reloaded it. IPython's `autoreload`
+leaves no sign of a reload, so with that extension the file itself counts.
 
 A *flow file* is a Python file that Holon has loaded by its path, and a *neighbour* is a module
 beside it. `PLACES` has the paths of such modules, by module name.
@@ -11,12 +12,13 @@ beside it. `PLACES` has the paths of such modules, by module name.
 from __future__ import annotations
 
 import ast
+import logging
 import os
 import sys
 import sysconfig
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 
 from holon_actors.flows.from_file.naming import places_of
@@ -27,6 +29,9 @@ from holon_actors.util.libraries import INSTALL_DIRECTORIES
 _NEVER_SENT = frozenset({"holon_actors", "holon_transports", "dask", "distributed", "ray"})
 _MAIN = ("__main__", "__mp_main__")
 _IMPORT_FUNCTIONS = ("import_module", "__import__")
+_AUTORELOAD = "IPython.extensions.autoreload"
+
+_log = logging.getLogger("holon_actors")
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +112,12 @@ def _current_scan(name: str) -> _Scan | None:
     spec = getattr(sys.modules.get(name), "__spec__", None)
     cached = _scans.get(name)
     if cached is not None and spec is not None and cached.spec is spec:
-        return cached
+        stamp = stamp_of(Path(cached.source.root, cached.source.file))
+        if stamp in (None, cached.stamp) or name in RECEIVED:
+            return cached
+        if _AUTORELOAD not in sys.modules:
+            _warn_if_edited(cached.source, stamp)
+            return cached
     path = _path_of(name)
     if path is None:
         return None
@@ -124,6 +134,21 @@ def _current_scan(name: str) -> _Scan | None:
             return None
     _scans[name] = scan
     return scan
+
+
+@lru_cache(1024)
+def _warn_if_edited(source: Source, stamp: object) -> None:
+    """Warn if a module's file differs from what is sent. `stamp` makes that once for each edit."""
+    try:
+        text = Path(source.root, source.file).read_bytes()
+    except OSError:
+        return
+    if text != source.text:
+        _log.warning(
+            "%s was edited after its import, so the workers get its old code: reload the module"
+            " with importlib.reload(), or restart the program",
+            source.file,
+        )
 
 
 def _path_of(name: str) -> Path | None:

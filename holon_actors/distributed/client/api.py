@@ -281,6 +281,7 @@ class JobApi:
                     new_job.reduce = None
                 raise
         job.reduce = reduce or job.reduce
+        job.served = served
         return Job(self._contact, job)
 
     async def _accepted(
@@ -456,6 +457,7 @@ class JobApi:
         )
         check_opening(opening)
         job = OpenedJob(opening)
+        job.served = served
         if timeout is not None and not opening.durable:
             job.deadline = asyncio.get_running_loop().time() + timeout + SPARE_S
         check = target.check

@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextvars import copy_context
 from dataclasses import replace
 from typing import Any
 from weakref import WeakValueDictionary
@@ -331,7 +332,7 @@ class ClientActor(Actor):
                 if job is not None and sender == contact.leader:
                     self._on_job(job, message)
             case messages.JobWarning(text=text):
-                self._warn(text)
+                self._warn(text, contact.jobs.get(message.job))
             case LocalReplaced() if self._local is not None:
                 self._greet(self._local.ref)
             case Linked(url=url, ref=ref):
@@ -359,12 +360,14 @@ class ClientActor(Actor):
         else:
             self._contact.busy.discard(url)
 
-    def _warn(self, text: str) -> None:
+    def _warn(self, text: str, job: OpenedJob | None) -> None:
         if text not in self._warnings:
             if len(self._warnings) >= _WARNINGS_MAX:
                 self._warnings.clear()
             self._warnings.add(text)
-            _log.warning("%s", text)
+            # Jupyter chooses the cell for a line of output by the context variables.
+            context = copy_context() if job is None else job.caller_context
+            context.run(_log.warning, "%s", text)
 
     def _on_gone(self, coordinator: ActorRef[Any] | None) -> None:
         """Forget the leader if it is this coordinator, which has stopped or stepped down."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextvars import copy_context
 from dataclasses import dataclass
 from typing import Any
 
@@ -43,6 +44,8 @@ class OpenedJob:
         # The message that opens the job, with its id and options.
         self.opened = opened
         self.reduce = reduce  # Combines the results of slices.
+        self.served: Any = None  # The flow, function or name that this client has submitted.
+        self.caller_context = copy_context()
         self.changed = asyncio.Event()
 
         self.may_have_run = False  # The job was sent to a coordinator.

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from itertools import chain
 from math import inf
 from numbers import Number
-from typing import Any
+from typing import Any, get_args, get_origin
 
 from holon_actors.distributed.client.client_actor import Contact
 from holon_actors.distributed.client.open_job import AtWorker, OpenedJob
@@ -20,7 +20,10 @@ from holon_actors.distributed.client.reducers import applied, known_by_name
 from holon_actors.distributed.kept import ReadKept
 from holon_actors.distributed.packed import unpack
 from holon_actors.distributed.slices import is_joinable, joining
+from holon_actors.flows import Flow
+from holon_actors.flows import flow as as_flow
 from holon_actors.jobs import JobError
+from holon_actors.typed_values.hints import bare
 
 
 async def result_of(
@@ -52,7 +55,25 @@ async def result_of(
     reduce = job.reduce or known_by_name(job.opened.reduce, job.opened.id)
     if reduce is not None:
         return applied(reduce, parts)
+    if len(parts) > 1 and _are_fixed_tuples(parts, job.served):
+        raise JobError(
+            f"flow {job.opened.flow!r} returns a tuple of {len(parts[0])} values for each slice:"
+            " specify how to combine the results, for example with reduce=list"
+        )
     return await joined(parts, job.opened.flow)
+
+
+def _are_fixed_tuples(parts: list[Any], served: Any) -> bool:
+    """Return whether a flow declares these results as pairs or the like, which are not rows."""
+    if not callable(served) or not all(type(part) is tuple for part in parts):
+        return False
+    served_flow = served if isinstance(served, Flow) else as_flow(served)
+    hint = bare(served_flow.signature.return_annotation)
+    members = get_args(hint)
+    # Programs often write `tuple[int]` for a tuple of any length.
+    if get_origin(hint) is not tuple or len(members) < 2 or ... in members:
+        return False
+    return all(len(part) == len(members) for part in parts)
 
 
 def _is_at_worker(job: OpenedJob, first: int) -> bool:
@@ -81,6 +102,11 @@ async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
 async def joined(parts: list[Any], flow: str) -> Any:
     """Return the results of all slices in order, as one. Raises `JobError` if they are no lists."""
     for part in parts:
+        if part is None:
+            raise JobError(
+                f"flow {flow!r} has run on all slices, but returns None, which cannot be joined:"
+                " if it has no result, pass reduce=list"
+            )
         if not is_joinable(part):
             raise JobError(
                 f"flow {flow!r} returns a {type(part).__name__} for each slice: specify how to"
