@@ -29,7 +29,8 @@ class EngineClosed(EngineError, RuntimeError):
     """The engine does not accept work: it has not been started, or is shutting down or closed."""
 
     def __init__(self, engine: str, state: str) -> None:
-        super().__init__(f"{engine} does not accept work: it is {state}")
+        advice = "; start it with `async with` or start()" if state == "new" else ""
+        super().__init__(f"{engine} does not accept work: it is {state}{advice}")
         self.engine = engine
         self.state = state
 

@@ -203,6 +203,8 @@ def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -
 
 async def why_held(connection: StoreConnection, head: Head) -> str:
     """Return what holds a queued job back, or an empty string."""
+    if head.status in ("done", "failed", "cancelled"):
+        return ""
     if not life_cycle.is_in_progress(head):
         (suspension,) = await connection.get([keys.SUSPENDED + keys.text(head.flow)])
         if suspension is not None:
