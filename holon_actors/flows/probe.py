@@ -11,7 +11,7 @@ durable function it takes over each call of a flow, so that the job can record t
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
@@ -71,6 +71,19 @@ class Recorder(IdleProbe):
 
     def step(self, flow: Flow[Any, Any], arguments: CallArguments) -> Awaitable[Any]:
         """Run a flow, sync or async, for `flows.step`."""
+        raise NotImplementedError
+
+    async def with_question(
+        self, question: bytes, record: Callable[[], Coroutine[Any, Any, Any]]
+    ) -> Any:
+        """Await `record()`, a step whose stored result is valid only for this digest."""
+        raise NotImplementedError
+
+    def has_run_unrecorded(self, name: str, key: str, *, model_step: str) -> bool:
+        """Return whether a release before 0.6.0 has got past a tool's call without recording it.
+
+        Such a release shows in the steps named `model_step`, for which it stores no question.
+        """
         raise NotImplementedError
 
     def note_closure(self, result_hint: Any) -> None:

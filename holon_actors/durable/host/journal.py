@@ -406,6 +406,7 @@ def record_of(call: JobCall, seq: int, now: float, *, at_most_once: bool) -> Job
         at_most_once=at_most_once,
         started_at=now,
         message_class=call.message_class,
+        question=call.position.question,
     )
 
 

@@ -192,6 +192,7 @@ class Position(NamedTuple):
     # One list for each `retries.with_unknown_outcomes` around the code. It collects the names of
     # the steps with `idempotent=False` that a time limit has interrupted.
     timed_out: tuple[list[str], ...] = ()
+    question: bytes | None = None  # see `JobRecord.question`
 
 
 current_position: ContextVar[Position] = ContextVar("holon_job_position")

@@ -18,6 +18,10 @@ and may always run. If there is no safe way, the job pauses with the reason "flo
 Sleeps need more rules. They have no name, and one whose duration has changed keeps its record. So
 they are matched by their order, and their lengths only show whether the code has removed or added
 one.
+
+A request to a model may have a *question*: a second digest, which releases before 0.6.0 neither
+store nor compare. A stored answer goes only to a call with the same question. A record without a
+question is matched as those releases do.
 """
 
 from __future__ import annotations
@@ -34,6 +38,8 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.replay.calls import LATE_ATTEMPT, JobCall, current_position
 from holon_actors.durable.rows import JobRecord
 from holon_actors.util.loops.asyncio_private import callback_of, run_handle
+from holon_actors.util.user_errors import error_text
+from holon_actors.util.values.secret_errors import without_secrets
 
 _ROUNDING_S = 1e-4  # A stored time may lie this much before the deadline that it stands for.
 
@@ -44,6 +50,7 @@ _NAMED_BY_PARTS = ("loop", "backoff", "timeout")
 # A backoff keeps the counts of at most this many deleted steps, besides those of the last attempt.
 # Steps whose inputs differ in each attempt would otherwise let it grow.
 _OLDER_MAX = 100
+_ERROR_CHARACTERS_MAX = 500  # A pause quotes this much of an error's message.
 
 
 # --- timers and sleeps ---
@@ -233,8 +240,8 @@ class Replay:
         self._by_loop: dict[int, dict[int, JobRecord]] = {}
         # By loop, identity and number among equal calls. Unchanged code finds its records here.
         self._by_position: dict[tuple[int, _Identity, int], JobRecord] = {}
-        # By kind, name and digest, for a call that has moved to another scope.
-        self._by_content: dict[tuple[str, str, bytes], deque[JobRecord]] = {}
+        # By kind, name and digest, and by question, for a call that has moved to another scope.
+        self._by_content: dict[tuple[str, str, bytes, bytes | None], deque[JobRecord]] = {}
         # By loop, kind, scope and digest, for a combinator whose name has changed with its steps.
         self._combinators: dict[tuple[int, str, str, bytes], list[JobRecord]] = {}
         self._owed: dict[int, JobRecord] = {}
@@ -244,12 +251,14 @@ class Replay:
                 self._combinators.setdefault(position, []).append(record)
             self._by_loop.setdefault(record.loop, {})[record.seq] = record
             self._by_position.setdefault((record.loop, _identity(record), record.number), record)
-            content = record.kind, record.name, record.digest
+            content = record.kind, record.name, record.digest, record.question
             self._by_content.setdefault(content, deque()).append(record)
             if record.has_effects and not record.is_exempt:
                 self._owed[record.seq] = record
 
         self._passed: set[int] = set()  # The numbers of the records that were left out.
+        # The names of the steps whose questions have changed, so that their numbers mean nothing.
+        self._renumbered: set[str] = set()
         self._added_sleeps = AddedSleeps()
         # Sleeps without a record, by digest. The code may request owed records after them.
         self._new_sleeps: dict[bytes, JobCall] = {}
@@ -302,8 +311,12 @@ class Replay:
 
     def unrequested_step(self, name: str, digest: bytes) -> JobRecord | None:
         """Return the first record of a step with this input that no call has matched."""
-        records = self._by_content.get(("step", name, digest), ())
+        records = self._by_content.get(("step", name, digest, None), ())
         return next((record for record in records if record.seq in self._unrequested), None)
+
+    def had_step_without_question(self, name: str, digest: bytes) -> bool:
+        """Return whether an earlier run has recorded such a step, and no question for it."""
+        return ("step", name, digest, None) in self._by_content
 
     # --- what the code does ---
 
@@ -320,6 +333,9 @@ class Replay:
         """Register a numbered call."""
         may_match = bool(self._unrequested) and call.record is None
         record = self._numbered(call, call.number) if may_match else None
+        if record is not None and record.question and not self._keeps_number(call, record):
+            self._renumbered.add(call.name)
+            record = None
         if record is not None:
             self._match(call, record)
         else:
@@ -333,6 +349,12 @@ class Replay:
             if moved:
                 continued = moved[0]
         self._added_sleeps.note(call, continued)
+
+    def _keeps_number(self, call: JobCall, record: JobRecord) -> bool:
+        """Return whether a call may take the record with its number, which has a question."""
+        if call.name in self._renumbered:
+            return False
+        return record.status != "done" or call.position.question in (None, record.question)
 
     def request_timers(self, calls: list[JobCall]) -> None:
         """Register the calls of a turn's `Timer`s. Timers with an unchanged length get their
@@ -363,7 +385,13 @@ class Replay:
         """Return the records with a call's kind, name and input, from the first unrequested one
         on.
         """
-        records = self._by_content.get((call.kind, call.name, call.digest), deque())
+        question = call.position.question
+        if question is not None and call.name not in self._renumbered:
+            return self._with_question(call, None) or self._with_question(call, question)
+        return self._with_question(call, question)
+
+    def _with_question(self, call: JobCall, question: bytes | None) -> deque[JobRecord]:
+        records = self._by_content.get((call.kind, call.name, call.digest, question), deque())
         while records and records[0].seq not in self._unrequested:
             records.popleft()
         return records
@@ -390,6 +418,8 @@ class Replay:
         self._owed.pop(record.seq, None)
         self._newest_requested = max(self._newest_requested, record.seq)
         if record.order is None:
+            if record.status != "done":
+                record.question = call.position.question
             self._hold(call, is_new=False)
             return
         self._deliverable[record.order] = call
@@ -477,13 +507,17 @@ class Replay:
             if not has_moved:
                 return decision
 
-    def decide_finish(self) -> Pause | None:
+    def decide_finish(self, error: BaseException | None) -> Pause | None:
         """Decide whether the job may finish, now that its function has returned or raised."""
         self._new.clear()
         owed = [record for record in self._owed.values() if not self._is_passed(record)]
         if not owed or self._is_forced:
             return None
-        detail = f"step {owed[0].name!r} has run, but the code now finishes without calling it"
+        change = "finishes without calling it"
+        if error is not None:
+            message = error_text(without_secrets(error))[:_ERROR_CHARACTERS_MAX]
+            change = f"fails before calling it, with {type(error).__name__}: {message}"
+        detail = f"step {owed[0].name!r} has run, but the code now {change}"
         return Pause("flow-changed", owed[0].name, detail)
 
     def _next_in_order(self) -> JobCall | JobRecord | None:

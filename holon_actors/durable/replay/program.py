@@ -17,7 +17,7 @@ tasks wait. To *unwind* the code is to end its tasks without starting any furthe
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from contextvars import Context, copy_context
 from hashlib import blake2b
 from types import NoneType, UnionType
@@ -30,9 +30,18 @@ from holon_actors.durable.codec import (
     input_digest,
     is_digested_whole,
     load_error,
+    value_digest,
     values,
 )
-from holon_actors.durable.replay.calls import JobCall, Key, Permit, Position, Step, current_position
+from holon_actors.durable.replay.calls import (
+    JobCall,
+    Key,
+    Permit,
+    Position,
+    Step,
+    current_position,
+    run_at,
+)
 from holon_actors.durable.replay.compiling import compiled, only_step_of, reject_key_limits
 from holon_actors.durable.replay.failures import Causes, Failures
 from holon_actors.durable.replay.job_code import JobCode, LostEvents
@@ -191,7 +200,7 @@ class Program(Recorder):
             if not is_waiting:
                 break
             if not self._loop.tasks:
-                return self.replay.decide_finish() or self._finished()
+                return self.replay.decide_finish(self.code.error) or self._finished()
             decision = self.replay.decide()
             if isinstance(decision, JobCall):
                 self.deliver(decision)
@@ -201,7 +210,7 @@ class Program(Recorder):
                 return decision
             # The function has ended, and its other tasks ignore their cancellation.
             elif self.code.has_returned:
-                return self.replay.decide_finish() or self._finished()
+                return self.replay.decide_finish(self.code.error) or self._finished()
             else:
                 return self._not_a_step(self._loop.where_stuck())
             if must_yield():
@@ -352,6 +361,20 @@ class Program(Recorder):
         """Allow the classes of the result of a `flows.record`."""
         values.allow_type(result_hint)
         self.head.needs_0_4 = True
+
+    async def with_question(
+        self, question: bytes, record: Callable[[], Coroutine[Any, Any, Any]]
+    ) -> Any:
+        """See `Recorder`."""
+        position = current_position.get()._replace(question=question)
+        return await run_at(position, lambda _: record(), None)
+
+    def has_run_unrecorded(self, name: str, key: str, *, model_step: str) -> bool:
+        """See `Recorder`."""
+        replay = self.replay
+        if replay.is_complete or replay.unrequested_step(name, value_digest(key)) is not None:
+            return False
+        return replay.had_step_without_question(model_step, value_digest(None))
 
     def new_id(self) -> str:
         """Derive an id from the code's position. It is numbered like a step, but has no record."""

@@ -321,6 +321,8 @@ class JobRecord(Layout):
     rerun_at: float | None = None  # the start of its last attempt, unless that is the first
     # For an ask or a send: the wire name of the message's class, and its name in the digest.
     message_class: list[str] | None = None
+    # For a request to a model: the digest of what it was asked, see `replay.matching`.
+    question: bytes | None = None
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod

@@ -15,10 +15,16 @@ from functools import partial
 from typing import Any, TypeVar
 
 import agents
+from agents.sandbox import SandboxAgent
 
+from holon_actors.errors import ConfigError
 from holon_actors.integrations.openai_agents.mcp_servers import DurableServer
 from holon_actors.integrations.openai_agents.models import DurableModel
-from holon_actors.integrations.openai_agents.tools import durable_tool, tool_of_durable_agent
+from holon_actors.integrations.openai_agents.tools import (
+    durable_tool,
+    tool_of_clone,
+    tool_of_durable_agent,
+)
 from holon_actors.typed_values.setting_checks import require
 
 C = TypeVar("C")
@@ -30,7 +36,7 @@ def durable(
     """Return a copy of an agent that continues after a crash, without repeating finished calls.
 
     In a durable function, its model requests, tool calls and MCP calls are steps. Elsewhere the
-    copy runs as usual. The targets of its handoffs become durable too.
+    copy runs as usual. Its clones and the targets of its handoffs are durable too.
 
     A tool's result keeps its class if the tool's return hint names it. A result that Holon cannot
     store is replaced by the text that the model gets for it.
@@ -76,12 +82,21 @@ class _Copier:
 
         clone = _clone_with_fixed_settings(agent)
         self._copies[id(agent)] = (agent, clone)
-        clone.model = self._durable_model(clone, agent.model)
-        clone.tools = [durable_tool(tool) for tool in agent.tools]
+        model = self._durable_model(clone, agent.model)
+        clone.model = model
         clone.mcp_servers = [_durable_server(server) for server in agent.mcp_servers]
-        clone.handoffs = [self._durable_handoff(handoff) for handoff in agent.handoffs]
+        try:
+            clone.tools = [self._durable_tool(tool, agent) for tool in agent.tools]
+            clone.handoffs = [self._durable_handoff(handoff) for handoff in agent.handoffs]
+        except ConfigError:
+            del self._copies[id(agent)]
+            raise
+        _make_clones_durable(clone, model.chosen_provider)
         vars(clone)["as_tool"] = partial(tool_of_durable_agent, clone)
         return clone
+
+    def _durable_tool(self, tool: agents.Tool, agent: agents.Agent[Any]) -> agents.Tool:
+        return durable_tool(tool)
 
     def _durable_model(self, clone: agents.Agent[Any], model: Any) -> Any:
         if type(model) is DurableModel:  # The user has cloned a durable agent.
@@ -92,19 +107,72 @@ class _Copier:
         if isinstance(handoff, agents.Agent):
             return self.durable_agent(handoff)
 
-        # A `Handoff` reveals its target only when it is invoked.
+        # A `Handoff` may choose its target only when it is invoked.
         async def invoke(context: agents.RunContextWrapper[Any], arguments: str) -> Any:
             return self.durable_agent(await handoff.on_invoke_handoff(context, arguments))
 
         changed = copy(handoff)
         changed.on_invoke_handoff = invoke
+        # `RunState.from_json` finds agents through this weak reference, which has no public name.
+        reference = getattr(handoff, "_agent_ref", None)
+        if reference is not None:
+            vars(changed)["_agent_ref"] = lambda: self._declared_target(reference())
         return changed
+
+    def _declared_target(self, target: Any) -> Any:
+        """Return the agent that a handoff will lead to."""
+        if not isinstance(target, agents.Agent):
+            return target
+        try:
+            return self.durable_agent(target)
+        except ConfigError:  # Only a run that takes the handoff gets this error.
+            return target
+
+
+class _Cloner(_Copier):
+    """Makes the new parts of a clone durable. Like the library's `clone`, it rejects nothing."""
+
+    def clone(self, agent: agents.Agent[Any], changes: dict[str, Any]) -> agents.Agent[Any]:
+        clone = type(agent).clone(agent, **changes)
+        # A model that is durable already keeps the name of its steps, which stored jobs have.
+        model: Any = clone.model
+        if type(model) is not DurableModel:
+            model = self._durable_model(clone, model)
+            clone = _clone_with_fixed_settings(clone)
+            clone.model = model
+        if "tools" in changes:
+            clone.tools = [self._durable_tool(tool, model.durable_agent) for tool in clone.tools]
+        if "mcp_servers" in changes:
+            clone.mcp_servers = [_durable_server(server) for server in clone.mcp_servers]
+        if "handoffs" in changes:
+            clone.handoffs = [self._durable_handoff(handoff) for handoff in clone.handoffs]
+        _make_clones_durable(clone, self._provider)
+        return clone
+
+    def durable_agent(self, agent: agents.Agent[Any]) -> agents.Agent[Any]:
+        model: Any = agent.model
+        return agent if type(model) is DurableModel else super().durable_agent(agent)
+
+    def _durable_tool(self, tool: agents.Tool, agent: agents.Agent[Any]) -> agents.Tool:
+        return tool_of_clone(tool, agent.name)
+
+
+def _make_clones_durable(agent: agents.Agent[Any], provider: agents.ModelProvider | None) -> None:
+    # The runner itself clones a sandbox agent, and relies on the identity of the tools it adds.
+    if not isinstance(agent, SandboxAgent):
+        vars(agent)["clone"] = partial(_durable_clone, agent, provider)
+
+
+def _durable_clone(
+    agent: agents.Agent[Any], provider: agents.ModelProvider | None, /, **changes: Any
+) -> agents.Agent[Any]:
+    return _Cloner(provider).clone(agent, changes)
 
 
 def _is_durable(agent: agents.Agent[Any]) -> bool:
     """Return whether `durable` has made this very agent.
 
-    A clone of such an agent does not count, because it may have further tools.
+    A clone of such an agent does not count, because its steps have the name of the original.
     """
     return getattr(agent.model, "durable_agent", None) is agent
 
@@ -120,13 +188,13 @@ def _clone_with_fixed_settings(agent: agents.Agent[Any]) -> agents.Agent[Any]:
     drops them for a `Model` object, unless the program has assigned any of the settings.
     """
     if isinstance(agent.model, agents.Model):
-        return agent.clone()
+        return type(agent).clone(agent)
 
     # The defaults of "openai/NAME" and of "litellm/openai/NAME" are those of NAME.
     name = agent.model
     if name is not None:
         _, _, name = name.rpartition("openai/")
-    clone = agent.clone(model=name)
+    clone = type(agent).clone(agent, model=name)
     # Assigning a setting its own value is enough to make the runner keep the settings.
     clone.model_settings.metadata = clone.model_settings.metadata
     return clone

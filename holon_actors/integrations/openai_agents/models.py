@@ -6,9 +6,9 @@ stores, so that the call is not repeated when the job continues after a restart.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import agents
@@ -16,8 +16,11 @@ import openai
 from agents.items import TResponseStreamEvent
 
 from holon_actors import flows
+from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.integrations.openai_agents import responses
 from holon_actors.integrations.openai_agents.proxy import Proxy
+from holon_actors.integrations.openai_agents.questions import question_digest
+from holon_actors.integrations.openai_agents.tools import warn_unless_step
 
 _RETRY_HEADERS = ("retry-after", "retry-after-ms", "x-should-retry")
 
@@ -56,7 +59,7 @@ class DurableModel(Proxy):
                 response = await self.original.get_response(*args, **kwargs)
             return responses.dump_response(response)
 
-        return responses.load_response(await flows.record(self.durable_agent.name, request))
+        return responses.load_response(await self._record(request, *args, **kwargs))
 
     def stream_response(self, *args: Any, **kwargs: Any) -> AsyncIterator[TResponseStreamEvent]:
         """Stream a response. In a job, its text is emitted as it arrives, and the events follow
@@ -78,8 +81,28 @@ class DurableModel(Proxy):
                         flows.emit(event.delta)
             return responses.dump_stream(events)
 
-        for event in responses.load_stream(await flows.record(self.durable_agent.name, request)):
+        for event in responses.load_stream(await self._record(request, *args, **kwargs)):
             yield event
+
+    async def _record(
+        self,
+        request: Callable[[], Awaitable[Any]],
+        /,
+        system_instructions: str | None,
+        input: str | list[Any],  # noqa: A002  # The library passes it by this name.
+        model_settings: object = None,
+        tools: Iterable[agents.Tool] = (),
+        *args: Any,
+        **kwargs: Any,
+    ) -> Any:
+        """Run `request` as a step. The other arguments are those of `Model.get_response`."""
+        for tool in tools:
+            warn_unless_step(tool)
+        recorder = active_probe.get()
+        assert isinstance(recorder, Recorder)
+        # The question is not the step's key, because earlier releases have to find the step too.
+        record = partial(flows.record, self.durable_agent.name, request)
+        return await recorder.with_question(question_digest(input), record)
 
 
 @contextmanager

@@ -12,8 +12,9 @@ run only in memory.
 from __future__ import annotations
 
 import inspect
+import logging
 from copy import copy
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any
 
 import agents
@@ -25,6 +26,7 @@ from pydantic_core import to_json
 from holon_actors import flows
 from holon_actors.durable.codec import values
 from holon_actors.errors import ConfigError
+from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.integrations.openai_agents import responses
 from holon_actors.integrations.openai_agents.proxy import Proxy
 from holon_actors.typed_values.hints import hints_of
@@ -38,11 +40,12 @@ _STORED_USAGE = "holon_usage_1"
 _STRUCTURED_OUTPUT = agents.ToolOutputText | agents.ToolOutputImage | agents.ToolOutputFileContent
 _TOOLS_WITH_LOCAL_EFFECTS = (agents.ComputerTool, agents.LocalShellTool, agents.ApplyPatchTool)
 
+_log = logging.getLogger("holon_actors.durable")
+
 
 def durable_tool(tool: agents.Tool) -> agents.Tool:
     """Return a tool whose calls are steps. Raises `ConfigError` if they cannot be."""
-    is_local_shell = isinstance(tool, agents.ShellTool) and tool.executor is not None
-    if is_local_shell or isinstance(tool, _TOOLS_WITH_LOCAL_EFFECTS):
+    if _has_local_effects(tool):
         raise ConfigError(
             f"durable() does not support {type(tool).__name__}, whose actions every replay would"
             " repeat: use a function tool"
@@ -51,9 +54,38 @@ def durable_tool(tool: agents.Tool) -> agents.Tool:
         return tool  # It runs on the model's server, as a part of the request.
     if isinstance(tool.on_invoke_tool, _Invoker):
         return tool
-    if _is_agent_tool(tool):
-        return _with_invoker(tool, _InnerRunInvoker(tool))
-    return _with_invoker(tool, _StepInvoker(tool))
+    return _with_invoker(tool, _recording_invoker(tool))
+
+
+def tool_of_clone(tool: agents.Tool, model_step: str) -> agents.Tool:
+    """Like `durable_tool`, for a tool that a clone adds. One that cannot be a step stays as it is.
+
+    `model_step` is the name of the steps of the clone's model.
+    """
+    if not isinstance(tool, _Invocable) or isinstance(tool.on_invoke_tool, _Invoker):
+        return tool
+    return _with_invoker(tool, _CloneInvoker(tool, model_step))
+
+
+def warn_unless_step(tool: agents.Tool) -> None:
+    """Log a warning if every replay would repeat the calls of a tool."""
+    if isinstance(tool, _Invocable):
+        # The tools of agents and of MCP servers have their steps within them.
+        is_function = _origin_of(tool) in (None, agents.ToolOriginType.FUNCTION)
+        if is_function and not isinstance(tool.on_invoke_tool, _Invoker):
+            _warn_once(tool.name, "add it before durable(), or with clone()")
+    elif _has_local_effects(tool):
+        _warn_once(tool.name, "use a function tool")
+
+
+@lru_cache(1024)
+def _warn_once(tool_name: str, advice: str) -> None:
+    _log.warning("the tool %r is no step, so each replay calls it again: %s", tool_name, advice)
+
+
+def _has_local_effects(tool: agents.Tool) -> bool:
+    is_local_shell = isinstance(tool, agents.ShellTool) and tool.executor is not None
+    return is_local_shell or isinstance(tool, _TOOLS_WITH_LOCAL_EFFECTS)
 
 
 def tool_of_durable_agent(agent: agents.Agent[Any], *args: Any, **kwargs: Any) -> Any:
@@ -62,11 +94,17 @@ def tool_of_durable_agent(agent: agents.Agent[Any], *args: Any, **kwargs: Any) -
     return _with_invoker(tool, _Invoker(tool))
 
 
-def _is_agent_tool(tool: agents.Tool) -> bool:
+def _recording_invoker(tool: _Invocable) -> _Invoker:
+    if _origin_of(tool) == agents.ToolOriginType.AGENT_AS_TOOL:
+        return _InnerRunInvoker(tool)
+    return _StepInvoker(tool)
+
+
+def _origin_of(tool: agents.Tool) -> agents.ToolOriginType | None:
     if not isinstance(tool, agents.FunctionTool):
-        return False
+        return None
     origin = get_function_tool_origin(tool)
-    return origin is not None and origin.type == agents.ToolOriginType.AGENT_AS_TOOL
+    return None if origin is None else origin.type
 
 
 def _with_invoker(tool: _Invocable, invoker: _Invoker) -> _Invocable:
@@ -145,6 +183,26 @@ class _InnerRunInvoker(_Invoker):
             return stored  # The recipe in the manual of Holon 0.4 has stored it.
         context.usage.add(responses.load_usage(stored[_STORED_USAGE]))
         return stored["result"]
+
+
+class _CloneInvoker(_Invoker):
+    """Calls a tool that a clone has added in a step.
+
+    Holon 0.5.0 made such calls in the job's own code. A replay has to make those there again,
+    because a new step before recorded ones would pause the job.
+    """
+
+    def __init__(self, tool: _Invocable, model_step: str) -> None:
+        super().__init__(tool)
+        self._model_step = model_step
+
+    async def _call_in_job(self, context: ToolContext[Any], arguments: str) -> Any:
+        recorder = active_probe.get()
+        assert isinstance(recorder, Recorder)
+        call_id = context.tool_call_id
+        if recorder.has_run_unrecorded(self._tool.name, call_id, model_step=self._model_step):
+            return await self._call(context, arguments)
+        return await _recording_invoker(self._tool)(context, arguments)
 
 
 def _return_hint(tool: Any) -> Any:

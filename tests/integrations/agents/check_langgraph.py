@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from pathlib import Path
 
 import durable_langgraph
 import httpx
@@ -130,3 +131,57 @@ def test_a_failed_job_resumes_at_the_node_that_has_failed():
 
     assert asyncio.run(main()) == 2
     assert calls == {"greet": 1, "fail_once": 2}
+
+
+@pytest.mark.parametrize("is_subgraph", [False, True])
+@pytest.mark.parametrize("place", ["before", "between"])
+def test_a_node_that_fails_after_a_reply_gets_each_reply_once(place, is_subgraph):
+    def buy(state):
+        calls["buy"] += 1
+        if place == "before" and calls["buy"] == 2:
+            raise ConnectionError
+        first = interrupt("quote?")
+        if calls["buy"] == 2:
+            raise ConnectionError
+        return {"messages": [f"{first} {interrupt('buy?')}"]}
+
+    builder = graph_of(graph_of(buy).compile() if is_subgraph else buy)
+
+    @flow(durable=True)
+    async def chat() -> str:
+        return (await run_graph(builder, {"messages": ["Hi"]}))["messages"][-1].content
+
+    async def main():
+        async with DurableEngine(":memory:", [chat]) as engine:
+            job = await engine.submit(chat)
+            await engine.send_event(job.id, "resume", "yes")
+            with pytest.raises(ConnectionError):
+                await job
+            job = await engine.resume(job.id)
+            await engine.send_event(job.id, "resume", "no")
+            return await asyncio.wait_for(job, 60)
+
+    assert asyncio.run(main()) == "yes no"
+
+
+def test_a_question_may_be_larger_than_the_progress_of_a_job():
+    builder = graph_of(lambda state: {"messages": [interrupt("?" * 100_000)]})
+    assert run_job(builder, "a") == ["human: Hi", "human: a"]
+
+
+def test_all_steps_share_one_saver(monkeypatch):
+    advance = durable_langgraph.advance
+    savers = []
+
+    async def note_saver(graph, given):
+        savers.append(graph.checkpointer)
+        return await advance(graph, given)
+
+    monkeypatch.setattr(durable_langgraph, "advance", note_saver)
+    run_job(graph_of(ask_twice), "ab")
+    assert savers == [savers[0]] * 3
+
+
+def test_the_manual_shows_the_example():
+    example = Path(__file__).parents[3] / "examples/agent/durable_langgraph.py"
+    assert Path(durable_langgraph.__file__).read_text().strip() == example.read_text().strip()

@@ -11,7 +11,7 @@ from pydantic import BaseModel
 from servers import CounterServer, Failure, ModelServer, calls, says, tool_names, tool_outputs
 
 from holon_actors import ConfigError, flow, flows, testing
-from holon_actors.durable import DurableEngine
+from holon_actors.durable import DurableEngine, JobPaused
 from holon_actors.integrations.openai_agents import durable
 
 agents.set_tracing_disabled(True)
@@ -358,3 +358,125 @@ def test_what_cannot_be_made_durable_is_rejected():
         durable(agents.Agent("a", tools=[agents.LocalShellTool(executor=print)]))
     with pytest.raises(ConfigError, match="an Agent"):
         durable("support")
+
+
+def repeat_question(request):
+    question = request["input"][0]["content"]
+    if question == "too long":
+        return Failure(400)
+    return [says(question)] if tool_outputs(request) else [calls("refund")]
+
+
+class Deploys:
+    """A job that asks some questions and waits. Each event makes it replay with the latest ones."""
+
+    def __init__(self, server, questions, run=run_whole):
+        server.reply = repeat_question
+        tools = [refund_tool([], False)]
+        self.agent = durable(agents.Agent("a", model=model_of(server), tools=tools))
+        self.questions = questions
+
+        @flow(durable=True)
+        async def ask() -> list[str]:
+            results = [await run(self.agent, question) for question in self.questions]
+            await flows.wait_for_event("approved")
+            await flows.sleep("1d")
+            return [result.final_output for result in results]
+
+        self.flow = ask
+
+    def result_with(self, engine, questions):
+        job = engine.submit(self.flow, id="job")
+        engine.advance("1h")
+        self.questions = questions
+        self.agent = self.agent.clone(instructions="Be brief.")
+        engine.send_event("job", "approved")
+        return job.result()
+
+
+@pytest.mark.parametrize("questions", [["note", "reply"], ["reply"], ["reply", "note"]])
+def test_after_a_deploy_each_question_gets_its_own_answer(server, questions):
+    deploys = Deploys(server, ["note", "reply"])
+    with testing.TestEngine([deploys.flow]) as engine:
+        assert deploys.result_with(engine, questions) == questions
+    assert len(server.requests) == 4
+
+
+@both_ways
+def test_a_changed_question_pauses_the_job_and_force_asks_it(server, run):
+    deploys = Deploys(server, ["note", "reply"], run)
+    with testing.TestEngine([deploys.flow]) as engine:
+        with pytest.raises(JobPaused, match="another input"):
+            deploys.result_with(engine, ["summary", "reply"])
+        assert len(server.requests) == 4
+        assert engine.resume("job", force=True).result() == ["summary", "reply"]
+    assert len(server.requests) == 6
+
+
+def test_a_deploy_may_correct_a_question_that_has_failed(server):
+    deploys = Deploys(server, ["too long"])
+    with testing.TestEngine([deploys.flow]) as engine:
+        with pytest.raises(Exception, match="400"):
+            engine.execute(deploys.flow, id="job")
+        deploys.questions = ["short"]
+        job = engine.resume("job")
+        engine.send_event("job", "approved")
+        assert job.result() == ["short"]
+
+
+@pytest.mark.parametrize("part", ["tools", "model", "handoffs"])
+def test_the_new_parts_of_a_clone_are_durable(server, part, caplog):
+    refunds = []
+    tools = [refund_tool(refunds, False)]
+    changes = {
+        "tools": {"tools": tools},
+        "model": {"tools": tools, "model": model_of(server)},
+        "handoffs": {"handoffs": [agents.Agent("b", model=model_of(server), tools=tools)]},
+    }
+    server.reply = hand_off_or_refund
+    clone = durable(agents.Agent("a", model=model_of(server))).clone().clone(**changes[part])
+
+    async def output():
+        return (await run_whole(clone, "Hello")).final_output
+
+    assert in_job(output) == "done"
+    assert refunds == [900]
+    assert "is no step" not in caplog.text
+
+
+def test_a_clone_rejects_no_tool_and_one_that_is_no_step_gets_a_warning(server, caplog):
+    server.reply = lambda request: [says("hello")]
+    agent = durable(agents.Agent("a", model=model_of(server)))
+    clone = agent.clone(tools=[agents.LocalShellTool(executor=print)])
+    clone.tools.append(agents.function_tool(model_tool))
+
+    async def output():
+        return (await run_whole(clone, "Hello")).final_output
+
+    assert in_job(output) == "hello"
+    assert caplog.text.count("is no step") == 2
+
+
+@pytest.mark.parametrize("route", ["handoff", "tool", "clone"])
+def test_an_approval_survives_a_saved_state(server, route):
+    refunds = []
+    billing = agents.Agent("billing", model=model_of(server), tools=[refund_tool(refunds)])
+    triage = agents.Agent("triage", model=model_of(server))
+    server.reply = delegate_or_refund if route == "tool" else hand_off_or_refund
+    if route == "handoff":
+        triage.handoffs = [agents.handoff(billing)]
+        billing.handoffs = [agents.handoff(triage)]
+    elif route == "tool":
+        triage.tools = [durable(billing).as_tool("billing", "")]
+    agent = durable(triage)
+    if route == "clone":
+        agent = agent.clone(handoffs=[agents.handoff(billing)])
+
+    async def open_approvals():
+        result = await run_whole(agent, "Hello")
+        state = await agents.RunState.from_json(agent, result.to_state().to_json())
+        state.approve(*state.get_interruptions())
+        return len((await run_whole(agent, state)).interruptions)
+
+    assert in_job(open_approvals) == 0
+    assert refunds == [900]
