@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.errors import ActorStopped, SystemNotRunning
 from holon_actors.actors.kernel.asks.thread_asks import AskFuture
 from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.flags import ELSEWHERE
 from holon_actors.actors.kernel.dispatcher import Dispatcher
 from holon_actors.actors.kernel.events import (
     ActorEvent,
@@ -291,6 +292,8 @@ class SystemBase:
         blocking = BlockingHandler(cell, message_type, seconds, messages)
         # If the actor is one of Holon's, such as an engine's, no warning is logged here. An engine
         # logs its own warning, which names the flow instead of the actor.
-        if not cell._cls.__module__.startswith("holon_actors."):
+        is_users = not cell._cls.__module__.startswith("holon_actors.")
+        # An actor with a thread runs no handler on the loop, so the warning would wrongly blame it.
+        if is_users and not cell._flags & ELSEWHERE:
             self._log.blocking(blocking)
         self.events.publish(blocking)
