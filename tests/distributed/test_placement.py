@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextvars import ContextVar
 from dataclasses import replace
 
 import pytest
@@ -240,3 +241,16 @@ def test_wait_for_workers_is_how_long_a_job_waits(given_to):
             await coordinator.execute(inverse, 1, wait_for_workers=-1)
 
     run_with(scenario, {"w": working([where])}, **({} if options else wait))
+
+
+def test_a_warning_has_the_callers_context_by_which_jupyter_chooses_a_cell(caplog, monkeypatch):
+    cell = ContextVar("cell", default="connects")
+    cells = []
+
+    async def scenario(sim, coordinator):
+        cell.set("calls")
+        await coordinator.execute(new_price, 1)
+
+    monkeypatch.setattr(caplog.handler, "emit", lambda record: cells.append(cell.get()))
+    run_cluster(scenario, [old_price])
+    assert cells == ["calls"]
