@@ -7,6 +7,7 @@ it once and exits.
 
 from __future__ import annotations
 
+import gc
 import io
 import os
 import sys
@@ -41,7 +42,14 @@ class HolonGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in COMMANDS:
             return None
-        module = import_module(f"holon_actors.cli.commands.{cmd_name}")
+        # Imports leave hardly any garbage, so collections among them would only delay the start.
+        was_enabled = gc.isenabled()
+        gc.disable()
+        try:
+            module = import_module(f"holon_actors.cli.commands.{cmd_name}")
+        finally:
+            if was_enabled:
+                gc.enable()
         return cast("click.Command", module.command)
 
     def resolve_command(

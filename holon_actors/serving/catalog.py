@@ -37,8 +37,9 @@ from holon_actors.typed_values.hints import mentions
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.wire_names import wire_named
 
-# The keys in a flow's `__dict__` under which `allow_hinted_classes` caches the classes and the
-# generation of the registry that has them. The index is the argument `owners`.
+# The keys under which `allow_hinted_classes` caches the classes and the generation of the registry
+# that has them. The index is the argument `owners`. The cache is in a flow's body, which its copies
+# under other names share.
 _CACHE_KEYS = "_hinted_classes", "_hinted_classes_and_owners"
 _SELF: Any = Self
 
@@ -51,14 +52,14 @@ def allow_hinted_classes(flow: Flow[Any, Any], *, owners: bool = False) -> None:
 
     With `owners`, also allow the class of each method and callable object, which no hint names.
     """
-    classes, generation = flow.__dict__.get(_CACHE_KEYS[owners], (None, None))
+    classes, generation = flow.body.__dict__.get(_CACHE_KEYS[owners], (None, None))
     if generation == REGISTRY.generation:
         return
     if classes is None:
         classes = allowed_classes(_hints_in(flow, owners))
     # The classes are added again whenever the registry has changed, because another version of
     # their file may have replaced them.
-    flow.__dict__[_CACHE_KEYS[owners]] = classes, allow_classes(classes)
+    flow.body.__dict__[_CACHE_KEYS[owners]] = classes, allow_classes(classes)
 
 
 def allow_classes(classes: list[type]) -> int:

@@ -45,7 +45,7 @@ NEEDS = {
     "bench debug run test": (ENGINE | {"viz"}, 385),
     "consume dashboard node serve": (SERVER, 410),
     "call mesh": (SERVER | {"rich"}, 425),
-    "worker": (SERVER, 450),
+    "worker": (SERVER, 410),
     "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 605),
 }
 CLIENT = {"durable.engine", "flows"}

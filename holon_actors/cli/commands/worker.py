@@ -46,7 +46,6 @@ from holon_actors.cli.servers.served_file import rejections_of_node
 from holon_actors.cli.servers.served_flows import flows_of_worker, warn_without_store
 from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 from holon_actors.cli.servers.socket_file import socket_endpoint
-from holon_actors.cli.servers.worker_restart import CommandWorker, Handover, Launch
 from holon_actors.flows import Flow
 from holon_actors.flows.requirements import labels_of
 from holon_actors.interprocess.pinned_sources import imported_sources, pin_sources
@@ -54,6 +53,7 @@ from holon_actors.interprocess.pinned_sources import imported_sources, pin_sourc
 if TYPE_CHECKING:
     from holon_actors.cli.servers.durable_file import DurableFile
     from holon_actors.cli.servers.served_process import ServedProcess
+    from holon_actors.cli.servers.worker_restart import CommandWorker, Handover
 
 
 _STORE_OPTIONS = ("exclusive", "processes", "watchdog_timeout", "reload", "celery")
@@ -167,10 +167,13 @@ def command(
         _run_jobs(target, packages, store, options | {"name": name or "worker", "bind": bind})
         return
 
-    launch = Launch()
-    received = Handover.receive()  # None unless this process has replaced an earlier one
+    # A worker of a store starts sooner without the code of clusters.
+    from holon_actors.cli.servers import worker_restart  # noqa: PLC0415
+
+    launch = worker_restart.Launch()
+    received = worker_restart.Handover.receive()  # None unless this process has replaced another
     serving = replace(ServingOptions.of(options), captures_info=True)
-    handover = received or Handover(bind=bind, health=serving.health)
+    handover = received or worker_restart.Handover(bind=bind, health=serving.health)
     # Choose the dashboard's port now, so that it stays the same after each restart.
     if dashboard is not None and options["max_tasks"]:
         handover.dashboard = handover.dashboard or dashboard.check()
@@ -180,7 +183,7 @@ def command(
     workers: list[CommandWorker] = []
 
     def make() -> CommandWorker:
-        worker = CommandWorker(
+        worker = worker_restart.CommandWorker(
             handover,
             autouse_resources(target, packages),
             flows=flows,

@@ -9,17 +9,20 @@ To *drain* is to accept no new calls, and to let those in flight finish.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, TypeGuard
 
 from holon_actors.actors import ActorSystem
-from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine
 from holon_actors.serving import FlowStatistics
 from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, Lifecycle
 from holon_actors.serving.metrics import readings_of
 from holon_actors.telemetry.metric_values import Readings
+
+if TYPE_CHECKING:
+    from holon_actors.mesh import MeshNode
 
 
 class ProtocolServer(AbstractAsyncContextManager[Any], Protocol):
@@ -45,7 +48,7 @@ class ServerGroup(Lifecycle):
         self._by_protocol = servers
         self._servers = tuple(servers.values())
         self._stack = AsyncExitStack()
-        node = next((member for member in self._servers if isinstance(member, MeshNode)), None)
+        node = next((member for member in self._servers if _is_mesh_node(member)), None)
         self._awaited_node = node  # the mesh node, until it has been ready once
         self._beside_node = tuple(member for member in self._servers if member is not node)
         # The other servers are not ready before the mesh node is.
@@ -61,9 +64,7 @@ class ServerGroup(Lifecycle):
     @property
     def instance(self) -> str | None:
         """The name of this replica in the mesh, if it is in one."""
-        return next(
-            (server.instance for server in self._servers if isinstance(server, MeshNode)), None
-        )
+        return next((server.instance for server in self._servers if _is_mesh_node(server)), None)
 
     @property
     def why_not_ready(self) -> str | None:
@@ -115,9 +116,7 @@ class ServerGroup(Lifecycle):
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self._engine)
             # A mesh node starts first and stops last, as the calls of the others may need it.
-            for server in sorted(
-                self._servers, key=lambda member: not isinstance(member, MeshNode)
-            ):
+            for server in sorted(self._servers, key=lambda member: not _is_mesh_node(member)):
                 await stack.enter_async_context(server)
             self._stack = stack.pop_all()
 
@@ -127,5 +126,11 @@ class ServerGroup(Lifecycle):
 
 
 def _address_of(server: Any) -> str:
-    address: str = server.endpoint if isinstance(server, MeshNode) else server.address
+    address: str = server.endpoint if _is_mesh_node(server) else server.address
     return address
+
+
+def _is_mesh_node(server: object) -> TypeGuard[MeshNode]:
+    # The mesh is slow to import. If it is not loaded, no server can be one of its nodes.
+    module = sys.modules.get("holon_actors.mesh.node")
+    return module is not None and isinstance(server, module.MeshNode)

@@ -584,7 +584,8 @@ def masked_items(outer: Flow[Any, Any], inputs: Sequence[Any]) -> Sequence[Any]:
 
 
 def _secrets_of(flow: Flow[Any, Any], *, by_name: bool) -> SecretType | None:
-    cached: dict[bool, SecretType | None] = flow.__dict__.setdefault("_secret_types", {})
+    # The cache is in the body, which the copies of a flow under other names share.
+    cached: dict[bool, SecretType | None] = vars(flow.body).setdefault("_secret_types", {})
     if by_name not in cached:
         cached[by_name] = secret_type(InputTypes(flow, by_name=by_name).schema)
     return cached[by_name]

@@ -67,15 +67,18 @@ def flows_of(worker: Worker, queues: Sequence[str]) -> list[AnyFlow]:
     """Return the flows of all tasks in these queues, by default in those of the application."""
     app = worker.app
     run_attempt, handle_interruption = _steps_of(worker)
+    # Copies of a flow share its function, whose hints are then examined only once.
+    unlimited = task_flow("celery.task", run_attempt, handle_interruption)
     task_flows = []
     for task_name, task in app.tasks.items():
-        step = run_attempt
+        template = unlimited
         starts_per_s = rate(task.rate_limit)
         if starts_per_s and not app.conf.worker_disable_rate_limits:
             step = flows.throttle(run_attempt, 1 / starts_per_s)
+            template = task_flow("celery.task", step, handle_interruption)
         for queue in queues or app.amqp.queues.consume_from:
             name = flow_name(task_name, str.__str__(queue))
-            task_flows.append(task_flow(name, step, handle_interruption))
+            task_flows.append(template.with_meta(name=name))
     return task_flows
 
 
