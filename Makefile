@@ -5,6 +5,7 @@
 #   make test     WORKERS=0                    one test at a time, in one process
 #   make test     ARGS=--random-order          shuffle the tests
 #   make test-services SERVICE=kafka           only the tests that need this service
+#   make test-all HOLON_FULL=1                 also further seeds, old releases and matrices
 #   make soak     SOAK=5                       five times the full number of seeds
 
 SHELL := /bin/sh
@@ -35,7 +36,8 @@ test: $(VENV)/.installed-dev ## run the quick tests: one process, virtual time
 	$(PYTEST) --tier quick $(ARGS)
 
 # These tests spend much of their time waiting, so more of them run at once.
-test-system test-services: WORKERS = 3
+test-system: WORKERS = 3
+test-services: WORKERS = 4
 
 test-system: $(VENV)/.installed-dev ## run the tests with processes, sockets and real time
 	$(PYTEST) --tier system --timeout 400 $(ARGS)
@@ -49,7 +51,7 @@ ifneq ($(SERVICE),backends)
 	$(PYTEST) --tier services --timeout 300 $(addprefix --service ,$(SERVICE)) $(addprefix --ignore ,$(BACKENDS)) $(ARGS)
 endif
 ifneq ($(filter backends,$(or $(SERVICE),backends)),)
-	$(BIN)/python -m pytest --timeout 300 $(BACKENDS) $(ARGS)
+	$(BIN)/python -m pytest --tier services --timeout 300 $(BACKENDS) $(ARGS)
 endif
 
 test-all: test test-system test-services ## run all three tiers

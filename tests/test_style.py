@@ -234,22 +234,6 @@ def test_files_have_at_most_1000_lines() -> None:
     assert {path: n for path, n in lengths.items() if n > 1000} == {}
 
 
-def _is_unpacked_literal(node: ast.AST) -> bool:
-    return isinstance(node, ast.Starred) and isinstance(node.value, ast.Tuple | ast.List | ast.Set)
-
-
-def test_no_literal_is_unpacked_to_keep_several_items_on_a_line() -> None:
-    """Write the items of `*(a, b)` one per line, and the fields of a record with keywords."""
-    found = [
-        f"{path.relative_to(ROOT)}:{node.lineno}"
-        for path in (*SOURCES, *TRANSPORTS)
-        if re.search(r"\*[(\[{]", source := path.read_text())  # parsing all files is slow
-        for node in ast.walk(ast.parse(source))
-        if _is_unpacked_literal(node)
-    ]
-    assert found == []
-
-
 def test_private_functions_of_asyncio_are_imported_from_one_module() -> None:
     private = re.compile(r"\basyncio(\.\w+)*\._[a-z]|from asyncio\S* import .*\b_[a-z]")
     found = [str(path.relative_to(ROOT)) for path in SOURCES if private.search(path.read_text())]

@@ -4,19 +4,25 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule: # Each night, every part runs as `.ci/run full PART`.
+    - cron: "7 1 * * *"
+  workflow_dispatch: # The same on request, as before a release.
+
+env:
+  BREADTH: ${{ contains(fromJSON('["schedule", "workflow_dispatch"]'), github.event_name) && 'full' || '' }}
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   gate:
     name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -53,9 +59,9 @@ jobs:
       - if: contains(fromJSON('["system", "python", "python 3.14", "lowest", "services redis", "services prometheus"]'), matrix.part)
         uses: mamba-org/setup-micromamba@v2 # for the Pythons and servers from conda-forge
       - if: matrix.part != 'services hosts'
-        run: .ci/run ${{ matrix.part }}
+        run: .ci/run $BREADTH ${{ matrix.part }}
       - if: matrix.part == 'services hosts' # network namespaces need root
-        run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.part }}
+        run: sudo --preserve-env env "PATH=$PATH" .ci/run $BREADTH ${{ matrix.part }}
 
   smoke:
     name: smoke test on ${{ matrix.system }}

@@ -281,6 +281,7 @@ async def fail_one(world: World, kind: tuple[str, str]) -> None:
             return
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(runs(20, quick=1)))
 @pytest.mark.parametrize(

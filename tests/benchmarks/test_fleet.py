@@ -17,6 +17,7 @@ def assert_is_flat(workload, engines):
     assert many.failed < 0.5
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", ["slow", "trickle", "timers", "schedules"])
 def test_a_job_costs_little_more_with_four_engines(workload):
@@ -26,6 +27,7 @@ def test_a_job_costs_little_more_with_four_engines(workload):
 LIMITS = ["limit", "rate", "large-limit", "step-limit", "step-rate"]
 
 
+@pytest.mark.matrix("trickle")
 @pytest.mark.system
 @pytest.mark.parametrize(
     "workload", ["slow", "trickle", "staged", "schedules", "stored-schedules", "entities", *LIMITS]
@@ -46,6 +48,7 @@ def test_32_engines_delete_what_has_expired_with_hardly_more_than_their_idle_pol
     assert busy <= 2 * measure("retention", 1).statements
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.parametrize("workload", ["trickle", "step-limit", "step-rate", "many-schedules"])
 def test_a_job_costs_at_most_three_times_the_statements_with_100_engines(workload):

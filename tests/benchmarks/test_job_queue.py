@@ -6,6 +6,8 @@ from benchmarks.presence import absent
 from benchmarks.process import measure
 from benchmarks.queue_works import QUEUE_WORKS
 
+pytestmark = pytest.mark.full
+
 WORKS = {work.name: work for work in QUEUE_WORKS}
 ON_SQLITE = (
     "queue-start-sqlite",

@@ -33,6 +33,7 @@ signal.pause()
 PARENT = f"import subprocess, sys; subprocess.run([sys.executable, '-c', {BUSY_CHILD!r}])"
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("work", "entrant"), CASES)
 def test_a_server_answers_correctly_and_is_measured(work: str, entrant: Entrant) -> None:
     if missing := absent(entrant.worker, entrant.options):

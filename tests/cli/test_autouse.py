@@ -116,6 +116,7 @@ def test_holon_test_opens_them(holon, write, notes):
     assert notes() == ["setup", "greet"]
 
 
+@pytest.mark.system
 def test_a_server_opens_them_once_for_its_calls_and_jobs(start_holon, notes):
     server = start_holon("serve", "app.py", "--http=127.0.0.1:0", "--store=jobs.db", "--json")
     with httpx.Client(base_url=json.loads(server.stdout.readline())["http"], timeout=50) as client:
@@ -126,6 +127,8 @@ def test_a_server_opens_them_once_for_its_calls_and_jobs(start_holon, notes):
     assert notes() == ["setup", "greet", "greet"]
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("role", ["--store=jobs.db", "--bind=tcp://127.0.0.1:0"])
 def test_a_workers_file_may_only_set_up_a_package_whose_tests_are_not_imported(
     role, start_holon, write, notes, tmp_path
@@ -141,6 +144,8 @@ def test_a_workers_file_may_only_set_up_a_package_whose_tests_are_not_imported(
     assert notes() == ["setup"]
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("integrations", ["[logs]", "[]"])
 async def test_sentry_has_a_scope_for_each_call_and_one_event_for_a_failed_job(
     start_holon, write, tmp_path, integrations

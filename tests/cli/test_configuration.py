@@ -170,6 +170,7 @@ def test_commands_that_end_by_themselves_take_nothing_from_the_environment() -> 
     assert not any(each.envvar for each in run.params)
 
 
+@pytest.mark.slow
 def test_the_deployment_in_the_manual_starts_nodes(
     values: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -65,6 +65,7 @@ def tested(holon, write):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", [{"expected": -2}, {"expected": 6, "events": MORE}])
 def test_sleeps_timeouts_events_and_children_survive_each_crash(tested, case):
     outcome = tested("patient", "--crashes", **case)
@@ -83,6 +84,7 @@ def test_a_step_that_must_not_run_twice_is_named(tested):
     assert outcome["differences"][0]["actual"] == 2
 
 
+@pytest.mark.slow
 def test_an_unknown_outcome_is_a_note(tested):
     outcome = tested("charged", "--crashes", expected=2)
     assert outcome["status"] == "passed"
@@ -97,6 +99,7 @@ def test_a_missing_event_fails_even_if_an_error_is_expected(tested):
     assert tested("stuck", "--crashes", error=True)["reason"].endswith("'never'")
 
 
+@pytest.mark.slow
 def test_a_job_that_fails_as_expected_logs_nothing(holon, write, flows_file, caplog):
     cases = write("cases.json", '[{"name": "a", "input": "a", "error": "KeyError"}]')
     ended = holon("test", f"{flows_file}:fail", "--test-cases", cases, "--crashes")

@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 FLOWS = """
 from holon_actors import current_call, flow, flows
 
@@ -20,6 +22,7 @@ async def order(x: int) -> int:
 """
 
 
+@pytest.mark.slow
 def test_jobs_that_stay_queued_do_not_hold_up_the_test(holon, write):
     write("jobs.py", FLOWS)
     write("cases.json", json.dumps([{"input": 1, "expected": 1}]))

@@ -62,6 +62,7 @@ def test_commands_come_from_stdin_and_answers_go_to_stdout(holon, file):
     assert ended.err == "stripping\n"
 
 
+@pytest.mark.system
 def test_a_real_stdout_has_the_answers_only(real_holon, file):
     ended = real_holon("debug", f"{file}:names", "--input", "x", "--json", stdin="step\nstep\n")
     states = [json.loads(line) for line in ended.out.splitlines()]
@@ -184,6 +185,7 @@ def test_a_time_limit_is_for_each_command(holon, flows_file):
     assert ended.code == 124
 
 
+@pytest.mark.system
 def test_a_function_that_never_returns_does_not_keep_the_command_from_ending(real_holon, write):
     file = write(
         "stuck.py",
@@ -231,6 +233,7 @@ def typing(start_holon):
     os.close(ours)
 
 
+@pytest.mark.system
 def test_a_terminal_has_a_prompt_that_completes(typing, file):
     process, write, wait_for = typing(f"{file}:names", "--input", "ada")
     wait_for("names> ")
@@ -245,6 +248,7 @@ def test_a_terminal_has_a_prompt_that_completes(typing, file):
     assert process.wait(30) == 0
 
 
+@pytest.mark.system
 def test_ctrl_c_leads_back_to_the_prompt_while_the_flow_runs_on(typing, file):
     process, write, wait_for = typing(f"{file}:stuck", "--input", "1")
     wait_for("stuck> ")

@@ -16,6 +16,7 @@ json_values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=15))
 @given(json_values)
 def test_a_value_does_not_differ_from_its_copy(value):

@@ -29,6 +29,7 @@ def test_every_requirement_and_extra_of_the_package_is_checked():
         assert set(modules) == names(extras[extra]) - {"anyio"}, extra
 
 
+@pytest.mark.slow
 def test_every_extra_has_a_use_and_something_imports_its_packages():
     paths = [*(ROOT / "holon_actors").rglob("*.py"), *(ROOT / "transports").rglob("*.py")]
     source = "\n".join(path.read_text() for path in paths)
@@ -41,6 +42,7 @@ def test_every_extra_has_a_use_and_something_imports_its_packages():
     assert set(USES) == set(EXTRAS)
 
 
+@pytest.mark.system
 @pytest.mark.usefixtures("_leaves_no_process")
 def test_a_healthy_machine_is_exit_0(holon):
     ended = holon("doctor")
@@ -50,6 +52,7 @@ def test_a_healthy_machine_is_exit_0(holon):
     assert "BROKEN" not in [line.split()[0] for line in ended.out.splitlines()]
 
 
+@pytest.mark.system
 def test_the_findings_as_json(holon):
     report = json.loads(holon("doctor", "--json").out)
     assert report["ok"] is True
@@ -59,6 +62,7 @@ def test_the_findings_as_json(holon):
     assert found["python"]["required"] is True
 
 
+@pytest.mark.system
 def test_a_broken_requirement_is_exit_1_and_named(holon, monkeypatch):
     monkeypatch.setitem(doctor_checks.REQUIREMENTS, "pykka", "no_such_module")
     ended = holon("doctor")
@@ -68,6 +72,7 @@ def test_a_broken_requirement_is_exit_1_and_named(holon, monkeypatch):
     assert ended.err == "error: Holon does not work here: pykka broken\n"
 
 
+@pytest.mark.system
 def test_an_extra_that_is_not_there_is_no_fault_and_says_how_to_get_it(holon, monkeypatch):
     nothing = {"no-such-distribution": "nothing"}
     monkeypatch.setattr(doctor_checks, "EXTRAS", {"yaml": nothing})
@@ -85,6 +90,7 @@ def test_a_package_below_its_lower_bound_is_broken(monkeypatch, bound, status):
     assert (f"pip install 'click>={bound}'" in found.detail) == (status == "broken")
 
 
+@pytest.mark.system
 def test_an_installed_extra_that_does_not_import_is_broken_but_not_fatal(holon, monkeypatch):
     monkeypatch.setattr(doctor_checks, "EXTRAS", {"fast": {"click": "click.no_such_part"}})
     ended = holon("doctor")
@@ -92,6 +98,8 @@ def test_an_installed_extra_that_does_not_import_is_broken_but_not_fatal(holon, 
     assert "BROKEN extra fast" in ended.out
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("name", ["_process_isolation", "_memory_limits"])
 def test_a_check_that_raises_is_a_finding(monkeypatch, name):
     def broken():

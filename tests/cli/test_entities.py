@@ -81,6 +81,7 @@ def host(bank):
         yield made
 
 
+@pytest.mark.system
 def test_an_entity_is_asked_and_shown_with_its_key_as_text(holon, host):
     assert data(holon("entities", "ask", "Account", ODD, pay_in(5), *STORE)) == 5
     for _ in range(2):
@@ -110,6 +111,7 @@ def test_an_entity_is_asked_and_shown_with_its_key_as_text(holon, host):
     assert data(holon("entities", "show", "Account", "new", "--json", *STORE))["state"] is None
 
 
+@pytest.mark.system
 def test_errors_have_their_exit_codes(holon, host):
     for words, code, text in (
         (("ask", "Account", "ada", pay_in(-1)), 1, "overdrawn"),
@@ -124,6 +126,7 @@ def test_errors_have_their_exit_codes(holon, host):
         assert (ended.code, text in ended.err) == (code, True), ended.err
 
 
+@pytest.mark.system
 def test_a_check_fails_for_code_that_cannot_read_a_state(holon, host, write):
     host.ref("Account", "ada").ask(JsonMessage(pay_in(5)))
     write("changed.py", BANK.replace("amount: int = 0", "amount: tuple[int, ...] = ()"))
@@ -135,6 +138,7 @@ def test_a_check_fails_for_code_that_cannot_read_a_state(holon, host, write):
         assert (ended.code, text in ended.out) == (1, True), ended
 
 
+@pytest.mark.system
 def test_a_check_warns_of_a_stored_field_that_the_class_lacks(holon, host, write):
     host.ref("Account", "ada").ask(JsonMessage(pay_in(5)))
     write("in_cents.py", BANK.replace("amount: int = 0", "cents: int = 0"))
@@ -147,6 +151,7 @@ def test_a_check_warns_of_a_stored_field_that_the_class_lacks(holon, host, write
     assert (ended.code, summary) == (0, "checked 1 entity: no problems, 1 warning")
 
 
+@pytest.mark.system
 def test_a_check_fails_for_code_that_cannot_read_a_reminder(start_holon, host, write):
     host.ref("Account", "ada").ask(JsonMessage(pay_in(5)))
     write("tills.py", BANK.replace("    amount: int\n", "    amount: int\n    currency: str\n"))
@@ -176,6 +181,7 @@ def test_waiting_messages_are_dropped_by_the_ids_that_show_prints(holon, bank):
     assert [each["dead_letter"] for each in dropped] == [each["id"] for each in letters[1:]]
 
 
+@pytest.mark.system
 def test_a_reminder_is_dropped_by_its_name_once(holon, host):
     host.ref("Account", "ada").ask(JsonMessage(pay_in(5)))
     words = ("entities", "drop", "Account", "ada", "--reminder", "interest", *STORE)
@@ -186,6 +192,7 @@ def test_a_reminder_is_dropped_by_its_name_once(holon, host):
     assert host.ref("Account", "ada").ask(JsonMessage(pay_in(1))) == 6
 
 
+@pytest.mark.system
 def test_dead_letters_are_listed_replayed_and_dropped(holon, bank):
     file = load_durable(bank)
     message = file.entities[0].receive.__globals__["PayIn"]
@@ -226,6 +233,7 @@ def test_a_file_with_only_entities_is_inspected_but_not_served_without_a_store(h
     assert "require --store" in holon("serve", bank, "--http", 0).err
 
 
+@pytest.mark.system
 def test_a_worker_and_the_processes_of_a_server_share_entities(holon, bank, write, start_holon):
     write("app.py", APP)
     worker = start_holon("worker", bank, "--json", *STORE)

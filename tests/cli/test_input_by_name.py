@@ -123,6 +123,8 @@ def test_run_reads_the_values_by_the_types_of_the_flow(holon, name, values, resu
     assert result_of(holon("run", f"shop.py:{name}", *inputs(values))) == result
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize(("name", "values", "result"), CASES)
 def test_a_job_that_is_submitted_by_name_gets_the_same_input(submit, name, values, result):
     assert result_of(submit(name, values)) == result
@@ -133,10 +135,12 @@ def test_a_flow_in_a_mesh_gets_the_same_input(call, name, values, result):
     assert result_of(call(name, values)) == result
 
 
+@pytest.mark.slow
 def test_a_generator_in_a_mesh_gets_named_values(call):
     assert call("repeated", ["item=7", "count=2"]).out == '"7"\n"7"\n'
 
 
+@pytest.mark.system
 def test_an_unknown_name_fails_the_job_and_the_call(submit, call):
     for ended in (submit("one", ["itme=tea"]), call("one", ["itme=tea"])):
         assert ended.code == 2

@@ -96,6 +96,7 @@ def test_all_flows_of_a_file_as_json(holon, flows_file):
     }
 
 
+@pytest.mark.system
 def test_what_a_file_prints_while_it_loads_is_not_data(real_holon, write):
     file = write(
         "loud.py",

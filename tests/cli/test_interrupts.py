@@ -85,6 +85,8 @@ def interrupt(process, number=signal.SIGINT):
     os.killpg(process.pid, number)
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("kind", ["loop", "thread", "process"])
 def test_ctrl_c_ends_a_run_cleanly_with_130(run_stuck, kind):
     process, said = run_stuck(kind)
@@ -101,6 +103,7 @@ def test_ctrl_c_ends_a_run_cleanly_with_130(run_stuck, kind):
         assert not psutil.pid_exists(int(said.split()[1]))
 
 
+@pytest.mark.system
 def test_term_ends_a_run_cleanly_with_143(run_stuck):
     process, _said = run_stuck("loop")
     interrupt(process, signal.SIGTERM)
@@ -109,6 +112,7 @@ def test_term_ends_a_run_cleanly_with_143(run_stuck):
     assert "cleaned up" in err
 
 
+@pytest.mark.system
 def test_a_second_ctrl_c_kills_a_run_that_ignores_the_first(run_stuck):
     process, _said = run_stuck("stubborn")
     interrupt(process)
@@ -119,6 +123,7 @@ def test_a_second_ctrl_c_kills_a_run_that_ignores_the_first(run_stuck):
     assert process.returncode == 130
 
 
+@pytest.mark.system
 def test_a_second_ctrl_c_kills_a_blocked_run_and_its_children(run_stuck):
     process, said = run_stuck("blocked")
     child = psutil.Process(int(said.split()[1]))
@@ -131,6 +136,7 @@ def test_a_second_ctrl_c_kills_a_blocked_run_and_its_children(run_stuck):
     assert not child.is_running()
 
 
+@pytest.mark.system
 def test_with_json_an_interrupt_is_json_too(run_stuck):
     process, _said = run_stuck("loop", "--json")
     interrupt(process)
@@ -195,6 +201,7 @@ def late() -> int:
 """
 
 
+@pytest.mark.system
 def test_a_term_while_a_file_is_loaded_ends_the_command(start_holon, write, tmp_path):
     process = start_holon("run", write("late.py", LOADING))
     wait_for_file(tmp_path / "loading", process)
@@ -202,6 +209,7 @@ def test_a_term_while_a_file_is_loaded_ends_the_command(start_holon, write, tmp_
     assert process.wait(timeout=30) == -signal.SIGTERM
 
 
+@pytest.mark.system
 def test_process_1_of_a_container_ends_by_a_term_too(start_holon, write, tmp_path):
     """The kernel drops signals for which process 1 has no handler."""
     own_processes = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--mount-proc"]
@@ -216,6 +224,7 @@ def test_process_1_of_a_container_ends_by_a_term_too(start_holon, write, tmp_pat
     assert process.wait(timeout=30) == 128 + signal.SIGTERM
 
 
+@pytest.mark.system
 def test_the_handler_of_process_1_ends_it_at_once():
     code = "import os, signal; from holon_actors.cli import main; main._end_on_term(); "
     code += "signal.raise_signal(signal.SIGTERM); print('still here')"

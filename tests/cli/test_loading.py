@@ -1,5 +1,7 @@
 """Flow files are loaded as parts of the user's program."""
 
+import pytest
+
 SPAWNING = """
 import multiprocessing
 from holon_actors import flow
@@ -15,6 +17,7 @@ def all_scaled(count: int) -> list[int]:
 """
 
 
+@pytest.mark.system
 def test_processes_that_a_flow_starts_import_its_file_and_neighbours(real_holon, tmp_path):
     (tmp_path / "north").mkdir()
     (tmp_path / "north/factor.py").write_text("FACTOR = 10\n")

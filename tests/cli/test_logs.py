@@ -2,6 +2,8 @@
 
 import pytest
 
+pytestmark = pytest.mark.system
+
 LOGS = """
     import logging
     from holon_actors.flows import flow

@@ -46,6 +46,8 @@ def test_every_option_has_a_help_text():
     ]
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("module", ["holon_actors", "holon_actors.cli"])
 def test_python_runs_the_command_as_a_module(real_holon, flows_file, module):
     start = ("-m", module)
@@ -55,6 +57,7 @@ def test_python_runs_the_command_as_a_module(real_holon, flows_file, module):
     assert (unknown.code, "holon --help" in unknown.err) == (2, True)
 
 
+@pytest.mark.system
 def test_help_imports_no_command_and_nothing_heavy(real_holon):
     ended = real_holon("--help", python_options=["-X", "importtime"], start=("-m", "holon_actors"))
     assert ended.code == 0
@@ -164,6 +167,7 @@ def test_ctrl_c_while_a_file_is_imported_is_an_interrupt(holon, write):
     assert (ended.code, ended.err) == (130, "error: interrupted\n")
 
 
+@pytest.mark.system
 def test_a_reader_that_leaves_early_is_no_error(start_holon, flows_file):
     process = start_holon("visualize", f"{flows_file}:chain", stdout=subprocess.PIPE)
     process.stdout.close()
@@ -171,6 +175,7 @@ def test_a_reader_that_leaves_early_is_no_error(start_holon, flows_file):
     assert process.wait() == 0
 
 
+@pytest.mark.system
 def test_a_full_disk_is_an_error_once(start_holon, flows_file):
     with open("/dev/full", "w") as full:  # noqa: PTH123 - a device, not a path
         process = start_holon("visualize", f"{flows_file}:chain", stdout=full)
@@ -179,6 +184,7 @@ def test_a_full_disk_is_an_error_once(start_holon, flows_file):
     assert err == "error: OSError: [Errno 28] No space left on device\n"
 
 
+@pytest.mark.system
 def test_closed_streams_are_no_error(start_holon, flows_file):
     for redirection in (">&-", "2>&-", "<&-", ">&- 2>&- <&-"):
         command = f'exec "$0" -m holon_actors.cli inspect {flows_file} {redirection}'
@@ -187,6 +193,7 @@ def test_closed_streams_are_no_error(start_holon, flows_file):
         assert process.returncode == 0, redirection
 
 
+@pytest.mark.system
 def test_closed_stdin_is_input_that_is_not_there(start_holon, flows_file):
     command = f'exec "$0" -m holon_actors.cli run {flows_file}:shout --input - <&-'
     process = start_holon(executable_and_args=["/bin/sh", "-c", command, sys.executable])
@@ -194,6 +201,7 @@ def test_closed_stdin_is_input_that_is_not_there(start_holon, flows_file):
     assert (process.returncode, err) == (3, "error: input '-': stdin is closed\n")
 
 
+@pytest.mark.system
 def test_bash_completion_knows_the_commands(environment):
     ended = subprocess.run(
         [sys.executable, "-c", "from holon_actors.cli.main import main; main()"],

@@ -98,6 +98,7 @@ def store(holon, write):
     return Store(holon, "jobs.db")
 
 
+@pytest.mark.slow
 def test_jobs_are_listed_and_counted_by_all_filters(store):
     store.submit("a", "ok", "--key", "ada", "--tag", "red", "--tag", "big")
     store.submit("b", "ok", "--key", "bob", "--tag", "red")
@@ -132,6 +133,7 @@ def test_if_queued_prints_the_id_of_the_queued_job(store, holon):
     assert submit("four", "append") != first
 
 
+@pytest.mark.system
 def test_a_delay_is_a_duration_or_a_time_with_a_zone(store):
     tomorrow = (datetime.now(UTC) + timedelta(days=1)).replace(microsecond=0)
     store.submit("at", "ok", "--delay", f"{tomorrow + timedelta(hours=2):%FT%T}+02:00")
@@ -148,6 +150,7 @@ def test_a_delay_is_a_duration_or_a_time_with_a_zone(store):
     assert after_a_day > at
 
 
+@pytest.mark.system
 def test_a_selection_is_resumed_cancelled_and_deleted_after_dry_runs(store, write):
     for job_id, what in {"a": "fail", "b": "undo", "c": "wait", "d": "ok"}.items():
         store.submit(job_id, what, "--tag", "red")
@@ -182,6 +185,7 @@ def test_a_selection_is_resumed_cancelled_and_deleted_after_dry_runs(store, writ
     assert store.jobs("show", "c").code == 3
 
 
+@pytest.mark.system
 def test_a_suspended_flow_is_shown_and_starts_no_job(store):
     store.submit("a")
     assert store.jobs("suspend", "task").out == "suspended task\n"
@@ -199,6 +203,7 @@ def test_a_suspended_flow_is_shown_and_starts_no_job(store):
     assert set(store.statuses().values()) == {"done"}
 
 
+@pytest.mark.system
 def test_the_input_of_a_flow_with_secrets_is_not_shown(store, holon):
     holon("submit", "login", "--input", "hunter2", "--id", "a", "--store", store.address)
     store.work()
@@ -206,6 +211,7 @@ def test_the_input_of_a_flow_with_secrets_is_not_shown(store, holon):
     assert ("input" in shown, "hunter2" in shown) == (True, False)
 
 
+@pytest.mark.system
 def test_stream_prints_each_value_and_says_when_a_step_starts_again(store, write):
     store.submit("a", "fail")
     store.work()
@@ -235,6 +241,7 @@ def test_the_commands_work_on_postgresql(holon, write, postgres):
         test(Store(holon, postgres.new_database()), write)
 
 
+@pytest.mark.system
 def test_keys_tags_progress_and_output_stay_text(store):
     store.submit("a", json.dumps(ODD), "--key", ODD, "--tag", ODD)
     store.work()

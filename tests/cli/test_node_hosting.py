@@ -101,6 +101,7 @@ def worker_row(holon, seed):
     return row
 
 
+@pytest.mark.system
 def test_a_script_spawns_its_actors_on_a_node_of_the_same_file(holon, seed, start_boss, start_host):
     boss = start_boss()
     assert (worker_row(holon, seed)["state"], worker_row(holon, seed)["node"]) == ("waiting", None)
@@ -125,6 +126,7 @@ def test_a_script_spawns_its_actors_on_a_node_of_the_same_file(holon, seed, star
     assert "node" not in holon("ps", address).out.splitlines()[0].split()
 
 
+@pytest.mark.system
 def test_after_sigterm_the_actor_finishes_its_message_and_moves(
     tmp_path, seed, start_boss, start_host
 ):
@@ -141,6 +143,7 @@ def test_after_sigterm_the_actor_finishes_its_message_and_moves(
     assert host_of(boss) == second["address"]
 
 
+@pytest.mark.system
 def test_an_actor_that_outlasts_the_drain_timeout_is_reported(
     tmp_path, seed, start_boss, start_host
 ):
@@ -153,6 +156,7 @@ def test_an_actor_that_outlasts_the_drain_timeout_is_reported(
     assert "actors killed at the drain timeout" in host.stderr.read()
 
 
+@pytest.mark.system
 def test_a_node_with_keys_joins_a_seed_that_starts_later_and_restarts(
     holon, seed, start_boss, start_host
 ):
@@ -167,6 +171,7 @@ def test_a_node_with_keys_joins_a_seed_that_starts_later_and_restarts(
         boss.wait()
 
 
+@pytest.mark.system
 def test_a_file_that_only_imports_actors_needs_no_flow(write, seed, start_holon):
     write("hosts.py", "import app")
     host = start_holon("node", "hosts.py", "--bind", seed, "--join", seed)

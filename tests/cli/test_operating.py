@@ -112,6 +112,7 @@ async def test_a_blocked_process_with_a_lease_fails_healthz_and_survives_a_reloa
     assert (tmp_path / "blocked").read_text() == f"{pid}\n"
 
 
+@pytest.mark.full
 async def test_a_blocked_server_does_not_hold_up_a_restart_for_changed_code(start, tmp_path):
     served = start("serve app.py --http 0 --reload --drain-timeout 0.1s")
     call = asyncio.ensure_future(served.post("/block"))
@@ -123,6 +124,7 @@ async def test_a_blocked_server_does_not_hold_up_a_restart_for_changed_code(star
     assert (await Served(served.process, served.write).post("/who"))["release"] == 22
 
 
+@pytest.mark.full
 async def test_a_reload_follows_a_switched_link_and_keeps_the_store(
     start_holon, environment, tmp_path
 ) -> None:
@@ -165,6 +167,7 @@ def as_a_service() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1000))
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     "words", ["coordinator --bind tcp://127.0.0.1:0", "worker app.py --store jobs.db"]
 )
@@ -207,6 +210,7 @@ async def poll(in_pool: bool) -> None:
 """
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("in_pool", "name"), [(False, "poller"), (True, "_0")])
 async def test_a_thread_delays_the_exit_only_until_the_drain_timeout(start, in_pool, name) -> None:
     served = start("serve app.py --http 0 --drain-timeout 0.1s --log-format json", SOURCE + THREADS)

@@ -19,6 +19,8 @@ from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 CALLERS = 64
 SOURCE = """
 import asyncio, os, pathlib
@@ -154,6 +156,7 @@ async def load_on(served: Served, protocol: str = "http"):
             load.is_over = True
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("protocol", ["http", "grpc"])
 async def test_a_reload_under_load_loses_no_call(serve, protocol) -> None:
     age = ["--grpc-max-connection-age", "3s"] if protocol == "grpc" else []
@@ -186,6 +189,7 @@ async def test_code_that_fails_to_start_leaves_the_old_processes_serving(serve) 
     assert {(await served.post("/who"))["pid"] for _ in range(4)} == set(served.facts["pids"])
 
 
+@pytest.mark.full
 async def test_a_call_in_flight_at_a_reload_ends_with_the_old_code(serve, tmp_path) -> None:
     served = serve("--http", "0")
     held = asyncio.gather(served.post("/hold", "a"), served.post("/hold", "b"))
@@ -209,6 +213,7 @@ async def test_at_a_reload_a_job_ends_its_step_and_goes_on_with_the_new_code(ser
     assert await job == [1, 22]
 
 
+@pytest.mark.full
 async def test_keys_and_counts_hold_across_processes_and_reloads(serve, tmp_path) -> None:
     served = serve("--http", "0", "--health", "0")
     paid = 'holon_flow_calls_total{flow="pay",code="ok"}'
@@ -323,6 +328,7 @@ def test_a_file_that_cannot_be_loaded_is_reported_once(start_holon, write) -> No
     assert codes[0] == codes[1] != 0
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("options", "text"),
     [

@@ -94,6 +94,7 @@ def served(write, start_holon):
         yield process, client
 
 
+@pytest.mark.system
 def test_a_run_opens_each_resource_where_it_is_used_and_closes_it(write, real_holon, tmp_path):
     write("app.py", APPLICATION)
     ended = real_holon("run", "app.py:search", "--input", '"a"')
@@ -102,6 +103,8 @@ def test_a_run_opens_each_resource_where_it_is_used_and_closes_it(write, real_ho
         assert pids_in(tmp_path / log, "open") == pids_in(tmp_path / log, "close") == [pid]
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("command", SERVERS.values(), ids=SERVERS)
 def test_a_server_opens_resources_before_it_is_ready_and_closes_them_when_it_stops(
     command, write, start_holon, tmp_path
@@ -118,6 +121,8 @@ def test_a_server_opens_resources_before_it_is_ready_and_closes_them_when_it_sto
     assert pids_in(tmp_path / "pool.log", "close") == [process.pid]
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("command", "isolation"),
     [
@@ -139,6 +144,8 @@ def test_a_resource_that_fails_to_open_ends_the_command_with_its_name(
     assert pids_in(tmp_path / "pool.log", "open") == pids_in(tmp_path / "pool.log", "close") != []
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("isolation", ["auto", "process"])
 def test_a_signal_ends_a_server_that_is_still_loading(isolation, write, start_holon, tmp_path):
     endless = "import threading; open('loading', 'w').close(); threading.Event().wait()"
@@ -160,6 +167,7 @@ def test_an_inspection_names_the_resources_and_opens_none(write, holon, tmp_path
     assert not [*tmp_path.glob("*.log")]
 
 
+@pytest.mark.system
 def test_a_remote_caller_cannot_see_or_set_a_resource(served):
     process, client = served
     expected = f"hello ada from {process.pid}"
@@ -170,6 +178,7 @@ def test_a_remote_caller_cannot_see_or_set_a_resource(served):
     assert "pool" not in client.get("/openapi.json").text
 
 
+@pytest.mark.system
 def test_a_server_answers_while_stages_block_in_a_thread_and_in_a_process(served, tmp_path):
     process, client = served
     names = ("in_thread", "in_process")
@@ -185,6 +194,8 @@ def test_a_server_answers_while_stages_block_in_a_thread_and_in_a_process(served
     assert tuple(call.result().json() for call in blocked) == names
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("deploy", ["edit", "switch"])
 def test_a_replaced_worker_process_runs_the_code_of_its_server(deploy, start_holon, tmp_path):
     def release(directory: str, number: int) -> None:

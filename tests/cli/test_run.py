@@ -86,6 +86,7 @@ def typed_file(write):
     )
 
 
+@pytest.mark.slow
 def test_bytes_are_read_back_as_they_were_written(holon, typed_file, tmp_path):
     assert holon("run", f"{typed_file}:make", "--input", '"6869"', "--output", "out.json").code == 0
     written = {"data": "aGk=", "note": "aGk=", "price": "0"}
@@ -107,6 +108,7 @@ def test_a_decimal_gets_all_digits_of_a_number(holon, typed_file):
     assert holon("run", f"{typed_file}:as_it_is", "--input", "1.50").out == '"1.5"\n'
 
 
+@pytest.mark.slow
 def test_a_key_that_no_field_takes_is_named_on_stderr(holon, typed_file):
     run = ("run", f"{typed_file}:show", "--input", '{"prise": 5}')
     ended = holon(*run)
@@ -131,6 +133,7 @@ def test_a_trace_for_machines_is_json_on_stderr(holon, flows_file):
     assert [node["depth"] for node in json.loads(ended.err)["trace"]] == [0, 1, 1]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["inline", "thread", "process", "auto"])
 def test_a_flow_runs_where_it_is_told_to(holon, write, isolation):
     file = write(
@@ -173,6 +176,7 @@ def test_retries_run_a_failed_flow_again(holon, write):
     assert "2 attempts" in ended.err
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["auto", "process"])
 def test_a_flow_that_fails_is_exit_1_with_node_line_and_error(holon, write, isolation):
     file = write(
@@ -295,6 +299,7 @@ def test_a_hopeless_output_is_refused_before_the_flow_runs(holon, flows_file):
     assert "--output 'no/where.json'" in ended.err
 
 
+@pytest.mark.system
 def test_what_a_flow_prints_is_not_data(real_holon, write):
     file = write(
         "loud.py",
@@ -313,6 +318,8 @@ def test_what_a_flow_prints_is_not_data(real_holon, write):
         assert "printed" in ended.err
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("error", ["SystemExit(0)", "KeyError()", "BaseException('odd')"])
 def test_whatever_a_flow_raises_is_its_failure(real_holon, write, error):
     file = write(
@@ -346,6 +353,8 @@ STUCK = {
 }
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.usefixtures("_leaves_no_process")
 @pytest.mark.parametrize("isolation", STUCK)
 def test_a_flow_that_never_ends_is_given_up_with_124(real_holon, write, isolation):
@@ -386,6 +395,7 @@ def test_a_timeout_inside_the_flow_is_the_flows_own_failure(holon, write):
     assert "took longer than 0.01 s" in ended.err
 
 
+@pytest.mark.system
 @pytest.mark.usefixtures("_leaves_no_process")
 def test_a_flow_over_its_memory_limit_is_exit_1(holon, write):
     file = write(
@@ -403,6 +413,7 @@ def test_a_flow_over_its_memory_limit_is_exit_1(holon, write):
     assert "memory" in ended.err.lower()
 
 
+@pytest.mark.system
 def test_a_real_run_leaves_no_process_behind_and_imports_no_table(real_holon, flows_file):
     ended = real_holon(
         "run", f"{flows_file}:add", "--input", "[1, 2]", python_options=["-X", "importtime"]
@@ -412,6 +423,7 @@ def test_a_real_run_leaves_no_process_behind_and_imports_no_table(real_holon, fl
     assert not imported & {"rich", "rich.table", "rich.console", "numpy", "opentelemetry"}
 
 
+@pytest.mark.system
 def test_a_coroutine_that_is_never_awaited_fails_the_flow(real_holon, write):
     file = write(
         "forgot.py",
@@ -432,6 +444,7 @@ def test_a_coroutine_that_is_never_awaited_fails_the_flow(real_holon, write):
     assert len(ended.err.splitlines()) == 1
 
 
+@pytest.mark.system
 def test_a_reader_that_leaves_early_is_no_error(start_holon, write):
     file = write(
         "big.py", "from holon_actors.flows import flow\nbig = flow(lambda: ['x' * 1000] * 1000)"

@@ -83,6 +83,7 @@ def lines(text):
     return [json.loads(line) for line in text.splitlines()]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("name", "isolation"), PLACES)
 def test_items_are_printed_also_if_the_generator_fails_after_them(holon, name, isolation):
     run = ("run", f"items.py:{name}", "--isolation", isolation, "--json")
@@ -99,6 +100,7 @@ def test_a_last_stage_with_a_process_of_its_own_is_streamed(holon):
     assert (ended.code, lines(ended.out)) == (0, SQUARES)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("isolation", ["thread", "process"])
 def test_a_file_and_each_get_lists_of_the_generators_that_finish(holon, tmp_path, isolation):
     run = ("run", "items.py:squares", "--isolation", isolation)
@@ -110,6 +112,7 @@ def test_a_file_and_each_get_lists_of_the_generators_that_finish(holon, tmp_path
     assert (ended.code, json.loads(ended.out)) == (1, [[], SQUARES])
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("isolation", ["thread", "process"])
 def test_a_retry_repeats_no_item_on_stdout_or_in_a_list(holon, tmp_path, isolation):
     run = ("run", "items.py:flaky", "--retries=1", "--json", "--isolation", isolation)
@@ -134,6 +137,7 @@ def test_an_item_that_is_not_json_ends_the_run(holon, isolation):
     assert "is not JSON" in ended.err
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("name", "isolation"),
     [("endless", "thread"), ("endless", "inline"), ("endless", "process"), ("stuck", "loop")],

@@ -30,6 +30,7 @@ def report(customer: int, title: str = "") -> list[object]:
     return [customer, title, current_call().job_key]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("target", ["report", "shop.py:report"])
 def test_a_schedule_is_put_fired_and_deleted(holon, write, target):
     write("shop.py", SHOP)

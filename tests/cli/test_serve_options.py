@@ -9,6 +9,8 @@ import pytest
 
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient
 
+pytestmark = pytest.mark.system
+
 SOURCE = """
 import asyncio
 from holon_actors import Unauthenticated, current_call, flow

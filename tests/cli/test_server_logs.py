@@ -62,6 +62,7 @@ def logged(start_holon, write):
     return serve
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("setup", "options", "has_root"),
     [

@@ -50,6 +50,8 @@ def chain_of(spans, name):
     return [span.name for span in chain], chain[-1].parent_span_id.hex()
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("protocol", "options", "service"),
     [("http", "--processes 2", "checkout"), ("grpc", "--name shop", "shop")],
@@ -71,6 +73,8 @@ async def test_a_job_is_below_the_span_of_its_call(
     assert chain_of(collector.spans[service], "_charge") == (["_charge", "order", "order"], CALLER)
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("command", ["worker", "node --bind tcp://127.0.0.1:0"])
 async def test_a_job_that_runs_while_the_server_starts_is_recorded(
     start_holon, collector, tmp_path, command

@@ -78,6 +78,7 @@ def readiness(url):
             return error.read().decode()
 
 
+@pytest.mark.system
 def test_jobs_are_submitted_listed_shown_and_get_events(holon, shop):
     odd = "[bold]\x1b[2J"
     assert holon("submit", "shop.py:order", "--input", 5, "--id", odd, *STORE).code == 0
@@ -106,6 +107,7 @@ def test_jobs_are_submitted_listed_shown_and_get_events(holon, shop):
     ]
 
 
+@pytest.mark.system
 def test_a_job_is_terminated_without_a_worker_unless_it_has_finished(holon, shop):
     for job, cents in [("waiting", 500), ("done", 5)]:
         holon("submit", "order", "--input", cents, "--id", job, *STORE)
@@ -118,6 +120,7 @@ def test_a_job_is_terminated_without_a_worker_unless_it_has_finished(holon, shop
     assert holon("jobs", "terminate", "other", *STORE).code == 3
 
 
+@pytest.mark.system
 def test_the_failed_jobs_of_a_flow_are_resumed(holon, shop, write):
     for job in "ab":
         holon("submit", "order", "--input", 13, "--id", job, *STORE)
@@ -134,6 +137,7 @@ def test_the_failed_jobs_of_a_flow_are_resumed(holon, shop, write):
     assert holon("jobs", "resume", "a", *STORE).code == 2
 
 
+@pytest.mark.system
 def test_check_lists_the_jobs_that_new_code_would_stop(holon, shop, write, monkeypatch):
     monkeypatch.setattr(job_checks, "_PAGE", 2)
     for job in "abc":
@@ -165,6 +169,7 @@ def test_check_knows_the_flows_that_a_worker_only_imports(holon, shop, write):
     assert ended.code == 0, ended
 
 
+@pytest.mark.system
 def test_export_saves_a_job_for_check_replay(holon, shop, write):
     holon("submit", "order", "--input", 500, "--id", "a", *STORE)
     assert holon("jobs", "export", "a", "a.json", *STORE).out == "exported a (queued) to a.json\n"

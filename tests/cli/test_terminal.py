@@ -9,6 +9,8 @@ import pytest
 
 from tests.cli.conftest import START
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture
 def on_terminal(tmp_path, environment):

@@ -1,5 +1,6 @@
 """The times of a run, per node."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -51,6 +52,7 @@ def test_a_nodes_own_time_leaves_out_its_parts_and_counts_overlaps_once():
     assert own["pipe[0]/read"] == 0.5
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=25))
 @given(st.lists(st.tuples(st.floats(0, 10), st.floats(0, 10)), max_size=8))
 def test_own_time_is_never_negative_nor_more_than_the_whole(parts):

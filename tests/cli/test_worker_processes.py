@@ -123,6 +123,7 @@ async def test_sigterm_is_a_graceful_shutdown_once_the_first_process_runs_jobs(
             await worker.wait()
 
 
+@pytest.mark.full
 @pytest.mark.system
 async def test_an_exclusive_worker_restarts_when_its_file_changes(start, client, write):
     served = start("worker app.py --store jobs.db --reload --label gpu --exclusive", SOURCE)

@@ -4,7 +4,11 @@ import pytest
 
 from tests.conformance.ways import parameters
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore")]  # of Dask and Ray
+pytestmark = [
+    pytest.mark.timeout(300),
+    pytest.mark.filterwarnings("ignore"),  # of Dask and Ray
+    pytest.mark.full,
+]
 
 
 @pytest.mark.parametrize("way", parameters(on_backends=True))

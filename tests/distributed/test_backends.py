@@ -97,6 +97,7 @@ async def test_an_error_names_its_task(coordinator: Coordinator) -> None:
     assert any("task 37 of flow 'fail_at'" in note for note in caught.value.__notes__)
 
 
+@pytest.mark.full
 async def test_a_worker_keeps_its_resources_and_the_process_of_a_stage_between_tasks(
     coordinator: Coordinator,
 ) -> None:
@@ -111,6 +112,7 @@ class Unloadable:
         return int, ("no number",)
 
 
+@pytest.mark.full
 async def test_code_that_cannot_be_loaded_fails_its_job(
     cluster: Any, coordinator: Coordinator
 ) -> None:
@@ -169,6 +171,7 @@ async def test_a_drain_waits_for_jobs(coordinator: Coordinator, tmp_path: Path) 
     assert await job == str(path)
 
 
+@pytest.mark.full
 async def test_a_map_of_results_continues_past_invalid_and_failed_items(
     coordinator: Coordinator,
 ) -> None:
@@ -177,12 +180,14 @@ async def test_a_map_of_results_continues_past_invalid_and_failed_items(
     assert (type(invalid.error), type(failed.error), fine.value) == (FlowInputError, ValueError, 1)
 
 
+@pytest.mark.full
 async def test_the_tasks_of_a_key_run_in_one_process(coordinator: Coordinator) -> None:
     await asyncio.gather(*(coordinator.execute(square, x) for x in range(4)))
     jobs = [coordinator.execute(process_id, x, hash_key="ada") for x in range(10)]
     assert len(set(await asyncio.gather(*jobs))) == 1
 
 
+@pytest.mark.full
 async def test_the_log_of_a_job_grows_while_its_task_runs(
     cluster: Any, coordinator: Coordinator, tmp_path: Path
 ) -> None:
@@ -207,11 +212,13 @@ def foreign(cluster: Any) -> Foreign:
     return cluster
 
 
+@pytest.mark.full
 @pytest.mark.usefixtures("foreign")
 async def test_labels_are_resources_of_the_cluster(coordinator: Coordinator) -> None:
     assert await coordinator.execute(labelled, 0) == {"gpu": 1, "licence": 1}
 
 
+@pytest.mark.full
 async def test_tasks_in_all_slots_can_wait_for_jobs(
     foreign: Foreign, coordinator: Coordinator
 ) -> None:
@@ -219,6 +226,7 @@ async def test_tasks_in_all_slots_can_wait_for_jobs(
     assert await asyncio.gather(*jobs) == [14, 14]
 
 
+@pytest.mark.full
 async def test_a_coordinator_that_stops_leaves_the_others_connected(
     foreign: Foreign, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -259,6 +267,7 @@ async def test_a_script_brings_its_classes_and_modules(
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.full
 async def test_workers_share_no_random_state_identity_or_jitter(coordinator: Coordinator) -> None:
     drawn: list[Any] = []
     while len({each[0] for each in drawn}) < 2:
@@ -267,6 +276,7 @@ async def test_workers_share_no_random_state_identity_or_jitter(coordinator: Coo
         assert len(set(values)) == len(drawn)
 
 
+@pytest.mark.full
 @pytest.mark.usefixtures("foreign")
 async def test_values_that_the_codec_rejects_are_pickled(coordinator: Coordinator) -> None:
     items = [1, NormalDist(1), [2], {"model": NormalDist(2)}] * 20
@@ -283,6 +293,7 @@ async def test_values_that_the_codec_rejects_are_pickled(coordinator: Coordinato
         await coordinator.execute(lambda _: threading.Lock(), 0)
 
 
+@pytest.mark.full
 @pytest.mark.usefixtures("foreign")
 async def test_a_failed_job_has_its_source_line_and_its_info_records(
     coordinator: Coordinator,
@@ -298,6 +309,7 @@ async def test_a_failed_job_has_its_source_line_and_its_info_records(
     assert "inverting" in [line.text for line in (await coordinator.describe(job.id)).log]
 
 
+@pytest.mark.full
 async def test_a_flow_frees_its_slot_for_the_tasks_that_it_waits_for(
     foreign: Foreign, coordinator: Coordinator
 ) -> None:
@@ -333,6 +345,7 @@ async def test_a_flow_frees_its_slot_for_the_tasks_that_it_waits_for(
             assert await coordinator.execute(served, [1, 2], each=True, timeout=120) == [-1, -2]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("shown", SHOWN, ids=COMMANDS)
 def test_a_command_of_the_manual_prints_what_it_shows(
     foreign: Foreign, tmp_path: Path, shown: Any

@@ -91,6 +91,7 @@ async def two_workers(cluster: Any) -> dict[str, Any]:
     return {worker.address: worker for worker in cluster.workers.values()}
 
 
+@pytest.mark.full
 async def test_an_adaptive_cluster_grows_from_zero_with_the_backlog_and_shrinks_again(
     cluster: Any, coordinator: Coordinator
 ) -> None:
@@ -102,6 +103,7 @@ async def test_an_adaptive_cluster_grows_from_zero_with_the_backlog_and_shrinks_
     await until(lambda: not cluster.scheduler.workers and not cluster.scheduler.tasks, 60.0)
 
 
+@pytest.mark.full
 async def test_batches_do_not_wait_behind_the_task_of_another_client(
     cluster: Any, coordinator: Coordinator
 ) -> None:
@@ -114,6 +116,7 @@ async def test_batches_do_not_wait_behind_the_task_of_another_client(
         assert not theirs.done()
 
 
+@pytest.mark.full
 async def test_a_batch_that_has_not_started_leaves_a_paused_worker(
     cluster: Any, coordinator: Coordinator
 ) -> None:
@@ -142,6 +145,7 @@ async def test_dask_does_not_run_the_batch_of_a_lost_worker_again(
     assert len(CALLS.workers) == 1
 
 
+@pytest.mark.full
 async def test_a_lost_connection_counts_as_one_death(
     cluster: Any, coordinator: Coordinator
 ) -> None:
@@ -156,6 +160,7 @@ async def test_a_lost_connection_counts_as_one_death(
     assert (await coordinator.describe(job.id)).trace.retries == 1
 
 
+@pytest.mark.full
 async def test_a_coordinator_connects_again_and_leaves_nothing_at_the_scheduler(
     cluster: Any, coordinator: Coordinator
 ) -> None:
@@ -175,6 +180,7 @@ async def test_a_coordinator_connects_again_and_leaves_nothing_at_the_scheduler(
     await until(lambda: not sessions and not cluster.scheduler.tasks)
 
 
+@pytest.mark.full
 async def test_a_cancelled_job_does_not_take_the_result_of_another(
     cluster: Any, coordinator: Coordinator
 ) -> None:

@@ -118,6 +118,7 @@ def test_a_worker_needs_none_of_the_files_even_for_a_stage_in_a_process(
     assert worker(answer, code) == [4, 5, 5, False]
 
 
+@pytest.mark.matrix
 def test_two_versions_run_at_once_and_leave_the_files_alone(worker: Any, project: Project) -> None:
     (project.directory / "note.txt").write_text("data")
     old, new = project.code(1, 2), project.code(3, 4)

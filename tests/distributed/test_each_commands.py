@@ -71,6 +71,7 @@ async def test_a_followed_log_is_printed_while_the_job_runs(on: str, tmp_path: P
     assert (following.returncode, b"Negative: ended" in rest) == (0, True)
 
 
+@pytest.mark.full
 async def test_the_user_is_warned_of_workers_with_other_code(on: str, tmp_path: Path) -> None:
     edited = tmp_path / FLOWS.name
     edited.write_text(FLOWS.read_text().replace("x / 2", "x / 3"))

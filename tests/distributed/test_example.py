@@ -14,7 +14,7 @@ import pytest
 from tests.distributed.backend_clusters import CLUSTERS
 from tests.mesh.processes import REPOSITORY, START
 
-pytestmark = pytest.mark.services("backends")
+pytestmark = [pytest.mark.services("backends"), pytest.mark.full]
 
 EXAMPLE = REPOSITORY / "examples" / "cluster"
 

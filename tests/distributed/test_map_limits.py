@@ -202,6 +202,7 @@ def test_large_results_of_submitted_items_are_read_from_their_workers():
     run_cluster(scenario, [render])
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("ordered", [True, False])
 def test_few_large_results_wait_for_a_slow_reader_after_many_small_ones(monkeypatch, ordered):

@@ -311,6 +311,7 @@ def test_results_that_stay_at_their_workers_are_there_once_too(
     )
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "scenario", [losing_workers, losing_coordinators, restarting, paying, giving_back]

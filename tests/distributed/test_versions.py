@@ -19,6 +19,7 @@ pytestmark = pytest.mark.system
 FLOWS = Path(__file__).with_name("cluster_flows.py")
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("older", ["coordinator", "worker"])
 def test_a_cluster_works_while_it_is_upgraded(older: str, previous_release: Release) -> None:
     def version(part: str) -> Release:

@@ -126,6 +126,7 @@ async def test_a_limit_with_quick_steps_is_kept_busy_by_a_backlog(world):
     assert max(later - earlier for earlier, later in pairwise(times)) < 0.04
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("second", [{"global_concurrency": 1}, {"global_rate": "1/2s"}])
 @simulated

@@ -84,6 +84,7 @@ print(type(outcome) is expected)
 """
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("job", "cls"), [(returns, CheckHealth), (raises, ProcessStartError)])
 def test_an_outcome_has_a_class_of_holon_that_the_client_had_not_loaded(tmp_path, job, cls) -> None:
     with blocking.DurableEngine(tmp_path / "jobs.db", [job]) as engine:

@@ -103,6 +103,7 @@ async def cancel_in_first_stage(engine, order, directory, cancelled):
         await job
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("isolation", ["thread", IN_PROCESS])
 @pytest.mark.parametrize("kind", STEPS)
 async def test_the_running_function_returns_and_no_other_starts(kind, isolation, tmp_path, caplog):

@@ -9,6 +9,7 @@ from holon_actors.durable import JobPaused
 from tests.durable.kit import simulated
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("crashes", [2, 3, 4])
 @simulated
@@ -23,6 +24,7 @@ async def test_steps_that_were_in_flight_during_crashes_need_few_rounds(world, c
         assert await submitted == list(range(150))
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("deadly", [{0}, {17}, {39}, {20, 21}])
 @simulated

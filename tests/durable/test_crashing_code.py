@@ -108,6 +108,7 @@ async def test_the_jobs_that_were_in_memory_with_poison_jobs_are_not_paused(worl
     assert await asyncio.gather(*working, *waiting) == [0, 1, 2] + [7] * 20
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("lifetime_s", [1.1, 1.5, 3.0])
 @simulated

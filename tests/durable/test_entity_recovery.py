@@ -134,6 +134,7 @@ async def store_backlog(store, key, count, *, as_of_0_2):
     await store.commit([Write(puts[0][0], ABSENT, 1, puts[0][1], puts[1:])])
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("as_of_0_2", [False, True])
 def test_a_message_costs_as_many_rows_in_a_long_backlog_as_in_a_short_one(as_of_0_2):
@@ -170,6 +171,7 @@ async def test_a_send_with_the_id_of_an_ask_in_flight_is_not_applied(world, sent
     assert ["another message" in each for each in errors] == [True] * (sent.amount == 7)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize(("of_host", "of_client"), [(1_000, 10), (10, 1_000), (1_000, "7d")])
 @simulated

@@ -71,6 +71,7 @@ async def started(world, *registered, **options):
     return world.engines[await world.start(echo, *registered, max_concurrency=1, **options)]
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("option", OPTIONS)
 @simulated

@@ -251,6 +251,7 @@ async def test_another_engine_waits_for_the_limit_of_a_step_when_the_only_one_di
         await world.until_ran("step", world.runs["step"] + 5)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("limit", LIMITS)
 @simulated
@@ -266,6 +267,7 @@ async def test_an_engine_claims_a_job_to_learn_its_limit_only_if_no_other_waits(
         await world.until_ran("step", world.runs["step"] + 5)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"global_concurrency": 2}, {"global_rate": "200/s"}])
 @simulated

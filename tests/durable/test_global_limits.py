@@ -97,6 +97,7 @@ async def test_steps_of_a_high_priority_go_before_those_of_another_engine(world,
     assert inputs(world).count("low") <= 10
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("limit", LIMITS)
 @pytest.mark.parametrize("seconds", [0.3, 1.5])
@@ -191,6 +192,7 @@ async def test_a_composition_starts_no_step_with_a_slot_that_another_engine_has_
 # --- global_rate ---
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize(("rate", "steps"), [("1/2s", 4), ("10/s", 30), ("1000/s", 700)])
 @simulated
@@ -280,6 +282,7 @@ async def test_a_pacer_reaches_its_rate_beside_a_slower_one_of_the_same_step(wor
 # --- several limits ---
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("seconds", [0.1, 3])
 @pytest.mark.parametrize(
@@ -300,6 +303,7 @@ async def test_jobs_pass_two_limits_as_fast_as_the_slower_one_allows(world, limi
         await asyncio.gather(*(world.client.execute(job, number) for number in range(12)))
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize(("records", "limits"), [(205, 1), (0, 2)])
 @simulated

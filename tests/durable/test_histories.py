@@ -99,6 +99,7 @@ def change(rng, value):
         value[0] = rng.randrange(256)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_whatever_the_code_changes_the_digest_is_that_without_histories(seed):

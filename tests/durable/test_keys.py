@@ -190,6 +190,7 @@ async def test_a_queue_that_is_held_back_costs_no_read_of_its_jobs(world):
     await world.until(jobs[2], "waiting")
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize(("key_count", "places"), [(10, None), (1_500, None), (300, 1)])
 @simulated

@@ -22,7 +22,7 @@ import pytest
 from tests.support.collector import collecting
 from tests.support.soak import SOAK
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.full]
 
 # The lists of recent calls and spans fill up during the first 2,000.
 ROUNDS = int(os.environ.get("HOLON_MEMORY_ROUNDS") or (250_000 if SOAK else 3_000))

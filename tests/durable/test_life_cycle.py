@@ -122,6 +122,7 @@ async def test_cancel_all_needs_no_engine_for_jobs_that_wait_for_a_limit(world, 
     assert inputs(starts) == ["first"]
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("limit", [*LIMITS[:2], {"global_rate": "3/s"}], ids=str)
 @pytest.mark.parametrize(("shape", "key"), [("step", None), ("function", "a")])
@@ -170,6 +171,7 @@ async def test_several_engines_keep_the_order_of_a_key_at_a_limit(world):
     assert inputs(starts) == [*range(25)]
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @each_shape
 @pytest.mark.parametrize("engines", [1, 2])
@@ -209,6 +211,7 @@ def test_a_claimed_job_counts_as_started_once_0_3_0_has_rewritten_it():
     assert life_cycle.state_of(Head.of(pack(*known))) == "started"
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("key", [None, "shop"])
 @simulated

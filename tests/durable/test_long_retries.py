@@ -125,6 +125,7 @@ async def test_attempts_that_can_change_the_variables_of_the_job_are_all_replaye
     assert await world.client.execute(job) == 10
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 @simulated

@@ -124,6 +124,7 @@ async def test_killed_and_frozen_hosts_lose_nothing_and_send_no_stale_reply(host
     await callers.during(faults())
 
 
+@pytest.mark.full
 async def test_a_rolling_restart_of_three_hosts_under_64_callers_fails_no_ask(hosts, store_url):
     hosts.use(store_url, NEVER_S)
     running = await asyncio.gather(*(hosts.start() for _ in range(3)))

@@ -239,6 +239,7 @@ async def test_attempts_are_counted_with_each_isolation(isolation):
 # --- resume ---
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("retries", [0, 1, 3, 4, 7])
 @pytest.mark.parametrize("delay", [1, 60])

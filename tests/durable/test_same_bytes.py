@@ -6,6 +6,7 @@ from tests.support.last_release import THIS_VERSION, WITH_ARGS, unpack_release
 from tests.support.soak import runs
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_generated_values_have_the_bytes_and_digests_of_0_4_0(tmp_path):
     release = unpack_release(tmp_path, WITH_ARGS)

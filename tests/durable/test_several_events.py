@@ -74,6 +74,7 @@ def test_invalid_names_and_types_are_rejected(events):
         flows.wait_for_any(events)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("stage", [same, effect])
 @pytest.mark.parametrize("names", ["ab", "aab", "abcdefghijklmnopq"])

@@ -193,6 +193,7 @@ def test_a_commit_without_a_response_is_repeated(holon, monkeypatch):
     assert rows_in("new.db") == rows_in("old.db")
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("signal", ["SIGINT", "SIGKILL"])
 def test_an_interrupted_copy_is_no_store_until_it_is_restarted(
     holon, store_url, environment, signal

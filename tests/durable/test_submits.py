@@ -98,6 +98,7 @@ async def test_the_job_survives_the_end_and_the_deletion_of_its_submitter(world,
     assert rows(world, b"j", b"m", b"x", b"l") == []
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("options", KINDS)
 @simulated
@@ -146,6 +147,7 @@ class LosesResponse:
         return await self._store.commit(writes)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [False, True])
 @pytest.mark.parametrize("options", KINDS)

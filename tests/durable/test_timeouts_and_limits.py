@@ -21,6 +21,7 @@ async def outcomes(runner, job):
     return sorted(type(r).__name__ for r in await asyncio.gather(*calls, return_exceptions=True))
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"max_concurrency": 1}, {"global_concurrency": 1}])
 @pytest.mark.parametrize(

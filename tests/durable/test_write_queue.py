@@ -167,6 +167,7 @@ async def test_a_large_job_is_deleted_in_small_commits(store_url):
     assert 100 <= max(sizes) <= 200
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("commits", [1, 2, 3, 4])
 @simulated

@@ -80,6 +80,7 @@ async def test_the_demo_prints_what_the_readme_shows(demo, temporary):
     await until(lambda: not processes_in(temporary))
 
 
+@pytest.mark.full
 def test_on_a_terminal_the_demo_shows_the_progress_of_the_job(temporary):
     screen, terminal = pty.openpty()
     variables = {"TMPDIR": str(temporary), "PYTHONPATH": str(REPOSITORY), "TERM": "xterm"}
@@ -102,7 +103,7 @@ def test_on_a_terminal_the_demo_shows_the_progress_of_the_job(temporary):
 def test_the_command_for_the_tests_runs_them():
     one_quick_file = "tests/examples/test_readme.py"  # instead of all, which takes minutes
     ended = subprocess.run(
-        [sys.executable, *recipe_of(TEST), "-n0", "-k", "first_screen", one_quick_file],
+        [sys.executable, *recipe_of(TEST), "-n0", "-k", "figures", one_quick_file],
         cwd=REPOSITORY,
         capture_output=True,
         text=True,
@@ -124,6 +125,7 @@ async def test_ctrl_c_leaves_no_process_and_no_file(demo, temporary):
     await until(lambda: not processes_in(temporary))
 
 
+@pytest.mark.full
 async def test_the_demo_fails_and_cleans_up_if_its_server_dies(demo, temporary):
     read_until(demo, "1. ")
     psutil.Process(demo.pid).children()[0].kill()

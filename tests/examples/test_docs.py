@@ -68,6 +68,7 @@ def test_an_output_is_what_the_program_prints(block):
     assert up_to_date, f"{named(block)} is out of date: make pages"
 
 
+@pytest.mark.matrix("README", "celery", "outage", "upgrading")
 @pytest.mark.parametrize("page", [page_name(path) for path in PAGES])
 def test_the_commands_of_a_page_do_what_it_shows(page):
     results = list(ran([block for block in BLOCKS if block.page == page]))
@@ -77,11 +78,13 @@ def test_the_commands_of_a_page_do_what_it_shows(page):
         assert each.as_shown, f"{each.command.line} in {named(each.block)} prints {each.printed}"
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("path", SIMULATIONS, ids=lambda path: path.name)
 def test_an_example_of_a_simulation_prints_what_it_found(path):
     assert printed_by(f"examples/simulation/{path.name}")
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("name", ["lost_update", "restart_race", "ask_cycle"])
 def test_a_worked_bug_is_found_and_fixed(name):
     lines = printed_by(f"examples/simulation/{name}.py")

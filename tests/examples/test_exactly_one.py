@@ -51,6 +51,7 @@ def start(tmp_path, monkeypatch):
         program.kill()
 
 
+@pytest.mark.full
 async def test_the_rounds_of_the_entity_continue_in_another_process(start):
     owner = start("poller.py")
     await until(owner.numbers)
@@ -65,6 +66,7 @@ async def test_the_rounds_of_the_entity_continue_in_another_process(start):
     assert len(rounds) - len(set(rounds)) <= 1  # The kill may have interrupted one job.
 
 
+@pytest.mark.full
 async def test_the_actor_starts_in_another_process_with_a_larger_token(start):
     members = [start("feed.py", name) for name in "abc"]
     await until(lambda: any(member.numbers() for member in members), 90)

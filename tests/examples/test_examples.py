@@ -45,6 +45,7 @@ def holon(*args):
     return CliRunner().invoke(cli, args)
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("name", PRINTED)
 def test_an_example_prints_what_its_comments_say(name):
@@ -59,6 +60,7 @@ def test_an_example_prints_what_its_comments_say(name):
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, PRINTED[name], "")
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_the_town_loses_no_order_when_a_node_is_killed():
     ended = subprocess.run(
@@ -72,6 +74,7 @@ def test_the_town_loses_no_order_when_a_node_is_killed():
     assert (ended.returncode, ended.stdout) == (0, "20 orders, none lost\n"), ended.stderr
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_the_bank_loses_nothing_when_its_processes_are_killed():
     ended = subprocess.run(

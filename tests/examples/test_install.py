@@ -61,6 +61,7 @@ def installed(request, tmp_path):
     return tmp_path / "site", files
 
 
+@pytest.mark.full
 def test_an_installation_has_every_file_and_runs_the_first_screen_of_the_readme(installed):
     site, files = installed
     assert {"holon_actors/viz/dashboard/page/index.html", "holon_transports/py.typed"} <= files

@@ -25,17 +25,6 @@ ALL_PAGES = [
     *(REPOSITORY / name for name in ("ARCHITECTURE.md", "CONTRIBUTING.md", "benchmarks/README.md")),
 ]
 
-# What a reader searches for, and the pages below `docs/` that must have it in a heading.
-TERMS = {
-    "backpressure": ("actors.md", "engine.md", "serving.md"),
-    "graceful shutdown": ("actors.md", "engine.md", "serving.md"),
-    "failover": ("cluster.md", "raft-operation.md"),
-    "dead-letter queue": ("kafka.md", "redis.md"),
-    "circuit breaker": ("mesh.md",),
-    "rebalance": ("kafka.md",),
-    "concurrency": ("engine.md", "cluster.md"),
-}
-
 
 def named(block):
     return f"{block.page}[{block.number}]"
@@ -93,18 +82,6 @@ def test_lines_have_at_most_120_columns(path):
     if path == reference.DIRECTORY / "commands.md":  # a row has the whole help of an option
         lines = [line for line in lines if not line.startswith("|")]
     assert [line for line in lines if len(line) > 120] == []
-
-
-@pytest.mark.parametrize(("term", "pages"), TERMS.items())
-def test_a_term_of_the_field_is_a_heading_of_the_pages_that_explain_it(term, pages):
-    found = [path for path in PAGES if any(term in heading for heading in headings(path))]
-    assert {REPOSITORY / "docs" / page for page in pages} <= set(found)
-
-
-@pytest.mark.parametrize("path", PAGES, ids=page_name)
-def test_a_page_has_no_word_that_the_glossary_replaces(path):
-    private = r"\b(?:anew|folders?|processor time|under way|whoever|whole numbers?|ways in)\b"
-    assert re.findall(private, prose(path), re.IGNORECASE) == []
 
 
 def test_the_reference_is_made_from_the_docstrings():

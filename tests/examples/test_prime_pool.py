@@ -14,6 +14,7 @@ from tests.examples.pages import REPOSITORY
 pytestmark = [pytest.mark.system, pytest.mark.timeout(240)]
 
 
+@pytest.mark.full
 def test_all_primes_are_counted_and_both_hosts_take_part():
     with subprocess.Popen(
         [sys.executable, "-W", "error", "examples/prime_pool.py", "10000000"],

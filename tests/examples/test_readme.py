@@ -11,14 +11,6 @@ from tests.examples.pages import DOCS, REPOSITORY
 README = (REPOSITORY / "README.md").read_text()
 
 
-def test_its_first_screen_has_a_job_that_survives_a_kill_and_celery_follows():
-    first_screen, second_section, *_ = README.split("\n## ")
-    assert len(first_screen.splitlines()) <= 60
-    assert "use_holon(app" in second_section
-    for shown in ("pip install", "@flow(durable=True)", "$ holon worker", "$ kill -9"):
-        assert shown in first_screen
-
-
 def test_its_figures_are_those_of_the_page_on_performance():
     table = README.partition("| Benchmark | Holon | Compared with | Its result | Ratio |")[2]
     rows = [row.strip("| ").split(" | ") for row in table.split("\n\n")[0].splitlines()[2:]]

@@ -48,6 +48,7 @@ def best_page_for(query, directory, **variables):
     return Path(json.loads(hits)[0]["name"]).stem
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_it_is_typed_strictly():
     options = "--strict", "--ignore-missing-imports", "--follow-imports=silent"

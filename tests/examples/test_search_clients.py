@@ -119,6 +119,7 @@ def test_a_client_compiled_by_protoc_calls_every_flow(compiled):
     assert call(ADA, "document", id=stored.id) == grpc.StatusCode.NOT_FOUND
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("name", ["upload", "search", "document", "download", "delete"])
 def test_schemathesis_gets_only_answers_of_the_schema(name, server, document):
     open_to_all = document | {"security": []}  # otherwise invalid requests get invalid tokens

@@ -17,6 +17,7 @@ pytestmark = [
         missing() is not None and os.environ.get("HOLON_REQUIRE_SERVICES") != "1",
         reason=missing() or "",
     ),
+    pytest.mark.full,
 ]
 
 

@@ -48,7 +48,9 @@ IS_TOO_WIDE = "document.body.scrollWidth > window.innerWidth"
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    """The directory of the built site."""
+    """The directory of the built site. The gate passes the one that it has built already."""
+    if "HOLON_SITE" in os.environ:
+        return REPOSITORY / os.environ["HOLON_SITE"]
     directory = tmp_path_factory.mktemp("site")
     build = [sys.executable, "-m", "mkdocs", "build", "--site-dir", directory]
     subprocess.run(build, cwd=REPOSITORY, check=True)

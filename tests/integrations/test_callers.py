@@ -151,6 +151,7 @@ def whoami(_: Any = None) -> list[Any]:
     return [call.caller, call.headers.get("X-Tenant"), call.peer, call.key, call.timestamp]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("isolation", ["inline", "thread", "process"])
 async def test_a_stage_knows_the_caller_its_headers_and_its_address(served, isolation) -> None:
     piped = flow(flows.identity | flow(whoami, isolation=isolation), name="whoami")

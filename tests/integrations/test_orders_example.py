@@ -19,7 +19,7 @@ from tests.support.services.server import ServiceMissing, skip_or_fail
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "orders"
 
-pytestmark = [pytest.mark.services("kafka"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.services("kafka"), pytest.mark.timeout(300), pytest.mark.full]
 
 
 @pytest.fixture

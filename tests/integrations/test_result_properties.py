@@ -57,6 +57,7 @@ def test_a_result_is_encoded_with_exactly_its_declared_fields(seed: int) -> None
         assert encoder.values(value) == sent
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("seed", range(runs(300, quick=12)))
 async def test_http_and_grpc_send_the_declared_fields_in_calls_stored_answers_and_streams(

@@ -101,6 +101,7 @@ async def test_a_server_goes_on_if_a_change_takes_away_the_flow_that_it_serves(
             assert await client.call("/add", 1) == 2
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("ending", [signal.SIGHUP, signal.SIGTERM], ids=["hang-up", "terminate"])
 async def test_a_server_that_reloads_leaves_no_process_behind(tmp_path: Path, ending: int) -> None:
     file = tmp_path / "sums.py"
@@ -144,6 +145,7 @@ async def test_a_configuration_with_reload_starts_one_server(tmp_path: Path) -> 
         assert child.children() == []
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("probed", ["http", "health"])
 async def test_a_drain_delay_ends_readiness_and_takes_calls(tmp_path: Path, probed: str) -> None:
     file = tmp_path / "sums.py"

@@ -140,6 +140,7 @@ async def test_the_items_of_a_generator_are_printed(tmp_path: Path) -> None:
         assert [(await each.end())[0] for each in (entry, server)] == [0, 0]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("args", "code", "text"),
     [

@@ -49,6 +49,7 @@ async def test_the_first_signal_ends_readiness_and_the_second_skips_the_drain() 
     assert "draining" in errors
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("name", ["wait", "ignore"])
 async def test_calls_that_do_not_end_are_cancelled_and_counted(tmp_path: Path, name: str) -> None:
     flows, began = tmp_path / "waiting.py", tmp_path / "began"

@@ -108,6 +108,7 @@ async def test_nodes_come_and_go_and_no_idempotent_call_fails() -> None:
             load.stop.set()
 
 
+@pytest.mark.full
 @pytest.mark.timeout(180)
 async def test_a_rolling_restart_under_load_loses_no_call() -> None:
     async with AsyncExitStack() as stack:

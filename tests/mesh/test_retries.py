@@ -61,6 +61,7 @@ def test_what_a_router_below_has_given_up_is_not_tried_again() -> None:
     assert len(run(dict.fromkeys("abc", lambda _: failed), scenario)) == 1
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("script", [refuse, lose])
 def test_a_service_that_fails_sees_a_quarter_more_calls_at_most_through_two_hops(

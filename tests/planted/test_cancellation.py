@@ -2,6 +2,8 @@
 
 import logging
 
+import pytest
+
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.operations import Children, Operations
 from holon_actors.durable.host.step_run import StepRun
@@ -21,6 +23,7 @@ def finds(message, *only, plans=("cancel",)):
     assert_found(program, AssertionError, message, check_determinism=False)
 
 
+@pytest.mark.full
 def test_an_undo_that_does_not_wait_for_cancelled_work_is_found(monkeypatch):
     monkeypatch.setattr(JobCall, "is_blocked", False)
     finds("overtakes|after its compensation has started", "try_except", "step")
@@ -51,6 +54,7 @@ def test_a_job_that_finishes_before_its_child_is_found(monkeypatch):
     finds("has finished before its descendants", "child", "sleep")
 
 
+@pytest.mark.full
 def test_a_paused_descendant_that_is_not_reported_is_found(monkeypatch):
     def without_paused_children(head):
         return {key: row for key, row in index_rows(head).items() if not key.startswith(b"u")}
@@ -76,6 +80,7 @@ def test_a_resume_that_repeats_only_one_failure_is_found(monkeypatch):
     finds("resume gives", "gather_all", "broken", plans=("",))
 
 
+@pytest.mark.full
 def test_a_replay_that_defers_no_cancellation_is_found(monkeypatch):
     def forget_the_rule(program, record):
         record.protects_cleanup = (

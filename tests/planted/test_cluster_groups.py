@@ -43,6 +43,7 @@ BUGS = {
 }
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("bug", BUGS)
 def test_the_scenario_finds_the_bug(bug, monkeypatch):
     cls, method, replacement, saying = BUGS[bug]

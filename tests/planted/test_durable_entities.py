@@ -27,6 +27,7 @@ scenario = takeovers
 OPTIONS = {"check_determinism": False}
 
 
+@pytest.mark.full
 def test_a_read_without_an_ownership_check_is_found(monkeypatch):
     def unchecked(commits, callback):
         if commits.is_durable and not commits.is_fenced:
@@ -52,6 +53,7 @@ def test_a_reply_before_the_commit_is_found(monkeypatch):
     assert_found(scenario, AssertionError, "not linearizable|but lost", **OPTIONS)
 
 
+@pytest.mark.full
 def test_a_send_outside_of_the_transaction_is_found(monkeypatch):
     def send_at_once(activation, handled):
         connection, messages = activation.host.connection, handled.effects.messages
@@ -73,6 +75,7 @@ def test_a_crash_that_is_not_counted_is_found(monkeypatch):
     assert_found(poison_messages, AssertionError, "it has crashed", **OPTIONS)
 
 
+@pytest.mark.full
 def test_a_blamed_bystander_is_found(monkeypatch):
     monkeypatch.setattr(CrashGuard, "blames_of", lambda guard, _: guard._buffer.head.crashes - 3)
     assert_found(poison_messages, AssertionError, "the dead letters are", **OPTIONS)
@@ -115,6 +118,7 @@ def test_event_numbers_that_restart_after_a_delete_are_found(monkeypatch):
     assert_found(scenario, AssertionError, "the same number", **OPTIONS)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("deploy", "error", "saying"),
     [

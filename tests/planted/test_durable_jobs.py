@@ -1,5 +1,7 @@
 """The random tests of durable jobs find bugs in the rules that their guarantees rest on."""
 
+import pytest
+
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.replay.matching import Replay
@@ -13,6 +15,7 @@ scenario = random_jobs
 OPTIONS = {"check_determinism": False}
 
 
+@pytest.mark.full
 def test_an_owner_that_writes_after_a_takeover_is_found(monkeypatch):
     flush = Journal.flush
 
@@ -45,6 +48,7 @@ def test_a_replay_that_starts_new_steps_before_it_has_caught_up_is_found(monkeyp
     assert_found(random_change, AssertionError, "a step ran before the pause", **OPTIONS)
 
 
+@pytest.mark.full
 def test_a_second_start_of_a_step_that_is_not_idempotent_is_found(monkeypatch):
     note = Journal.note_interruptions
 

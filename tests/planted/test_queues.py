@@ -1,5 +1,7 @@
 """The random tests of keys find a bug in each of their rules."""
 
+import pytest
+
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.claiming import plan
 from holon_actors.durable.claiming.start_order import StartOrder
@@ -84,11 +86,13 @@ def test_the_wrong_order_behind_a_limit_is_found(monkeypatch):
     finds("overtakes", how="one", limit={"max_concurrency": 1}, engines=1)
 
 
+@pytest.mark.full
 def test_a_queue_that_keeps_the_rate_of_the_last_deploy_is_found(monkeypatch):
     monkeypatch.setattr(QueueState, "paced_by", lambda state, rate: state.paced_until)
     finds("jobs do not end", deploys=[False, True], first_rate="2/h", rate="2/s", engines=1)
 
 
+@pytest.mark.full
 def test_a_backlog_that_ignores_a_suspension_is_found(monkeypatch):
     monkeypatch.setattr(DurableEngine, "suspend", DurableEngine.unsuspend)
     finds(
@@ -105,6 +109,7 @@ def test_a_resume_that_repeats_an_expired_child_is_found(monkeypatch):
     finds("charges twice", plans=["child charge fail"], retention=10)
 
 
+@pytest.mark.full
 def test_a_queue_that_starves_behind_the_steps_of_another_is_found(monkeypatch):
     monkeypatch.setattr(plan, "slots_due", lambda *arguments: 0)
     assert_found(turns_of_queues, AssertionError, "while a job waits", check_determinism=False)

@@ -160,6 +160,7 @@ def test_messages_in_flight_that_are_sent_again_are_found(wrap):
     assert_reported("handled twice", "host_is_lost")
 
 
+@pytest.mark.full
 def test_a_large_window_behind_a_slow_handler_is_found(monkeypatch):
     monkeypatch.setattr(
         Window, "free_slots", property(lambda self: WINDOW_MAX - len(self.in_flight))

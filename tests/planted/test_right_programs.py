@@ -14,6 +14,7 @@ PROGRAMS = sorted(path.stem for path in HERE.parent.glob("test_*.py") if path no
 SEEDS = runs(40, quick=3)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_right_program_holds_under_pct(name):
     program = importlib.import_module(f"tests.planted.{name}")

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from holon_actors.durable.rows import schedule_rows
 from holon_actors.durable.schedules import schedule_client, scheduler
 from tests.durable.simulation.schedules import random_schedules
@@ -34,6 +36,7 @@ def test_a_time_that_stays_undecided_after_its_job_is_found(monkeypatch):
     finds("is created twice|does not advance")
 
 
+@pytest.mark.full
 def test_an_unfinished_job_that_is_ignored_is_found(monkeypatch):
     monkeypatch.setattr(scheduler, "holds_up_schedule", lambda head: False)
     finds("overlaps")

@@ -3,6 +3,8 @@
 import asyncio
 import itertools
 
+import pytest
+
 from holon_actors import Actor, ActorError, Request, message
 from tests.planted.kit import assert_found, assert_right, mutant
 
@@ -96,6 +98,7 @@ async def scenario(sim, elector=Elector):
         assert leader == other or began >= end, f"{leader} and {other} led at {began}"
 
 
+@pytest.mark.full
 def test_a_split_brain_is_found():
     assert_found(mutant(scenario, elector=ElectorOfTheReachable), AssertionError, "led at")
 

@@ -40,10 +40,12 @@ def python(*arguments):
     return ended.stdout
 
 
+@pytest.mark.full
 def test_the_examples_of_the_readme_run():
     assert " passed" in python("-m", "pytest", "tests/examples/test_docs.py", "-k", "README.md")
 
 
+@pytest.mark.full
 def test_the_smoke_test_passes():
     assert " passed" in python("-m", "pytest", "-c", HERE / "smoke.ini", HERE / "test_smoke.py")
 

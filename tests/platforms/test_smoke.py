@@ -87,6 +87,7 @@ def post(url, value):
         return response.read()
 
 
+@pytest.mark.full
 def test_each_command_loads():
     code = """
         from holon_actors.cli.main import cli

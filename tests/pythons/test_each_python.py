@@ -85,6 +85,7 @@ def printed_by(script: Path, version: str) -> list[str]:
     return done.stdout.splitlines()
 
 
+@pytest.mark.matrix("3.15")
 @pytest.mark.parametrize("version", PYTHONS)
 def test_stored_bytes_digests_and_fingerprints_are_the_same(version):
     program = "from tests.pythons.digests import report; print(report())"

@@ -67,6 +67,7 @@ async def test_a_sync_flow_can_need_an_async_resource_of_the_engine(isolation, t
     assert (tmp_path / "closed").exists()
 
 
+@pytest.mark.matrix
 @system
 @pytest.mark.parametrize("is_stage", [False, True], ids=["whole", "stage"])
 async def test_a_process_goes_on_loading_its_model_when_callers_give_up(is_stage, tmp_path, until):

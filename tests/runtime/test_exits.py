@@ -19,6 +19,7 @@ from tests.runtime.sample_flows import add
 pytestmark = pytest.mark.system
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("isolation", ["inline", "loop", "thread", "process"])
 async def test_an_exit_is_an_ordinary_error_also_for_tasks_that_wait(isolation: Any) -> None:
     @flow
@@ -84,6 +85,7 @@ else:
 """
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("isolation", ["inline", "loop"])
 @pytest.mark.parametrize("loop", ["runner", "plain"])
 def test_ctrl_c_interrupts_a_program_whose_flow_keeps_its_thread_busy(

@@ -55,6 +55,7 @@ def run(folder: Path, script: str, *how: str) -> subprocess.CompletedProcess[str
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, env=os.environ)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("how", [("jobs/script.py",), ("-m", "jobs.script")])
 def test_plain_pickle_finds_what_a_script_defines(tmp_path: Path, how: tuple[str, ...]) -> None:
     done = run(tmp_path, GUARDED, *how)

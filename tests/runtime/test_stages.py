@@ -84,6 +84,7 @@ async def test_a_cache_stays_in_the_engine_while_its_flow_runs_in_a_process():
         assert await engine.execute(token, 1) == first
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("isolation", APART)
 @pytest.mark.parametrize("combinator", ["parallel", "split", "map"])
 async def test_branches_run_concurrently_in_one_slot_and_keep_their_order(
@@ -101,6 +102,7 @@ async def test_branches_run_concurrently_in_one_slot_and_keep_their_order(
         assert await engine.execute(composition, value) == [0, 1, 2]
 
 
+@pytest.mark.matrix
 @system
 @pytest.mark.parametrize(("concurrency", "processes"), [(None, 2), (3, 3)])
 async def test_an_async_map_does_not_start_a_process_for_each_item(
@@ -166,6 +168,7 @@ def stuck(note):
     wait_for(lambda: False)
 
 
+@pytest.mark.matrix
 @system
 @pytest.mark.parametrize("first", [flow(str), flow(unchanged)], ids=["sync", "async"])
 async def test_a_cancel_ends_the_process_of_a_stage(first, note, read_note):

@@ -110,6 +110,7 @@ async def test_an_unpicklable_input_or_flow_is_an_error_before_anything_is_sent(
         assert await one.execute(add, (1, 2)) == 3
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSEGV, signal.SIGTERM])
 async def test_a_worker_killed_by_a_signal_is_a_crash_that_names_it(number: signal.Signals) -> None:
     async with engine() as one:
@@ -230,6 +231,7 @@ async def test_a_worker_that_closes_its_link_is_a_crash() -> None:
         assert await one.execute(add, (1, 2)) == 3
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     "garbage",
     [b"to standard error?\n", b"!\n", b"\x01\0\0\0" + b"\xff" * 64, framed([b"no pickle"])[0]],

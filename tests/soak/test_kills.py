@@ -143,6 +143,7 @@ def held() -> tuple[int, int]:
     return process.num_fds(), process.memory_info().rss
 
 
+@pytest.mark.full
 @pytest.mark.timeout(300 if SOAK <= 1 else 3_600)
 async def test_nodes_killed_at_random_under_load_leave_nothing_hanging_and_nothing_behind(
     nursery: Nursery,

@@ -42,6 +42,7 @@ LONG_LIVED, SHORT_LIVED = ("server-a", "worker-a"), ("server-b", "worker-b")
 pytestmark = [
     pytest.mark.services("postgres"),
     pytest.mark.skipif(not SECONDS, reason="only in `make soak`"),
+    pytest.mark.full,
 ]
 
 

@@ -104,6 +104,7 @@ async def server(tmp_path: Path) -> AsyncIterator[tuple[Process, dict[str, str]]
     await process.communicate()
 
 
+@pytest.mark.full
 @pytest.mark.timeout(300 + 2 * SECONDS)
 async def test_the_memory_of_a_server_is_flat_at_half_load(
     server: tuple[Process, dict[str, str]],

@@ -25,7 +25,7 @@ from tests.support.services.redis import RedisServer
 from tests.support.services.server import ServiceMissing, ServiceProcess, skip_or_fail
 from tests.support.soak import SOAK
 
-pytestmark = pytest.mark.timeout(3600 if SOAK > 1 else 300)
+pytestmark = [pytest.mark.timeout(3600 if SOAK > 1 else 300), pytest.mark.full]
 
 MESSAGES = 200_000 if SOAK > 1 else 3_000
 KILLS = 10 if SOAK > 1 else 2

@@ -1,6 +1,6 @@
 """How many random runs the tests try.
 
-`make test` tries a few. `HOLON_SEEDS=3` tries three times as many, as continuous integration does.
+`make test` tries a few. `HOLON_SEEDS=3` tries three times as many.
 `HOLON_SOAK=1` tries the full number, in scenarios of full size, and `HOLON_SOAK=50` fifty times as
 many, as `make soak` does.
 """

@@ -3,7 +3,11 @@
 A test is in the quick tier unless it has the marker `slow`, `system` or `services("NAME")`, or lies
 in one of the directories below. Slow tests run in the system tier.
 
-A quick test that starts a process or binds a TCP port fails.
+A quick test that starts a process fails. So does one that binds a TCP port, unless it tests the
+command line or a protocol.
+
+A tier leaves out *breadth*, unless HOLON_FULL is set: the tests with the marker `full`, and the
+further cases of a test with the marker `matrix`.
 """
 
 from __future__ import annotations
@@ -22,6 +26,7 @@ from typing import Any
 import pytest
 import zmq
 
+from tests.support.slowest_files import SlowestFiles
 from tests.support.soak import SOAK
 
 TESTS = Path(__file__).parents[1]
@@ -34,11 +39,8 @@ SERVICES = (
 
 SYSTEM_DIRECTORIES = (
     "actors/process",
-    "cli",
     "deploy",
     "distributed/consensus/processes",
-    "integrations/grpc",
-    "integrations/http",
     "planted",
     "soak",
     "transports/zeromq",
@@ -50,7 +52,14 @@ SERVICE_DIRECTORIES = {
     "integrations/redis": "redis",
 }
 
+DIRECTORIES_WITH_PORTS = ("cli", "integrations")
+
 _IMPORT = re.compile(r"^from tests\.([\w.]+) import", re.MULTILINE)
+# The source of a file with tests of a tier, or that of a module which it imports, has these words.
+_WORDS_OF_TIER = {
+    "system": ("mark.system", "mark.slow"),
+    "services": ("mark.services", "store_url"),
+}
 _MARK_OF_FILE = re.compile(
     r"^pytestmark = (?:\[[^\]]*?)?pytest\.mark\.(system|services)\b", re.MULTILINE
 )
@@ -74,6 +83,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.option.service and config.option.tier != "services":
         raise pytest.UsageError("--service needs --tier services")
+    config.pluginmanager.register(SlowestFiles())
     _watch(subprocess.Popen, "_execute_child", _of_process)
     _watch(socket.socket, "bind", _of_socket)
     _watch(zmq.Socket, "bind", lambda _, url: _PORT if str(url).startswith("tcp:") else None)
@@ -98,20 +108,41 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
         return None
     if config.option.seeded and not _is_seeded(collection_path):
         return True
-    if tier is None:
-        return None
-    mark = _mark_of_directory(collection_path)
-    marks = {*_MARK_OF_FILE.findall(collection_path.read_text()), mark.name if mark else "quick"}
-    return True if max(map(TIERS.index, marks)) > TIERS.index(tier) else None
+    return None if tier is None or _may_have_tier(collection_path, tier) else True
+
+
+@cache
+def _may_have_tier(path: Path, tier: str) -> bool:
+    mark = _mark_of_directory(path)
+    marks = {*_MARK_OF_FILE.findall(path.read_text()), mark.name if mark else "quick"}
+    lowest_tier = max(marks, key=TIERS.index)
+    if TIERS.index(lowest_tier) >= TIERS.index(tier):
+        return lowest_tier == tier
+    conftests = [
+        directory / "conftest.py" for directory in path.parents if TESTS in directory.parents
+    ]
+    sources = _with_imports(path) | set(filter(Path.exists, conftests))
+    return any(_names_tier(source, tier) for source in sources)
+
+
+@cache
+def _names_tier(path: Path, tier: str) -> bool:
+    source = path.read_text()
+    return any(word in source for word in _WORDS_OF_TIER[tier])
 
 
 def _is_seeded(path: Path) -> bool:
-    """Return whether a module imports `tests.support.soak`, directly or through other modules."""
-    found, new = set(), {path}
+    return TESTS / "support" / "soak.py" in _with_imports(path)
+
+
+def _with_imports(path: Path) -> set[Path]:
+    """Return a module, and those of the tests that it imports directly or through others."""
+    modules: set[Path] = set()
+    new = {path}
     while new:
-        found |= new
-        new = {imported for file in new for imported in _imports_of(file)} - found
-    return TESTS / "support" / "soak.py" in found
+        modules |= new
+        new = {imported for file in new for imported in _imports_of(file)} - modules
+    return modules
 
 
 @cache
@@ -130,19 +161,55 @@ def _tier_of(item: pytest.Item) -> str:
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects by the markers
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     marks = {path: _mark_of_directory(path) for path in {item.path for item in items}}
-    selected, others = [], []
     for item in items:
         if (mark := marks[item.path]) is not None:
             item.add_marker(mark)
-        needed = item.get_closest_marker("services")
-        if needed is not None and needed.args not in [(name,) for name in SERVICES]:
-            raise pytest.UsageError(f"{item.nodeid}: services() takes one of {SERVICES}")
-        is_wanted = config.option.tier in (None, _tier_of(item))
-        if is_wanted and needed is not None and config.option.service:
-            is_wanted = needed.args[0] in config.option.service
-        (selected if is_wanted else others).append(item)
+        _check_marks(item)
+    _mark_further_cases(items)
+    selected, others = [], []
+    for item in items:
+        (selected if _is_wanted(item, config) else others).append(item)
     config.hook.pytest_deselected(items=others)
     items[:] = selected
+
+
+def _check_marks(item: pytest.Item) -> None:
+    needed = item.get_closest_marker("services")
+    if needed is not None and needed.args not in [(name,) for name in SERVICES]:
+        raise pytest.UsageError(f"{item.nodeid}: services() takes one of {SERVICES}")
+    tier = _tier_of(item)
+    if not _may_have_tier(item.path, tier):
+        raise pytest.UsageError(f"{item.nodeid}: --tier {tier} would miss it: mark it in its file")
+
+
+def _mark_further_cases(items: list[pytest.Item]) -> None:
+    """Mark the cases of each `matrix` as `full`, except those whose names contain an argument of
+    the marker. If there are none, the first case of each tier stays.
+    """
+    matrices: dict[tuple[str, str], list[pytest.Item]] = {}
+    for item in items:
+        if item.get_closest_marker("matrix") and not item.get_closest_marker("full"):
+            test = item.nodeid.partition("[")[0]
+            matrices.setdefault((test, _tier_of(item)), []).append(item)
+    for cases in matrices.values():
+        for case in set(cases).difference([*filter(_is_named_case, cases)] or cases[:1]):
+            case.add_marker("full")
+
+
+def _is_named_case(item: pytest.Item) -> bool:
+    case_name = item.name.partition("[")[2]
+    return any(name in case_name for name in item.get_closest_marker("matrix").args)
+
+
+def _is_wanted(item: pytest.Item, config: pytest.Config) -> bool:
+    if config.option.tier is None:
+        return True
+    if config.option.tier != _tier_of(item):
+        return False
+    if item.get_closest_marker("full") and not os.environ.get("HOLON_FULL"):
+        return False
+    services = config.option.service
+    return not services or item.get_closest_marker("services").args[0] in services
 
 
 # --- keeping the quick tier quick ---
@@ -210,6 +277,8 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any]) -> Generator[None, 
 def pytest_runtest_call(item: pytest.Function) -> Generator[None, Any, Any]:
     result = yield
     used = _used.union(*(_used_by_fixture.get(name, ()) for name in item.fixturenames))
+    if used and any(item.path.is_relative_to(TESTS / name) for name in DIRECTORIES_WITH_PORTS):
+        used.discard(_PORT)
     if used and _tier_of(item) == "quick" and SOAK <= 1:  # a soak spreads its seeds over processes
         uses = " and ".join(sorted(used))
         pytest.fail(f"this test {uses}: mark it with @pytest.mark.system", pytrace=False)

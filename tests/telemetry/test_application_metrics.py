@@ -129,6 +129,7 @@ def test_counts_of_processes_add_up_and_outlast_them_but_gauges_do_not(monkeypat
     }
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize(
     ("command", "total"),

@@ -76,6 +76,7 @@ for way in (lambda: exec(found["line"]), replay):
 """
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     "options",
     [
@@ -284,6 +285,7 @@ def here() -> str:
     return output(sys.executable, PROGRAM, hash_seed=0)
 
 
+@pytest.mark.matrix("3.15")
 @pytest.mark.parametrize("version", PYTHONS)
 def test_everything_runs_the_same_on_every_python_and_hash_seed(version: str, here: str) -> None:
     assert len(here) > 50_000
@@ -301,6 +303,7 @@ for seed in range(3):
 """
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("version", PYTHONS)
 def test_durable_jobs_run_the_same_with_every_hash_seed_on_one_python(version: str) -> None:
     python = interpreter(version, needs="holon_actors.testing, holon_actors.durable, pytest")

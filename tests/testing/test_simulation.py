@@ -643,6 +643,7 @@ for seed in range(4):
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_seed_gives_the_same_trace_whatever_the_hash_seed() -> None:
     one = output(sys.executable, PROGRAM, 1, hash_seed=0)
@@ -650,6 +651,7 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed() -> None:
     assert one != output(sys.executable, PROGRAM, 2, hash_seed=0)
 
 
+@pytest.mark.matrix("3.15")
 @pytest.mark.system
 @pytest.mark.parametrize("version", PYTHONS)
 def test_a_seed_gives_the_same_trace_on_every_python(version: str) -> None:

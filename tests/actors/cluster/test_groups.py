@@ -71,6 +71,7 @@ def received(monkeypatch):
     return found
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("strategy", ["random", "pct"])
 def test_views_converge_after_any_faults(strategy):

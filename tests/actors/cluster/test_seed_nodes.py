@@ -152,6 +152,7 @@ async def test_a_seed_that_is_known_by_another_host_name_returns() -> None:
             await wait_alive("ab", a, b)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("run", range(3))
 def test_all_seeds_may_crash_and_restart_after_they_were_declared_down(run: int) -> None:

@@ -166,6 +166,7 @@ async def test_an_unruly_error_of_a_hook_is_reported_and_the_actor_ends(
     assert len(failures) == 1
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("kind", ERRORS)
 async def test_an_unruly_error_reaches_an_asker_on_another_node(kind: str) -> None:

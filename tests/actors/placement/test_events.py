@@ -113,6 +113,7 @@ async def test_an_error_of_the_last_hook_is_published_at_home(scene: Scene) -> N
 # --- the link to the host is lost ---
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @simulated
 async def test_a_lost_host_costs_only_the_messages_in_flight(scene: Scene) -> None:

@@ -34,6 +34,7 @@ def calls_for(count):
     return sum(entry.callcount for entry in profile.getstats())
 
 
+@pytest.mark.full
 @pytest.mark.slow
 def test_ten_times_the_children_cost_at_most_twelve_times_the_calls():
     calls_for(2)  # for the imports

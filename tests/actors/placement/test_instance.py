@@ -221,6 +221,7 @@ def picky(number: int) -> Picky:
     return made
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @simulated
 async def test_what_cannot_be_encoded_or_decoded_costs_no_other_message(scene: Scene) -> None:

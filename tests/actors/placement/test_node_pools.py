@@ -240,6 +240,7 @@ async def test_a_host_that_is_lost_and_returns_never_has_twice_the_workers(scene
 # --- joins ---
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("routing", SHARED)
 @simulated
@@ -327,6 +328,7 @@ async def test_a_broadcast_for_a_worker_that_cannot_start_does_not_hold_up_a_dra
 # --- losses ---
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @every_routing
 @simulated

@@ -212,6 +212,7 @@ async def test_an_older_home_moves_its_actor_between_newer_hosts(previous_releas
             await home.communicate(b"")
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("dispatcher", ["loop", "thread", "process"])
 async def test_deferred_replies_and_pipes_finish_before_a_move(dispatcher: str) -> None:

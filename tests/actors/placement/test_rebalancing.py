@@ -102,6 +102,7 @@ async def test_a_host_that_comes_and_goes_gets_actors_only_when_it_stays(scene: 
     await until(lambda: shares(scene) == [1, 1])
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @simulated
 async def test_a_move_waits_for_a_handler_of_any_length(scene: Scene) -> None:

@@ -89,6 +89,7 @@ async def here() -> AsyncIterator[ActorSystem]:
         yield system
 
 
+@pytest.mark.matrix
 async def test_this_version_can_use_everything_at_the_other_node(
     here: ActorSystem, other: Other
 ) -> None:

@@ -15,6 +15,7 @@ def test_random_trees_across_nodes_follow_the_rules(strategy):
     explore(remote_trees, runs(1_000, quick=2), strategy=strategy, shrink_s=SHRINK_S, **OPTIONS)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [*TRIALS, "storm"])
 def test_each_kind_of_round_follows_the_rules(kind):

@@ -129,6 +129,7 @@ def test_nobody_there_is_unreachable(holon):
     assert holon("attach", stdin="ls\n").code == 4
 
 
+@pytest.mark.slow
 def test_the_lines_go_to_the_system_that_was_meant_also_when_another_one_starts(holon, run_system):
     run_system("bank")
     script = "ls\n"
@@ -169,6 +170,7 @@ def test_verbs_and_paths_are_completed():
     assert _paths("ada", below) == []
 
 
+@pytest.mark.system
 def test_at_a_terminal_an_error_ends_one_line_only(environment, runtime_dir, bank, tmp_path):
     environment["XDG_RUNTIME_DIR"] = str(runtime_dir)
     environment["TERM"] = "dumb"

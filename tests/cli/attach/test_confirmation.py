@@ -51,6 +51,7 @@ def at_terminal(environment, runtime_dir, tmp_path):
     return run
 
 
+@pytest.mark.system
 def test_on_a_terminal_the_user_is_asked_first(at_terminal, holon, bank):
     code, text = at_terminal(*TELL, typed="n\n")
     assert code == 130

@@ -45,6 +45,7 @@ def names_in(news):
     return [row[2] for row in news.get("actors", {}).get("added", ())]
 
 
+@pytest.mark.system
 async def test_the_page_of_the_manual_shows_its_shop(start_holon, environment, runtime_dir):
     environment["XDG_RUNTIME_DIR"] = str(runtime_dir)
     _python, program, _background = SHOP.split()
@@ -60,6 +61,7 @@ async def test_the_page_of_the_manual_shows_its_shop(start_holon, environment, r
     assert await asyncio.to_thread(process.wait, 30) == 0
 
 
+@pytest.mark.system
 async def test_it_shows_what_blocks_the_event_loop(
     start_holon, environment, bank, runtime_dir, monkeypatch
 ):
@@ -78,6 +80,7 @@ async def test_it_shows_what_blocks_the_event_loop(
     await news_of(address, lambda news: news["trouble"] is None)
 
 
+@pytest.mark.system
 async def test_it_goes_on_when_the_system_is_started_again(
     start_holon, environment, run_system, runtime_dir
 ):

@@ -20,6 +20,7 @@ async def read(address, route):
     return json.loads((await asyncio.to_thread(get, f"{address}/api/{route}"))[1])
 
 
+@pytest.mark.system
 async def test_a_store_is_shown_without_an_engine_and_without_other_systems(
     start_holon, environment, bank, runtime_dir, tmp_path
 ):
@@ -37,6 +38,7 @@ async def test_a_store_is_shown_without_an_engine_and_without_other_systems(
     assert await asyncio.to_thread(process.wait, 30) == 0
 
 
+@pytest.mark.system
 async def test_an_unreachable_store_of_the_environment_is_shown_beside_the_system_without_password(
     start_holon, environment, bank, runtime_dir, tmp_path
 ):

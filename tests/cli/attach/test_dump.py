@@ -65,6 +65,7 @@ def test_what_is_wrong_is_told_before_anything_is_written(holon, bank, tmp_path,
     assert not (tmp_path / "report.json").exists()
 
 
+@pytest.mark.slow
 def test_members_are_dumped_too_and_who_does_not_answer_is_named(holon, run_system, tmp_path):
     import asyncio
 

@@ -25,6 +25,7 @@ def bank_with_process(bank):
     return bank
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", [[], ["--json"]])
 def test_ps_fails_beyond_its_default_limit(holon, bank, form):
     bank.on_loop(lambda: [bank.system.spawn(Actor) for _ in range(1_000)])

@@ -13,6 +13,8 @@ from holon_transports.keys import write_key_pair
 from holon_actors.cli.main import cli
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("scheme", ["tcp", "ipc"])
 def test_a_program_is_found_asked_told_and_looked_at(app, real_holon, runtime_dir, scheme):
     bind = "tcp://127.0.0.1:0" if scheme == "tcp" else f"ipc://{runtime_dir}/bank.sock"
@@ -24,6 +26,7 @@ def test_a_program_is_found_asked_told_and_looked_at(app, real_holon, runtime_di
     assert real_holon("ask", "bank", "/user/ada", '{"type": "Balance"}', "--json").out == "5\n"
 
 
+@pytest.mark.system
 def test_a_program_that_was_killed_is_unreachable_and_leaves_no_entry(app, real_holon, runtime_dir):
     process = app()
     process.send_signal(signal.SIGKILL)
@@ -35,6 +38,7 @@ def test_a_program_that_was_killed_is_unreachable_and_leaves_no_entry(app, real_
     assert len(ended.err.splitlines()) == 1
 
 
+@pytest.mark.system
 def test_a_program_whose_loop_is_blocked_says_by_what(app, holon):
     process = app(messages=["block"])
     assert process.stdout.readline() == "blocking\n"
@@ -44,6 +48,7 @@ def test_a_program_whose_loop_is_blocked_says_by_what(app, holon):
     assert "time.sleep(3600)" in ended.out
 
 
+@pytest.mark.system
 def test_a_program_that_is_stopped_does_not_answer(app, real_holon):
     process = app()
     process.send_signal(signal.SIGSTOP)
@@ -56,6 +61,7 @@ def test_a_program_that_is_stopped_does_not_answer(app, real_holon):
     process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.system
 def test_no_command_imports_the_screen_or_the_flows_before_it_needs_them(environment):
     code = (
         "import sys; from holon_actors.cli.commands import ask, attach, dump, ls, ps, stop, tell,"

@@ -226,6 +226,7 @@ def test_what_only_the_leader_does_goes_on_to_the_leader(holon, member_system):
     assert first == asked == [ChangeMembers({}, {}, [], [], ["c"])]
 
 
+@pytest.mark.slow
 def test_a_leader_that_cannot_be_reached_is_named(holon, member_system, runtime_dir, monkeypatch):
     monkeypatch.setattr(connection, "ActorSystem", partial(ActorSystem, heartbeat=0.05))
     refusal = Refusal(reasons.NOT_LEADER, "", unknown=False)
@@ -366,6 +367,7 @@ def test_a_real_member_does_what_it_is_asked_or_says_why_not(holon, group):
         assert says in ended.err
 
 
+@pytest.mark.slow
 def test_a_new_group_is_forced_out_of_a_folder_and_begins_with_what_is_in_it(holon, tmp_path):
     async def count(amount):
         members = {"a": f"ipc://{tmp_path}/a.sock"}
@@ -399,6 +401,7 @@ def test_a_new_group_takes_a_folder_that_has_something(
     assert says in ended.err
 
 
+@pytest.mark.slow
 def test_a_member_that_never_comes_is_waited_for_no_longer_than_asked(holon, group, runtime_dir):
     ended = holon("raft", "add", "a", "b", f"ipc://{runtime_dir}/b.sock", "--timeout", "300ms")
     assert ended.code == 124

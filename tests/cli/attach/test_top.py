@@ -70,6 +70,7 @@ def head(app):
     return str(app.query_one("#head").render())
 
 
+@pytest.mark.slow
 async def test_the_screen_shows_the_actors_and_refreshes(screen, node):
     async with screen.run_test() as pilot:
         await pilot.pause()
@@ -80,6 +81,7 @@ async def test_the_screen_shows_the_actors_and_refreshes(screen, node):
         assert shown(screen) == ["/user/new"]
 
 
+@pytest.mark.slow
 async def test_keys_sort(screen, node):
     async with screen.run_test() as pilot:
         for key, order in (("a", "age"), ("b", "busy"), ("p", "processed"), ("d", "depth")):
@@ -89,6 +91,7 @@ async def test_keys_sort(screen, node):
             assert f"by {order}" in head(screen)
 
 
+@pytest.mark.slow
 async def test_enter_shows_an_actor_with_its_stack_and_escape_goes_back(screen, node):
     async with screen.run_test() as pilot:
         await pilot.press("down", "enter")
@@ -101,6 +104,7 @@ async def test_enter_shows_an_actor_with_its_stack_and_escape_goes_back(screen, 
         assert shown(screen) == ["/user/ada", "/user/bob"]
 
 
+@pytest.mark.slow
 async def test_a_node_that_is_gone_is_told_and_the_last_rows_stay(screen, node):
     async with screen.run_test() as pilot:
         await pilot.pause()

@@ -47,6 +47,7 @@ def test_after_it_nobody_is_followed_any_more(traced, bank):
     assert bank.ada._handler is None
 
 
+@pytest.mark.system
 def test_ctrl_c_ends_it(start_holon, environment, runtime_dir, bank):
     environment["XDG_RUNTIME_DIR"] = str(runtime_dir)
     process = start_holon("trace", "bank")

@@ -54,6 +54,7 @@ class Starter(Actor):
             self.send(delegator, ActorExitRequest(recursive))
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     "plan",
     [[True, Echo], [False, Echo], [True, NativeEcho], [True, Delegator, Echo]],

@@ -28,6 +28,7 @@ def test_jobs_with_keys_keep_their_limits_and_their_order_under_random_faults():
     explore(random_queues, seeds=runs(200, quick=6), **OPTIONS)
 
 
+@pytest.mark.full
 @pytest.mark.slow
 def test_limits_and_order_also_hold_while_quick_jobs_are_claimed_in_batches(monkeypatch):
     monkeypatch.setattr(ClaimRate, "are_quick", lambda self, now, *, free, slots: free > 0)

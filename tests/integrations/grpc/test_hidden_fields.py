@@ -9,8 +9,6 @@ from pydantic import BaseModel, Field, field_serializer
 from holon_actors import flow
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 
-pytestmark = pytest.mark.system
-
 
 class Card(BaseModel):
     number: str

@@ -74,6 +74,7 @@ async def test_a_body_in_parts_is_read_whole(server: HttpServer) -> None:
     assert await Caller(b"[1,", b"2]").call(server) == (200, b"[1, 2]")
 
 
+@pytest.mark.slow
 async def test_a_compressed_body_is_unpacked_within_the_limit(server: HttpServer) -> None:
     headers = [(b"Content-Encoding", b"gzip")]
     assert await Caller(gzip.compress(b"[1]")).call(server, headers=headers) == (200, b"[1]")

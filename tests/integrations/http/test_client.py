@@ -43,6 +43,7 @@ async def test_names_may_have_characters_that_mean_something_in_addresses() -> N
             assert await client.call(name, "abc") == 3
 
 
+@pytest.mark.system
 async def test_a_client_checks_its_server_and_shows_a_certificate_of_its_own(
     tmp_path: Path,
 ) -> None:
@@ -67,6 +68,7 @@ def test_tls_for_an_address_without_it_is_refused() -> None:
         HttpClient("http://127.0.0.1:1", tls=ssl.create_default_context())
 
 
+@pytest.mark.slow
 async def test_a_client_serves_one_event_loop_after_another_and_keeps_none() -> None:
     async with HttpServer(flows={"negative": flow(lambda n: -n)}) as server:
         client = HttpClient(server.address)
@@ -76,6 +78,7 @@ async def test_a_client_serves_one_event_loop_after_another_and_keeps_none() -> 
     assert results == [0, -1, -2]
 
 
+@pytest.mark.slow
 async def test_more_than_a_hundred_open_streams_do_not_hold_up_each_other() -> None:
     @flow
     async def endless(n: int) -> AsyncIterator[int]:

@@ -5,6 +5,8 @@ import json
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
+import pytest
+
 from holon_actors import ActorSystem, blocking, flow, needs
 from holon_actors.durable import DurableEngine
 from holon_actors.integrations.http import HttpServer
@@ -34,6 +36,7 @@ async def post(server, name, value):
     return await asyncio.to_thread(call)
 
 
+@pytest.mark.system
 async def test_a_server_hosts_entities_and_one_with_only_an_address_asks_them(tmp_path):
     store, served = tmp_path / "bank.db", [deposit, deposit_in_thread]
     async with ActorSystem("host", bind="tcp://127.0.0.1:0") as system:
@@ -47,6 +50,7 @@ async def test_a_server_hosts_entities_and_one_with_only_an_address_asks_them(tm
             assert 'holon_entity_turns_total{type="Account",outcome="ok"} 4' in host.metrics()
 
 
+@pytest.mark.system
 async def test_the_errors_of_entities_have_their_statuses(tmp_path):
     release = asyncio.Event()
     waits = action(lambda account: release.wait())

@@ -114,6 +114,7 @@ async def test_several_files_fill_a_list_and_last_until_a_stream_ends() -> None:
     assert reply.body.split() == [b'"a"', b'"b"', b'"c"']
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("as_form", [True, False])
 async def test_a_large_upload_takes_little_memory_and_leaves_no_file(spooled, as_form) -> None:
     piece, pieces = os.urandom(100_000), 300
@@ -152,6 +153,8 @@ async def test_an_upload_that_is_broken_off_leaves_no_file(spooled) -> None:
         await until(lambda: not spooled())
 
 
+@pytest.mark.system
+@pytest.mark.matrix
 @pytest.mark.parametrize("size", [10, 2_000_000])
 async def test_a_flow_in_a_worker_process_reads_an_upload(size) -> None:
     async with serving([flow(store, isolation="process")]) as send:
@@ -246,6 +249,7 @@ async def test_over_grpc_files_are_bytes() -> None:
         assert await client.call("reverse", b"\xff\x00") == b"\x00\xff"
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["thread", "process"])
 async def test_a_temporary_file_is_sent_although_it_is_deleted_before(isolation) -> None:
     @flow(isolation=isolation)

@@ -142,6 +142,7 @@ def call_all(url, directory):
         assert call("report").payload.read() == b"a,b\n"
 
 
+@pytest.mark.system
 @pytest.mark.timeout(180)
 async def test_a_generated_client_calls_flows_of_the_commonest_signatures(tmp_path):
     async with HttpServer(flows=FLOWS) as server:

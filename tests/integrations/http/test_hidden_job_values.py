@@ -1,12 +1,10 @@
 """The hidden fields and secrets of a served durable flow."""
 
-import pytest
 from pydantic import BaseModel, Field, SecretStr, field_serializer
 
 from holon_actors import flow, flows
 from tests.integrations.http.kit import serving
 
-pytestmark = pytest.mark.system
 WAIT = {"Prefer": "wait=60"}
 
 

@@ -84,6 +84,7 @@ async def test_a_caller_that_waits_is_asked_only_for_a_body_that_fits(served: Ht
         assert await response.json() == [1]
 
 
+@pytest.mark.slow
 async def test_a_small_body_that_unpacks_to_a_large_one_is_refused(served: HttpServer) -> None:
     body = gzip.compress(b"1" * 50_000_000)
     head = b"Content-Encoding: gzip\r\nContent-Length: %d\r\n\r\n" % len(body)

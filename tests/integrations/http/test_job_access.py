@@ -19,7 +19,6 @@ from tests.integrations.http.kit import serving
 from tests.support.waiting import until
 from tests.viz.dashboard.browser import missing, opened
 
-pytestmark = pytest.mark.system
 EVENTS = {"Accept": "text/event-stream"}
 ANN, BOB = ({"Authorization": f"Bearer {name}"} for name in ("ann", "bob"))
 

@@ -137,6 +137,7 @@ async def fail(*_):
 # --- events ---
 
 
+@pytest.mark.system
 async def test_a_stream_has_the_output_the_progress_and_the_end(in_each_shell, store_url):
     async with in_each_shell([counting], store=store_url) as http:
         path = (await http.post("/counting", json=2)).headers["Location"]
@@ -221,6 +222,7 @@ async def reporting(number: int) -> Customer | None:
     flows.set_progress(SENT[number][0])
 
 
+@pytest.mark.slow
 async def test_any_value_is_one_line_of_json(in_each_shell):
     async with in_each_shell([reporting], store=":memory:") as http:
         posted = [await http.post("/reporting", json=number) for number in range(len(SENT))]
@@ -304,6 +306,7 @@ def test_an_idle_stream_gets_comments_and_has_no_time_limit():
     Simulation(seed=1, time_max=4000).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_thousand_idle_readers_cause_no_more_queries_than_ten(monkeypatch):
     async def scenario(sim):
         store = sim.store()

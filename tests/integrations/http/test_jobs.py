@@ -17,7 +17,6 @@ from holon_actors.storage.store import StoreFailure
 from tests.integrations.http.kit import serving
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.system
 WAIT = {"Prefer": "wait=60"}
 
 

@@ -60,6 +60,7 @@ async def test_a_request_that_names_another_version_is_another_request():
     assert (await pay_at("2", "/pay@2", "rent", idempotency_store=keys)).status_code == 422
 
 
+@pytest.mark.system
 @pytest.mark.slow
 async def test_a_retry_after_a_deploy_finds_its_job(tmp_path):
     await pay_at("1", "/pay", "rent", store=tmp_path / "jobs.db")

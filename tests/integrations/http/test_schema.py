@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 import schemathesis
 from hypothesis import HealthCheck, settings
 from schemathesis.checks import not_a_server_error
@@ -23,6 +24,8 @@ schema = schemathesis.openapi.from_asgi("/openapi.json", server.asgi)
 LAX = [checks.negative_data_rejection, checks.positive_data_acceptance]
 
 
+@pytest.mark.slow
+@pytest.mark.matrix
 @schema.parametrize()
 @settings(max_examples=runs(200, quick=4), suppress_health_check=list(HealthCheck))
 def test_answers_are_those_of_the_schema(case: Any) -> None:

@@ -23,7 +23,7 @@ from tests.integrations.kafka.conftest import Topics
 from tests.promises.secret_flows import NO_USER, SECRET, fails
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.timeout(300)  # the first test waits for the broker
+pytestmark = [pytest.mark.timeout(300), pytest.mark.full]  # the first test waits for the broker
 
 
 async def test_letters_are_listed_given_back_to_their_group_alone_and_dropped(

@@ -1,7 +1,11 @@
 """The Kafka command of the manual's how-to page works."""
 
+import pytest
+
 from tests.examples.consumer_page import consuming
 from tests.integrations.kafka.conftest import Topics
+
+pytestmark = pytest.mark.full
 
 CONSUME = (
     "holon consume prices.py --kafka localhost:9092 --topic orders --group shop "

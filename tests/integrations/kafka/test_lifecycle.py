@@ -17,7 +17,7 @@ from holon_actors.integrations.kafka.clients import start_client, stop_client
 from tests.integrations.kafka.conftest import Topics, own_broker
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.timeout(300)  # the first test waits for the broker
+pytestmark = [pytest.mark.timeout(300), pytest.mark.full]  # the first test waits for the broker
 
 
 def same(x: int) -> int:

@@ -18,7 +18,7 @@ from tests.integrations.kafka.conftest import Topics, running
 from tests.support.services.kafka import KafkaBroker
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.timeout(300)  # the first test waits for the broker
+pytestmark = [pytest.mark.timeout(300), pytest.mark.full]  # the first test waits for the broker
 both_guarantees = pytest.mark.parametrize("guarantee", ["at-least-once", "exactly-once"])
 COMPACT = {"cleanup.policy": "compact"}
 ran: Counter[Any] = Counter()

@@ -11,6 +11,8 @@ from aiokafka import AIOKafkaProducer
 from tests.integrations.kafka.conftest import Topics, running
 from tests.integrations.rolling_restart import only_in_soak, restart_all
 
+pytestmark = pytest.mark.full
+
 
 @only_in_soak
 @pytest.mark.timeout(900)

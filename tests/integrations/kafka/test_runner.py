@@ -88,6 +88,7 @@ def refuse(content: bytes) -> None:
     raise ValueError("\u00e4" * 5_000)
 
 
+@pytest.mark.full
 async def test_a_letter_near_the_size_limit_keeps_its_bytes_and_loses_text(
     topics: Topics,
 ) -> None:
@@ -101,6 +102,7 @@ async def test_a_letter_near_the_size_limit_keeps_its_bytes_and_loses_text(
     assert dict(letter.headers)["holon-error"].decode().startswith("ValueError: \u00e4")
 
 
+@pytest.mark.full
 async def test_a_letter_that_cannot_fit_stops_its_partition_and_no_other(
     topics: Topics, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -116,6 +118,7 @@ async def test_a_letter_that_cannot_fit_stops_its_partition_and_no_other(
     assert [letter.value for letter in await topics.read(letters)] == [bytes(10_000)]
 
 
+@pytest.mark.full
 async def test_results_go_on_with_the_trace_below_their_flow(topics: Topics) -> None:
     name, output = await topics.new(), await topics.new()
     headers = [("Traceparent", f"00-{'1' * 32}-{'2' * 16}-01".encode()), ("baggage", b"a=1")]
@@ -173,6 +176,7 @@ async def test_records_with_one_key_keep_their_order(topics: Topics) -> None:
         assert [x for x in order if x % 3 == key] == list(range(key, 60, 3))
 
 
+@pytest.mark.full
 async def test_a_slow_partition_holds_up_no_other_and_polls_go_on(topics: Topics) -> None:
     name = await topics.new(partitions=2)
     async with AIOKafkaProducer(bootstrap_servers=topics.bootstrap) as producer:
@@ -194,6 +198,7 @@ async def test_a_slow_partition_holds_up_no_other_and_polls_go_on(topics: Topics
         await until(lambda: found.counts["done"] == 120)
 
 
+@pytest.mark.full
 async def test_without_a_place_for_letters_poison_stops_its_partition_and_is_never_skipped(
     topics: Topics,
 ) -> None:
@@ -205,6 +210,7 @@ async def test_without_a_place_for_letters_poison_stops_its_partition_and_is_nev
     assert await topics.committed(name, f"{name}-group") == 1
 
 
+@pytest.mark.full
 async def test_a_record_that_ends_each_process_that_has_it_becomes_a_letter(
     topics: Topics,
 ) -> None:
@@ -227,6 +233,7 @@ async def test_a_record_that_ends_each_process_that_has_it_becomes_a_letter(
     }
 
 
+@pytest.mark.full
 async def test_a_member_that_wakes_up_after_its_partition_has_gone_writes_nothing(
     topics: Topics, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -244,6 +251,7 @@ async def test_a_member_that_wakes_up_after_its_partition_has_gone_writes_nothin
     assert "ProducerFenced" in capfd.readouterr().err
 
 
+@pytest.mark.full
 async def test_a_member_without_partitions_shows_that_its_broker_answers(
     topics: Topics, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -261,6 +269,7 @@ async def test_a_member_without_partitions_shows_that_its_broker_answers(
         await until(has_heard_again, within_s=60.0)
 
 
+@pytest.mark.full
 async def test_records_are_read_in_every_compression(topics: Topics) -> None:
     topic = await topics.new()
     for number, codec in enumerate(("gzip", "lz4", "snappy", "zstd")):
@@ -271,6 +280,7 @@ async def test_records_are_read_in_every_compression(topics: Topics) -> None:
         await until(lambda: len(ran) == 4, within_s=60.0)
 
 
+@pytest.mark.full
 async def test_a_client_that_hangs_is_replaced(
     topics: Topics, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -314,11 +324,13 @@ async def test_a_broker_that_is_away_at_the_start_or_for_a_minute_is_waited_for(
         assert {int(record.value) for record in await topics.read("out")} == {*range(31)}
 
 
+@pytest.mark.full
 def test_a_setting_that_aiokafka_does_not_have_is_named() -> None:
     with pytest.raises(ConfigError, match="'sasl_password'"):
         runner(Topics("127.0.0.1:1"), "any", client={"sasl_password": "x"})
 
 
+@pytest.mark.full
 def test_tls_checks_the_broker_and_names_a_file_that_is_wrong() -> None:
     context = checked_settings("a:1", {"security_protocol": "SASL_SSL"})["ssl_context"]
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)

@@ -15,7 +15,7 @@ from tests.mesh.processes import started
 from tests.support.services.kafka import PASSWORD, USER, KafkaBroker
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.timeout(300)  # the first test waits for the broker
+pytestmark = [pytest.mark.timeout(300), pytest.mark.full]  # the first test waits for the broker
 KINDS = {"topic": 2, "group": 3, "transactional id": 5}  # Kafka's codes
 OPERATIONS = {"Read": 3, "Write": 4, "Create": 5, "Describe": 8}
 LITERAL, PREFIXED, ALLOW = 3, 4, 3

@@ -22,6 +22,8 @@ from holon_actors.integrations.kafka.transactions import PartitionTransactions
 from tests.actors.kit import virtual
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.full
+
 PART = TopicPartition("in", 0)
 
 

@@ -8,7 +8,7 @@ from holon_actors import ConfigError
 from holon_actors.integrations.kafka import KafkaRunner
 from tests.integrations.kafka.conftest import Topics
 
-pytestmark = pytest.mark.timeout(300)  # the first test waits for the broker
+pytestmark = [pytest.mark.timeout(300), pytest.mark.full]  # the first test waits for the broker
 
 
 async def test_a_retry_topic_that_the_broker_refuses_is_named(topics: Topics) -> None:

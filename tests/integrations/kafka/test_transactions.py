@@ -14,6 +14,8 @@ from aiokafka.errors import IllegalStateError, InvalidTxnState
 from holon_actors.integrations.kafka import transactions
 from holon_actors.integrations.kafka.transactions import PartitionTransactions, Sent
 
+pytestmark = pytest.mark.full
+
 
 class Producer:
     """Refuses the record `refused`. As in aiokafka, only its future tells."""

@@ -19,7 +19,10 @@ from tests.support.services.redis import RedisServer
 from tests.support.services.redis_groups import RedisCluster, RedisWithSentinel
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.timeout(300)  # after a stall of the machine, Sentinel waits 30 seconds
+pytestmark = [
+    pytest.mark.timeout(300),  # after a stall of the machine, Sentinel waits 30 seconds
+    pytest.mark.full,
+]
 
 Start = Callable[..., RedisServer]
 VERSIONS = pytest.mark.parametrize("version", [None, "6.2"])

@@ -2,9 +2,12 @@
 
 import shlex
 
+import pytest
 from redis import Redis
 
 from tests.examples.consumer_page import consuming
+
+pytestmark = pytest.mark.full
 
 CONSUME = (
     "holon consume prices.py --redis redis://localhost:6379 --stream orders --group shop "

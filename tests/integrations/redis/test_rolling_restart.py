@@ -9,6 +9,8 @@ from redis.asyncio import Redis
 
 from tests.integrations.rolling_restart import only_in_soak, restart_all
 
+pytestmark = pytest.mark.full
+
 
 @only_in_soak
 @pytest.mark.timeout(900)

@@ -27,6 +27,8 @@ from holon_actors.telemetry import store_losses
 from tests.support.services.redis import RedisServer
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.full
+
 Start = Callable[..., RedisServer]
 VERSIONS = pytest.mark.parametrize("version", [None, "6.2"])
 

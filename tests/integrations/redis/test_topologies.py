@@ -23,6 +23,8 @@ from tests.support.services.redis_groups import RedisCluster, RedisWithSentinel
 from tests.support.services.server import ServiceMissing, skip_or_fail
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.full
+
 ran: Counter[Any] = Counter()
 
 

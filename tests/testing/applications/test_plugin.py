@@ -28,6 +28,7 @@ def run_pytest(directory, options):
     return ended.stdout + ended.stderr
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     "options",
     [

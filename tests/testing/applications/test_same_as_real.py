@@ -149,6 +149,7 @@ class Program:
         }
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("seed", range(runs(200, quick=15)))
 def test_a_random_program_does_the_same_on_a_real_engine(seed, tmp_path):

@@ -270,6 +270,7 @@ for scheduler in (RandomOrder, Pct):
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_seed_gives_the_same_run_whatever_the_hash_seed() -> None:
     one = output(sys.executable, PROGRAM, 1, hash_seed=0)
@@ -277,6 +278,7 @@ def test_a_seed_gives_the_same_run_whatever_the_hash_seed() -> None:
     assert one != output(sys.executable, PROGRAM, 2, hash_seed=0)
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.parametrize("version", PYTHONS)
 def test_a_seed_gives_the_same_run_on_every_python(version: str) -> None:

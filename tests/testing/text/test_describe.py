@@ -65,6 +65,7 @@ print(describe([{"a", "b", "c"}, Thing(), {Thing(): object()}, frozenset("xyz"),
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_the_text_is_the_same_in_every_process() -> None:
     texts = {output(sys.executable, PROGRAM, hash_seed=seed) for seed in range(3)}

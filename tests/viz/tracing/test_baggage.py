@@ -23,6 +23,7 @@ def baggage(x: int) -> str:
     return "" if trace is None else trace.baggage
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("is_recorded", [False, True])
 async def test_baggage_goes_along_on_every_hop(is_recorded: bool) -> None:

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.system
 PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "-m", "not hypothesis")
 
 
+@pytest.mark.full
 @pytest.mark.timeout(300)
 def test_the_tests_of_the_core_take_every_branch(tmp_path: Path) -> None:
     data = f"--data-file={tmp_path / 'coverage'}"

@@ -29,6 +29,7 @@ def expected() -> list[str]:
     return found
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.parametrize("hash_seed", [2, 3])
 def test_a_seed_is_the_same_run_whatever_the_hashes_are(
@@ -37,6 +38,7 @@ def test_a_seed_is_the_same_run_whatever_the_hashes_are(
     assert fingerprints(sys.executable, hash_seed) == expected
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.parametrize("version", PYTHONS)
 def test_a_seed_is_the_same_run_on_every_python(expected: list[str], version: str) -> None:
