@@ -57,6 +57,20 @@ def _celery_work(
     )
 
 
+def _slots_work(name: str, title: str, size: int, factor: float) -> Work:
+    """Sync flows on a worker with eight slots, and tasks on Celery's with eight processes."""
+    isolation = name.removesuffix("-slow")
+    options = ("slots", "postgres", isolation)
+    ours = Entrant(system=OURS, worker="job_queue", size=size, options=options)
+    return Work(
+        name=f"slots-{name}",
+        title=f"Eight slots: {title}",
+        unit=THOUSANDS_PER_S,
+        entrants=(ours, _entrant(CELERY, size, "valkey")),
+        targets=(_times(factor, CELERY),),
+    )
+
+
 QUEUE_WORKS = (
     _work("start", "submit to start", MILLISECONDS, dict.fromkeys(ALL, 30), _times(0.6, PGQUEUER)),
     _work(
@@ -163,6 +177,10 @@ QUEUE_WORKS = (
     ),
     _work("drain-1-sqlite-order", "drain of orders, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
     _work("drain-2-sqlite", "drain, two workers, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
+    _slots_work("thread", "empty jobs, threads", 2_000, 1.7),
+    _slots_work("process", "empty jobs, processes", 2_000, 1.3),
+    _slots_work("thread-slow", "jobs of 50 ms, threads", 600, 0.93),
+    _slots_work("process-slow", "jobs of 50 ms, processes", 600, 0.9),
     _celery_work("submit", "calls of delay", THOUSANDS_PER_S, 800),
     _celery_work("drain", "drain, empty tasks", THOUSANDS_PER_S, 1_500, _times(0.9, CELERY)),
     _celery_work("drain-cpu", "CPU time to drain one", MICROSECONDS, 1_500),

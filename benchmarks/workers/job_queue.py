@@ -6,6 +6,7 @@ benchmark whose name ends with `-order`, the input of each job is an order.
 """
 
 import multiprocessing
+import os
 import random
 import subprocess
 import sys
@@ -22,6 +23,7 @@ import psutil
 from benchmarks.workers._job_queue import JobQueue, new_queue
 from benchmarks.workers._serve import WorkFunction, has_orders, options, serve, warm_up_size
 from benchmarks.workers._server_process import cpu_s_below, tree_cpu_s
+from benchmarks.workers.queue_apps import ISOLATION_VARIABLE
 
 BATCH = 1_000
 KEYS = 1_000
@@ -126,7 +128,7 @@ def drain(workers: int, queue: JobQueue, jobs: int) -> float:
 
 
 def drain_slow_tasks(queue: JobQueue, jobs: int) -> float:
-    """As `drain`, with Celery tasks that wait as if for another service."""
+    """As `drain`, with jobs that wait as if for another service."""
     _one_by_one(queue.client.submit_slow, jobs)
     return _drain_rate(TASK_PROCESSES, queue, jobs)
 
@@ -210,6 +212,7 @@ def _on_queue(work: Callable[[JobQueue, int], float], flows: int = 3) -> WorkFun
     def run(size: int) -> float:
         system, store, *others = options()
         is_silent = "silent" in others
+        os.environ[ISOLATION_VARIABLE] = "process" if "process" in others else "thread"
         with new_queue(
             system, store, flows=flows, is_silent=is_silent, has_orders=has_orders()
         ) as queue:
@@ -232,6 +235,10 @@ WORKS = {
     "queue-idle": _on_queue(idle, flows=300),
     "queue-new-process": _on_queue(new_process),
     "queue-notify": _on_queue(writers),
+    "slots-thread": _on_queue(partial(drain, TASK_PROCESSES)),
+    "slots-process": _on_queue(partial(drain, TASK_PROCESSES)),
+    "slots-thread-slow": _on_queue(drain_slow_tasks),
+    "slots-process-slow": _on_queue(drain_slow_tasks),
     "celery-submit": _on_queue(submits),
     "celery-drain": _on_queue(partial(drain, TASK_PROCESSES)),
     "celery-drain-cpu": _on_queue(partial(drain_cpu, workers=TASK_PROCESSES)),

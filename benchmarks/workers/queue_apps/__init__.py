@@ -7,6 +7,7 @@ for sync code. The variables named here configure it.
 URL_VARIABLE = "BENCHMARK_QUEUE_URL"
 STARTS_VARIABLE = "BENCHMARK_QUEUE_STARTS"  # the file in which jobs log their start
 FLOWS_VARIABLE = "BENCHMARK_QUEUE_FLOWS"  # the number of functions; only "job" is ever called
+ISOLATION_VARIABLE = "BENCHMARK_QUEUE_ISOLATION"
 ORDERS_VARIABLE = "BENCHMARK_QUEUE_ORDERS"  # if it is not empty, the input of a job is an order
 SILENT_VARIABLE = "BENCHMARK_QUEUE_SILENT"  # if it is not empty, Holon sends no notifications
 
