@@ -38,7 +38,6 @@ PACKAGES = {
 PACKAGES_OF_OPTIONS = {
     "aiohttp": ("aiohttp",),
     "bridge": ("celery",),
-    "slots": (),
     "celery": ("celery", "redis"),
     "dbos": ("dbos",),
     "fastapi": ("fastapi",),

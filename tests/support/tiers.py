@@ -121,7 +121,7 @@ def _may_have_tier(path: Path, tier: str) -> bool:
     conftests = [
         directory / "conftest.py" for directory in path.parents if TESTS in directory.parents
     ]
-    sources = _with_imports(path) | set(filter(Path.exists, conftests))
+    sources = _with_imports(path, *filter(Path.exists, conftests))
     return any(_names_tier(source, tier) for source in sources)
 
 
@@ -135,10 +135,10 @@ def _is_seeded(path: Path) -> bool:
     return TESTS / "support" / "soak.py" in _with_imports(path)
 
 
-def _with_imports(path: Path) -> set[Path]:
-    """Return a module, and those of the tests that it imports directly or through others."""
+def _with_imports(*paths: Path) -> set[Path]:
+    """Return some modules, and those of the tests that they import directly or through others."""
     modules: set[Path] = set()
-    new = {path}
+    new = set(paths)
     while new:
         modules |= new
         new = {imported for file in new for imported in _imports_of(file)} - modules

@@ -50,7 +50,7 @@ async def in_process(flows: Any, **options: Any):
         await server.stop()
 
 
-@pytest.fixture(params=[pytest.param("aiohttp", marks=pytest.mark.system), "asgi"])
+@pytest.fixture(params=["aiohttp", "asgi"])
 def in_each_shell(request: pytest.FixtureRequest):
     """`async with in_each_shell(flows) as http` gives an httpx client, with `http.server`."""
 
