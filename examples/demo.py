@@ -1,4 +1,4 @@
-"""Kills the search application in the middle of a job, and shows that the job continues.
+"""Kills parts of a cluster, and then a search application, and shows that their jobs continue.
 
 make demo
 """
@@ -23,9 +23,11 @@ from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 import psutil
+from demo_cluster import DemoFailed, show_cluster, variables_for
 
 from holon_actors.blocking import DurableEngine
 from holon_actors.cli.output.progress import ProgressBar
+from holon_actors.errors import HolonError
 
 MANUAL = Path(__file__).resolve().parents[1] / "docs"
 SOURCE = Path(__file__).resolve().parent / "search" / "src" / "search"
@@ -49,10 +51,6 @@ LOG_REWRITES = """
 create table rewrites (name text);
 create trigger rewritten after update on documents begin insert into rewrites values (new.name); end
 """
-
-
-class DemoFailed(Exception):
-    pass
 
 
 class Server:
@@ -100,8 +98,7 @@ def progress_bar() -> Iterator[ProgressBar]:
 @contextmanager
 def serving(directory: Path) -> Iterator[Server]:
     """Start the application. At the end, kill it and its worker processes with SIGKILL."""
-    variables = {name: value for name, value in os.environ.items() if not name.startswith("HOLON")}
-    variables |= {
+    variables = variables_for(directory) | {
         "SEARCH_DATABASE": str(directory / "search.db"),
         "SEARCH_FILES": str(directory / "files"),
         "SEARCH_MODEL": "lexical",
@@ -109,8 +106,6 @@ def serving(directory: Path) -> Iterator[Server]:
         "DEMO_READS": str(directory / "reads.log"),
         "PYTHONPATH": os.pathsep.join(filter(None, [str(directory), os.getenv("PYTHONPATH")])),
     }
-    if len(bytes(directory)) < 60:  # the path of a Unix socket has a limit of about 100 bytes
-        variables["XDG_RUNTIME_DIR"] = str(directory)  # a killed server leaves its socket there
     command = [sys.executable, "-m", "holon_actors", "serve", str(SOURCE / "jobs.py"), "--json"]
     command += ["--http=0", "--store=jobs.db", f"--authenticate={SOURCE / 'api.py'}:authenticate"]
     with (
@@ -187,7 +182,7 @@ def check(directory: Path, files: int, finished: int, read_before: int) -> None:
         raise DemoFailed("a file was left out, or done twice")
 
 
-def show(directory: Path) -> None:
+def show_durable_job(directory: Path) -> None:
     files = prepare(directory)
     job = start_and_kill(directory, files)
     finished, read = finished_steps(directory, job), len(reads(directory))
@@ -203,19 +198,31 @@ def show(directory: Path) -> None:
     print("docs/tutorial.md builds a job like this step by step.")
 
 
+def show(directory: Path) -> None:
+    print("A cluster loses a worker and its leader")
+    if os.name == "posix":
+        show_cluster(directory)
+    else:
+        print("   Skipped: a Raft group on disk needs POSIX, as on Linux or macOS.")
+    print("\nA durable job survives a kill")
+    show_durable_job(directory)
+
+
 def main() -> None:
     def stop(number: int, _frame: object) -> None:
         for each in signals:  # a second Ctrl-C must not interrupt the cleanup
             signal.signal(each, signal.SIG_IGN)
         sys.exit(128 + number)
 
-    signals = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
+    signals = [signal.SIGINT, signal.SIGTERM]
+    if os.name == "posix":
+        signals.append(signal.SIGHUP)
     for each in signals:
         signal.signal(each, stop)
     with TemporaryDirectory(prefix="holon-demo-") as name:
         try:
             show(Path(name).resolve())
-        except (DemoFailed, HTTPException, OSError) as error:
+        except (DemoFailed, HolonError, HTTPException, OSError) as error:
             log = Path(name, "server.log")
             sys.exit(f"{log.read_text() if log.exists() else ''}The demo failed: {error}")
 

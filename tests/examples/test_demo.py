@@ -115,8 +115,10 @@ def test_the_command_for_the_tests_runs_them():
 
 # A KeyboardInterrupt may come between the opening of a socket and its `with` block.
 @pytest.mark.parametrize("demo", [["-W", "ignore::ResourceWarning"]], indirect=True)
-async def test_ctrl_c_leaves_no_process_and_no_file(demo, temporary):
-    read_until(demo, "2. ")
+@pytest.mark.matrix
+@pytest.mark.parametrize("step", ["2. Count", "2. Ingest"])
+async def test_ctrl_c_leaves_no_process_and_no_file(demo, temporary, step):
+    read_until(demo, step)
     assert processes_in(temporary)
     os.killpg(demo.pid, signal.SIGINT)
     _, errors = demo.communicate()
@@ -127,7 +129,7 @@ async def test_ctrl_c_leaves_no_process_and_no_file(demo, temporary):
 
 @pytest.mark.full
 async def test_the_demo_fails_and_cleans_up_if_its_server_dies(demo, temporary):
-    read_until(demo, "1. ")
+    read_until(demo, "1. Serve")
     psutil.Process(demo.pid).children()[0].kill()
     _, errors = demo.communicate()
     assert demo.returncode == 1
