@@ -73,6 +73,7 @@ nav:
       - installation.md
       - tutorial.md
       - actors-tutorial.md
+      - Migration: migration.md
   - How-to:
       - APIs:
           - how-to/add-routes.md
@@ -84,30 +85,33 @@ nav:
           - how-to/several-files.md
       - Jobs:
           - how-to/enqueue.md
-          - how-to/django.md
-          - how-to/django-admin.md
-          - how-to/sqlalchemy.md
-          - how-to/celery.md
-          - how-to/celery-to-flows.md
-          - how-to/approval.md
-          - how-to/messages.md
           - how-to/schedule.md
-          - how-to/charge-once.md
-          - how-to/change-code.md
-          - how-to/resume.md
-          - how-to/fork.md
-          - how-to/compensation.md
+          - how-to/customer-schedules.md
           - how-to/tenants.md
           - how-to/ordering.md
           - how-to/retry-after.md
           - how-to/progress.md
           - how-to/streaming.md
-          - how-to/agents.md
-          - how-to/other-agents.md
-          - how-to/managing-jobs.md
-          - how-to/customer-schedules.md
+      - Workflows:
+          - how-to/approval.md
+          - how-to/messages.md
+          - how-to/charge-once.md
+          - how-to/compensation.md
           - how-to/state-per-key.md
           - how-to/reminders.md
+      - Frameworks:
+          - how-to/django.md
+          - how-to/django-admin.md
+          - how-to/sqlalchemy.md
+          - how-to/celery.md
+          - how-to/celery-to-flows.md
+          - how-to/agents.md
+          - how-to/other-agents.md
+      - Repair and change:
+          - how-to/managing-jobs.md
+          - how-to/resume.md
+          - how-to/fork.md
+          - how-to/change-code.md
       - Scale:
           - how-to/cpu-bound-work.md
           - how-to/spread-a-map.md
@@ -122,8 +126,10 @@ nav:
           - how-to/testing-jobs.md
           - how-to/crash-testing.md
           - how-to/simulate-faults.md
+          - how-to/property-based-tests.md
           - how-to/debug-a-flow.md
       - Operate:
+          - how-to/configure.md
           - how-to/deploy.md
           - how-to/monitor.md
           - how-to/sentry.md
@@ -187,7 +193,6 @@ nav:
           - Upgrading: upgrading.md
           - Upgrading from older releases: upgrading-older.md
           - Storage formats: storage-formats.md
-          - Migration: migration.md
       - Command line:
           - Overview: command-line.md
           - Commands: reference/commands.md

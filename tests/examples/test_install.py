@@ -62,12 +62,14 @@ def installed(request, tmp_path):
 
 
 @pytest.mark.full
-def test_an_installation_has_every_file_and_runs_the_first_screen_of_the_readme(installed):
+def test_an_installation_has_every_file_and_runs_the_job_of_the_readme(installed):
     site, files = installed
     assert {"holon_actors/viz/dashboard/page/index.html", "holon_transports/py.typed"} <= files
     assert [name for name in files if not (site / name).exists()] == []
 
-    program, session = [block for block in blocks() if block.page == "README.md"][:2]
+    readme = [block for block in blocks() if block.page == "README.md"]
+    program = next(block for block in readme if block.saved_as == "orders.py")
+    session = readme[readme.index(program) + 1]
     with shell() as opened:  # it restores the environment
         os.environ["PATH"] = f"{site / 'bin'}{os.pathsep}{os.environ['PATH']}"
         os.environ["PYTHONPATH"] = str(site)
