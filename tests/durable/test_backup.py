@@ -17,7 +17,7 @@ from holon_actors.durable import DurableEngine
 from holon_actors.storage.postgres_script import creation_script
 from tests.support.services.server import ServiceMissing, skip_or_fail
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.matrix]
 
 PAGE = (Path(__file__).parents[2] / "docs" / "store.md").read_text()
 HOW_TO = (Path(__file__).parents[2] / "docs" / "how-to" / "postgres.md").read_text()

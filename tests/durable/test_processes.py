@@ -177,6 +177,7 @@ async def test_an_engine_that_was_frozen_past_its_lease_records_nothing(engines,
     await engines.verify(was_frozen=True)
 
 
+@pytest.mark.full
 @pytest.mark.skipif(not SOAK, reason="takes minutes: set HOLON_SOAK=1")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(("name", "count"), [("computes", 200), ("holds_the_gil", 1)])
@@ -252,6 +253,7 @@ async def test_postgres_is_killed_and_restarted_during_commits(engines, postgres
     assert await engines.verify() == 0
 
 
+@pytest.mark.full
 @pytest.mark.services("postgres")
 async def test_killed_engines_lose_nothing_through_pgbouncer(engines, postgres, postgres_url):
     with running_pgbouncer(postgres) as bouncer:

@@ -152,6 +152,7 @@ async def test_the_page_has_the_right_text_once_after_a_kill_in_the_middle_of_an
     assert example.refunds == 1
 
 
+@pytest.mark.full
 @pytest.mark.services("browser")
 @pytest.mark.timeout(300)
 @needs_browser
@@ -167,6 +168,7 @@ async def test_the_page_continues_after_the_error_of_a_proxy_and_reports_a_missi
             await page.get_by_text("there is no such job").wait_for()
 
 
+@pytest.mark.full
 @pytest.mark.services("browser")
 @pytest.mark.timeout(300)
 @needs_browser

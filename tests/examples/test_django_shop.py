@@ -11,7 +11,7 @@ from tests.integrations.django.kit import Project, each_django_and_database
 from tests.support.ports import free_ports
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.system, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.system, pytest.mark.timeout(400), pytest.mark.matrix]
 
 
 def shop(directory, store_url, django="installed"):

@@ -82,6 +82,7 @@ async def reading(site, *, search=False):
             assert foreign == []
 
 
+@pytest.mark.full
 async def test_the_first_hit_of_the_search_answers_each_question(site):
     first = {}
     async with reading(site, search=True) as page:
@@ -97,6 +98,7 @@ async def test_the_first_hit_of_the_search_answers_each_question(site):
     assert first == QUESTIONS
 
 
+@pytest.mark.full
 async def test_tables_fit_at_1440_pixels_and_do_not_widen_their_page_on_a_phone(site):
     paths = [path for path in sorted(site.rglob("index.html")) if "<table" in path.read_text()]
     assert paths

@@ -17,7 +17,7 @@ from tests.durable.transactions.test_steps import INSERT, engine_that_gets
 from tests.durable.transactions.test_steps import entries as entries
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.services("postgres")
+pytestmark = [pytest.mark.services("postgres"), pytest.mark.matrix]
 
 # It has to expire while a step waits for the test, and so after that step has started.
 LIMIT_S = 2

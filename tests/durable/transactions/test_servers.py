@@ -57,6 +57,7 @@ def credit_at(url):
     return credit
 
 
+@pytest.mark.full
 async def test_a_copy_is_rejected_also_at_a_known_address_and_a_restart_is_not(servers):
     original, copy = servers
     original.sql("CREATE TABLE ledger (cents int)")
@@ -81,6 +82,7 @@ async def test_a_copy_is_rejected_also_at_a_known_address_and_a_restart_is_not(s
         assert jobs.count() == 4
 
 
+@pytest.mark.full
 async def test_a_store_follows_its_pooler_to_another_server(servers):
     old, new = servers
     with running_pgbouncer(old) as bouncer, blocking.DurableEngine(bouncer.url) as jobs:
@@ -94,6 +96,7 @@ async def test_a_store_follows_its_pooler_to_another_server(servers):
         assert jobs.count() == 3
 
 
+@pytest.mark.full
 async def test_all_connections_follow_a_switchover_that_leaves_the_old_server_up(servers):
     old, new = servers
     new.become_copy_of(old, is_standby=True)
@@ -121,6 +124,7 @@ async def test_all_connections_follow_a_switchover_that_leaves_the_old_server_up
             old.restart()
 
 
+@pytest.mark.full
 async def test_a_listed_copy_is_not_used_while_the_original_is_down(servers):
     original, copy = servers
     url = original.url.replace(original.address, f"{original.address},{copy.address}")
@@ -143,6 +147,7 @@ async def test_a_listed_copy_is_not_used_while_the_original_is_down(servers):
     assert copy.sql("SELECT FROM holon_rows WHERE key = 'key'") == []
 
 
+@pytest.mark.full
 def test_the_primary_is_found_wherever_the_servers_are_listed(servers, monkeypatch, tmp_path):
     primary, standby = servers
     standby.become_copy_of(primary, is_standby=True)
@@ -238,6 +243,7 @@ async def test_a_response_is_read_that_the_socket_does_not_show(postgres_url):
         store.close()
 
 
+@pytest.mark.full
 def test_a_restart_just_before_a_step_connects_is_not_taken_for_a_copy(postgres, postgres_url):
     restarts = [postgres.restart]
 

@@ -16,7 +16,11 @@ from holon_actors import blocking
 from tests.integrations.django.kit import Project
 from tests.support.soak import SOAK
 
-pytestmark = [pytest.mark.services("postgres"), pytest.mark.timeout(7_200 if SOAK else 300)]
+pytestmark = [
+    pytest.mark.services("postgres"),
+    pytest.mark.timeout(7_200 if SOAK else 300),
+    pytest.mark.matrix,
+]
 
 
 @pytest.fixture
@@ -117,6 +121,7 @@ def test_orders_jobs_and_sums_agree_although_processes_are_killed(
     print(len(orders), "orders;", sum(each.steps[0].attempts > 1 for each in details), "ran again")  # noqa: T201
 
 
+@pytest.mark.full
 def test_a_burst_of_jobs_with_queries_needs_few_connections(project, store, postgres, postgres_url):
     burst = store.submit_many("count_connections", [0.1] * (10_000 if SOAK else 200))
     with worker(project):

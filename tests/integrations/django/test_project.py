@@ -4,7 +4,7 @@ import pytest
 
 from tests.integrations.django.kit import LEDGER, Project, each_django_and_database
 
-pytestmark = [pytest.mark.system, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.system, pytest.mark.timeout(300), pytest.mark.matrix]
 
 
 def test_the_settings_choose_the_store():

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-pytestmark = pytest.mark.services("postgres")
+pytestmark = [pytest.mark.services("postgres"), pytest.mark.matrix]
 
 SETTINGS = """
 DEBUG = True

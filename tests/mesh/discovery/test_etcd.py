@@ -104,6 +104,7 @@ async def test_a_node_whose_lease_has_ended_registers_anew(keys: Keys) -> None:
     await watcher.close()
 
 
+@pytest.mark.full
 async def test_a_watcher_whose_revision_is_discarded_reads_all_anew(
     keys: Keys, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -118,6 +119,7 @@ async def test_a_watcher_whose_revision_is_discarded_reads_all_anew(
     await watcher.close()
 
 
+@pytest.mark.full
 async def test_a_watch_without_news_is_begun_anew(
     keys: Keys, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -152,6 +154,7 @@ async def test_values_that_are_no_nodes_are_left_out(keys: Keys) -> None:
     await watcher.close()
 
 
+@pytest.mark.full
 async def test_a_node_starts_without_etcd_and_the_log_keeps_the_url(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -168,6 +171,7 @@ async def test_a_node_starts_without_etcd_and_the_log_keeps_the_url(
     assert server.url.removeprefix("http://") not in caplog.text
 
 
+@pytest.mark.full
 async def test_user_and_password_are_those_of_the_url(tmp_path: Path) -> None:
     server = EtcdServer(tmp_path)
     try:
@@ -185,6 +189,7 @@ async def test_user_and_password_are_those_of_the_url(tmp_path: Path) -> None:
         server.stop()
 
 
+@pytest.mark.full
 async def test_a_key_that_is_deleted_while_its_lease_lives_is_written_again(
     keys: Keys, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -198,6 +203,7 @@ async def test_a_key_that_is_deleted_while_its_lease_lives_is_written_again(
     assert "deleted from etcd" in caplog.text
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("failure", ["stop", "freeze"])
 async def test_nodes_and_watchers_go_on_when_their_member_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failure: str
@@ -227,6 +233,7 @@ async def test_nodes_and_watchers_go_on_when_their_member_fails(
         await watcher.close()
 
 
+@pytest.mark.full
 async def test_the_certificates_of_the_command_line_reach_an_etcd_that_requires_them(
     tmp_path: Path,
 ) -> None:

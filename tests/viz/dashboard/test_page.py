@@ -130,6 +130,7 @@ async def test_the_tree_is_used_by_keyboard(shop: ActorSystem, page: Page) -> No
     assert await page.locator(".rows [role=row]").count() == 1
 
 
+@pytest.mark.full
 async def test_of_ten_thousand_actors_only_those_in_view_are_elements(
     shop: ActorSystem, page: Page
 ) -> None:
@@ -144,6 +145,7 @@ async def test_of_ten_thousand_actors_only_those_in_view_are_elements(
     assert await page.locator(".rows [role=row]").count() < 60
 
 
+@pytest.mark.full
 async def test_a_page_that_was_frozen_has_everything_afterwards(
     shop: ActorSystem, page: Page
 ) -> None:
@@ -155,6 +157,7 @@ async def test_a_page_that_was_frozen_has_everything_afterwards(
     await sees(page, "meanwhile", ".rows")
 
 
+@pytest.mark.full
 async def test_a_background_tab_has_no_stream_and_catches_up_when_it_is_shown(
     shop: ActorSystem, dashboard: Dashboard
 ) -> None:
@@ -236,6 +239,7 @@ async def test_a_click_is_not_lost_when_news_come_while_the_button_is_down(
     await sees(page, "bob", ".rows")
 
 
+@pytest.mark.full
 async def test_the_page_goes_on_with_a_system_that_was_started_again(shop: ActorSystem) -> None:
     port = kept_port(shop)
     # The browser logs an error for each attempt while nobody listens.
@@ -308,6 +312,7 @@ async def test_the_nodes_of_a_cluster_are_shown_with_their_versions(tmp_path: Pa
         await page.locator("#nodes tbody tr", has_text=__version__).nth(1).wait_for()
 
 
+@pytest.mark.full
 async def test_the_pictures_of_the_manual_can_be_taken_anew(tmp_path: Path) -> None:
     for path in await take_pictures(tmp_path, history_s=0):
         assert (FOLDER / path.name).exists()
