@@ -17,7 +17,8 @@ ALLOWED = {
     "": {DURABLE},
     "blocking": FOR_TOOLS,
     "cli": FOR_TOOLS | {f"{DURABLE}.testing"},
-    "integrations": FOR_TOOLS | {f"{DURABLE}.codec"},  # an agent stores the results of its tools
+    # An agent stores the results of its tools, and Celery's worker consumes jobs.
+    "integrations": FOR_TOOLS | {f"{DURABLE}.codec", f"{DURABLE}.consumer"},
     "viz": FOR_TOOLS | {f"{DURABLE}.testing"},  # the debugger runs a job on a store in memory
     "testing": FOR_TOOLS | {f"{DURABLE}.connection", f"{DURABLE}.testing"},
     "serving": {DURABLE, f"{DURABLE}.served"},

@@ -7,6 +7,8 @@ A job's own row is its *head*, and its *records* are the rows of its steps, wait
 *nonce* is a random value that tells it from an earlier or later job with the same id.
 """
 
+from typing import TYPE_CHECKING
+
 from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.drivers import Driver, open_driver, set_open_driver
 from holon_actors.durable.client.expiring_values import Entry, ExpiringValues, read_values
@@ -23,13 +25,6 @@ from holon_actors.durable.client.job_streams import (
 )
 from holon_actors.durable.client.job_trees import plan_resume, renew_places, resume_tree
 from holon_actors.durable.client.keyed_jobs import why_held
-from holon_actors.durable.client.mailboxes import (
-    Mailbox,
-    Subscriber,
-    send_to_mailbox,
-    subscribers_of,
-    watch_mailboxes,
-)
 from holon_actors.durable.client.new_jobs import (
     ID_MAX,
     JobFilters,
@@ -67,7 +62,6 @@ from holon_actors.durable.client.reports import (
     UnreadEvent,
     info_of,
 )
-from holon_actors.durable.client.result_watch import ResultWatch
 from holon_actors.durable.client.saved_histories import (
     export_job,
     history_path,
@@ -79,6 +73,20 @@ from holon_actors.durable.client.staged_calls import StagedCalls
 from holon_actors.durable.client.transactions import AfterCommit, BlockingCall
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import SCHEDULING, JobRecord, Peers, needs_force
+from holon_actors.util.lazy_names import on_first_use
+
+# Only Celery needs these, so other clients do not load them.
+if TYPE_CHECKING:
+    from holon_actors.durable.client.mailboxes import (
+        Mailbox,
+        Subscriber,
+        send_to_mailbox,
+        subscribers_of,
+        watch_mailboxes,
+    )
+    from holon_actors.durable.client.result_watch import ResultWatch
+else:
+    __getattr__, __dir__ = on_first_use(__name__)
 
 __all__ = [
     "CANCEL_WAIT_S",

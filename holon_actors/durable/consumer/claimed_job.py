@@ -14,15 +14,29 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from holon_actors.durable.client import read_records
 from holon_actors.durable.codec import dump_error, input_digest, values
+from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.rows import Head, JobInput, JobRecord, JobRows, keys
 from holon_actors.flows import Flow
 
-if TYPE_CHECKING:
-    from holon_actors.durable.consumer.job_consumer import JobConsumer
+
+class Consumer(Protocol):
+    """What a job uses of the `JobConsumer` that has claimed it."""
+
+    id: str
+    connection: StoreConnection
+    tasks: BackgroundTasks
+    retention_s: float
+    failed_retention_s: float
+
+    def change(self, job: ClaimedJob, change: Callable[[], None]) -> None:
+        """Change a job on the event loop, and then write it."""
+
+    def forget(self, job: ClaimedJob) -> None:
+        """Remove a job that has left this consumer."""
 
 
 class ClaimedJob:
@@ -30,7 +44,7 @@ class ClaimedJob:
     no effect after the job has left this consumer.
     """
 
-    def __init__(self, consumer: JobConsumer, rows: JobRows) -> None:
+    def __init__(self, consumer: Consumer, rows: JobRows) -> None:
         self.head = rows.head
         self.records: list[JobRecord] = []  # Those of earlier owners, with their results.
         # This is called if another writer has changed the job, with its new status, if it has one.
