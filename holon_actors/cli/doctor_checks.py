@@ -72,7 +72,7 @@ EXTRAS = {
         "textual": "textual.app",
     },
     "yaml": {"pyyaml": "yaml"},
-    "testing": {"hypothesis": "hypothesis"},
+    "testing": {"hypothesis": "hypothesis", "greenlet": "greenlet"},
     "fast": {"uvloop": "uvloop"},
     "tables": {"pyarrow": "pyarrow"},
     "ray": {"ray": "ray"},
