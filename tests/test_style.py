@@ -195,6 +195,7 @@ def modules() -> dict[str, ast.Module]:
     return {str(path.relative_to(package)): ast.parse(path.read_text()) for path in SOURCES}
 
 
+@pytest.mark.slow
 def test_simulated_code_takes_clocks_randomness_and_tasks_from_the_system(modules) -> None:
     found = {
         path: _calls(tree) & BANNED
@@ -216,6 +217,7 @@ def _length(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
     return len(lines)
 
 
+@pytest.mark.slow
 def test_functions_fit_on_a_screen(modules) -> None:
     too_long = [
         f"{path}: {node.name}"
@@ -234,6 +236,7 @@ def test_files_have_at_most_1000_lines() -> None:
     assert {path: n for path, n in lengths.items() if n > 1000} == {}
 
 
+@pytest.mark.slow
 def test_private_functions_of_asyncio_are_imported_from_one_module() -> None:
     private = re.compile(r"\basyncio(\.\w+)*\._[a-z]|from asyncio\S* import .*\b_[a-z]")
     found = [str(path.relative_to(ROOT)) for path in SOURCES if private.search(path.read_text())]
@@ -292,6 +295,7 @@ def _tests_for(name: str, tree: ast.Module) -> bool:
     return bool(uses)
 
 
+@pytest.mark.slow
 def test_one_module_classifies_the_outcome_of_a_call(modules) -> None:
     others = {
         path: tree
@@ -338,6 +342,7 @@ READERS = {
 }
 
 
+@pytest.mark.slow
 def test_the_function_of_a_flow_is_read_and_its_input_validated_in_one_place(modules) -> None:
     found: dict[str, set[str]] = {name: set() for name in READERS}
     for path, tree in modules.items():
@@ -346,6 +351,7 @@ def test_the_function_of_a_flow_is_read_and_its_input_validated_in_one_place(mod
     assert found == READERS
 
 
+@pytest.mark.slow
 def test_every_module_says_what_it_is_for(modules) -> None:
     assert [path for path, tree in modules.items() if not ast.get_docstring(tree)] == []
 
@@ -355,6 +361,7 @@ def test_every_directory_of_modules_is_a_package_so_that_its_imports_are_checked
     assert [each for each in directories if not (each / "__init__.py").exists()] == []
 
 
+@pytest.mark.slow
 def test_commands_write_json_with_one_function(modules) -> None:
     writers = {
         path
@@ -369,6 +376,7 @@ def test_commands_write_json_with_one_function(modules) -> None:
     }
 
 
+@pytest.mark.slow
 def test_a_stored_value_is_read_for_an_audience_unless_it_stays_in_the_process(modules) -> None:
     without_audience = {
         path
@@ -380,6 +388,7 @@ def test_a_stored_value_is_read_for_an_audience_unless_it_stays_in_the_process(m
     assert without_audience == {"durable/codec/values.py", "durable/client/new_jobs.py"}
 
 
+@pytest.mark.slow
 def test_the_id_of_a_thread_is_looked_up_late_as_gevent_may_replace_its_function() -> None:
     bound_early = re.compile(r"from threading import .*get_ident|=threading\.get_ident(?!\()")
     found = {path.name for path in SOURCES if bound_early.search(path.read_text())}

@@ -56,6 +56,7 @@ def test_every_error_that_a_release_has_sent_arrives_as_its_class():
     assert arrived == expected
 
 
+@pytest.mark.slow
 def test_every_value_that_a_release_has_sent_is_found_once_its_class_is_allowed(classes):
     registry = Registry()
     for cls in classes:

@@ -65,6 +65,7 @@ def test_engines_do_not_race_to_delete_what_has_expired():
     assert measure("retention", 4).failed < 0.05
 
 
+@pytest.mark.slow
 def test_the_command_prints_the_counts_of_each_fleet(monkeypatch, capsys):
     monkeypatch.setattr("sys.argv", ["fleet", "--only", "idle", "--engines", "1,2"])
     monkeypatch.setattr("logging.disable", lambda level: None)

@@ -66,6 +66,7 @@ def test_a_bound_is_a_floor_for_rates_and_a_ceiling_for_costs(
 positive = st.floats(min_value=1e-3, max_value=1e9)
 
 
+@pytest.mark.slow
 @given(ours=positive, peers=st.lists(positive, min_size=2, max_size=2))
 def test_beating_the_best_peer_is_beating_each(ours: float, peers: list[float]) -> None:
     target = Relative(factor=1, peers=("A", "B"))

@@ -223,6 +223,7 @@ def test_an_invalid_seed_is_rejected(seeds):
         values("--join", seeds)
 
 
+@pytest.mark.system
 def test_a_node_shows_why_its_health_check_fails(holon, seed, write, start_host):
     write("app.py", "from holon_actors import flow\nshout = flow(str.upper)\nprobe = lambda: False")
     _, fields = start_host("--port", "0", "--health-check", "app.py:probe")

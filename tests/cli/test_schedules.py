@@ -83,6 +83,7 @@ def test_invalid_input_gets_one_error_and_creates_no_store(holon, write, words, 
     assert (ended.code, error in ended.err, Path("jobs.db").exists()) == (2, True, False)
 
 
+@pytest.mark.slow
 def test_a_file_may_declare_a_schedule_with_the_name_of_its_flow(holon, write):
     write("shop.py", SHOP)
     assert "schedule yearly: report" in holon("inspect", "shop.py").out

@@ -128,6 +128,7 @@ def test_a_read_goes_on_when_its_coordinator_steps_down_meanwhile() -> None:
     run_cluster(scenario, FLOWS, workers=1)
 
 
+@pytest.mark.slow
 def test_a_result_that_no_raft_group_would_take_is_read_after_a_change_of_leader() -> None:
     coordinators = [f"sim://{name}?peer={name}" for name in ("c1", "c2", "c3")]
 
@@ -176,6 +177,8 @@ def test_the_oldest_results_give_way() -> None:
     assert kept.get("c") is not None
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("delay_s", [0.0, 0.002, 0.5, 2.0])
 def test_results_that_are_found_lost_while_their_job_runs_again_are_made_too(
     delay_s: float,

@@ -279,6 +279,7 @@ def test_a_job_of_a_task_that_keeps_its_slot_elsewhere_waits_for_a_full_worker()
     Simulation(1).run(run)
 
 
+@pytest.mark.slow
 def test_jobs_of_tasks_have_their_priority_so_that_few_tasks_wait_at_a_time():
     clients, waiting = [], []
 

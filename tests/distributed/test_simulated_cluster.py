@@ -320,6 +320,7 @@ def test_each_result_is_there_once_whatever_fails(scenario: Any) -> None:
     explore(scenario, seeds=RUNS, faults=FAULTS, shrink_s=0.0, check_determinism=SOAK > 0)
 
 
+@pytest.mark.slow
 def test_a_client_that_knows_one_coordinator_finds_the_one_that_leads() -> None:
     async def run(sim: Simulation) -> None:
         Cluster(sim)

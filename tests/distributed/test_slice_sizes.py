@@ -41,11 +41,13 @@ def test_slices_do_not_shrink_for_a_cost_that_every_call_has(fixed_s: float, row
     assert len(sizes_of_calls(5_000, lambda rows: fixed_s + row_s * len(rows))) < 70
 
 
+@pytest.mark.slow
 def test_a_slow_first_call_does_not_hide_the_fixed_cost() -> None:
     loading_s = iter([20, 20])
     assert len(sizes_of_calls(1_000, lambda _: 0.3 + next(loading_s, 0))) < 70
 
 
+@pytest.mark.slow
 def test_slices_shrink_if_that_makes_calls_shorter() -> None:
     sizes = sizes_of_calls(100, lambda rows: 0.3 * len(rows))
     assert set(sizes[10:]) == {1}

@@ -90,6 +90,7 @@ async def doubled(rows: Any) -> Any:
     return rows * 2
 
 
+@pytest.mark.slow
 def test_a_large_array_goes_through_a_flow_in_its_parts() -> None:
     async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
         rows = np.arange(3 * 2**20).reshape(-1, 2)  # 24 MB, so that batches have several parts

@@ -124,6 +124,8 @@ def test_a_received_row_holds_no_object_of_msgpack(cell):
         loads(msgpack.packb([0, [{"a": 1}, {"a": cell}]]))
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_list_that_repeats_a_large_string_is_rejected_before_it_is_packed(kind):
     with pytest.raises(ValueTooLarge):

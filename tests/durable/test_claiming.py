@@ -98,6 +98,7 @@ async def test_jobs_that_wait_for_a_limit_block_no_other_job_of_their_flow(world
     assert world.runs == {"fax": 1, "mail": 1}
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_job_that_waits_for_a_limit_in_the_store_gets_its_timers_and_messages(world):
     step = world.step("step", seconds=1_000, max_concurrency=1)

@@ -116,6 +116,8 @@ async def test_a_worker_runs_a_flow_that_its_predecessor_has_declared(world, dep
     assert await asyncio.wait_for(world.client.execute("bill", 2), 60) == 2
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("difference", ["target", "labels", "flows", "script"])
 @simulated
 async def test_a_worker_waits_for_any_other_engine_and_logs_that_once(world, difference, caplog):
@@ -179,6 +181,8 @@ async def test_a_copy_with_the_same_settings_keeps_the_name(world):
     assert (await world.client.describe(job.id)).info.flow == "fetch"
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("decorator", ["@flow", "@flow(name='pages.render')"])
 def test_a_worker_has_a_flow_and_its_variant_under_different_names(decorator, tmp_path):
     file = tmp_path / "pages.py"

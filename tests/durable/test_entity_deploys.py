@@ -188,6 +188,7 @@ async def test_a_job_continues_after_its_message_class_is_renamed(
     assert await handle == [2, 4, 5]
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_interrupted_ask_is_applied_once_after_its_class_is_renamed(world):
     class CrashingCard(Card, name="Card"):

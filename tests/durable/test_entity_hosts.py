@@ -78,6 +78,7 @@ async def test_an_owner_that_is_alive_but_unreachable_fails_asks_and_takes_sends
     assert (await account.ask(Read())).amount == 2
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_job_outlasts_a_short_partition_from_the_owner(world):
     _, owner, _ = await two_hosts(world)

@@ -78,6 +78,7 @@ async def test_an_ask_sees_what_other_tasks_have_just_sent(world):
     assert await ref.ask(Deposit(0)) == 200
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_task_that_has_sent_to_many_entities_waits_for_each(world):
     engine = await host_of(world, Slow)
@@ -252,6 +253,7 @@ class Hosts:
         return self.world.client.ref(self.cls, key)
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_poison_message_becomes_a_dead_letter_and_slow_bystanders_do_not(world):
     hosts = Hosts(world)
@@ -267,6 +269,7 @@ async def test_a_poison_message_becomes_a_dead_letter_and_slow_bystanders_do_not
     assert "PoisonMessage" in letter.error
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_periodic_reminder_that_is_poison_does_not_fire_again(world):
     hosts = Hosts(world)
@@ -277,6 +280,7 @@ async def test_a_periodic_reminder_that_is_poison_does_not_fire_again(world):
     assert [each.kind for each in await letters(world)] == ["reminder"]
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_poison_ask_fails_after_three_crashes_and_is_replayed_once(world):
     hosts = Hosts(world)
@@ -294,6 +298,7 @@ async def test_a_poison_ask_fails_after_three_crashes_and_is_replayed_once(world
     assert (await hosts.ref("ada").ask(Read())).log == ["poison"]
 
 
+@pytest.mark.slow
 @simulated
 async def test_suspects_that_ask_each_other_do_not_wait_for_ever(world):
     hosts = Hosts(world)
@@ -325,6 +330,8 @@ class New(Old, name="Account", version=2):
         return state
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["ask", "send"])
 @simulated
 async def test_a_message_from_a_new_version_moves_its_entity_to_a_new_host(world, verb):

@@ -92,6 +92,7 @@ async def test_sends_wait_for_a_host_keep_their_order_and_come_before_a_later_as
     assert (await account.ask(Read())).log == [str(n) for n in range(100)]
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_failing_message_holds_later_ones_back_and_then_becomes_a_dead_letter(world):
     account, attempts = await ada(world), []

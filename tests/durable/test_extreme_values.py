@@ -147,6 +147,8 @@ IN_A_JOB = {
 }
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("name", IN_A_JOB)
 @simulated
 async def test_each_option_inside_a_job(world, name):

@@ -150,6 +150,7 @@ class Order:
     due: datetime
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_details_of_a_job_have_its_input(world):
     @flow

@@ -79,6 +79,7 @@ async def test_jobs_wait_less_than_a_rotation_for_dead_engines(world):
     assert await longest_start(world, "step", key="a") < 2 * ROUND_S + 0.05
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_last_engine_takes_over_within_the_lease_and_two_seconds(world):
     nodes = await start_fleet(world, world.step("long", seconds=99), max_concurrency=1, lease="4s")
@@ -129,6 +130,8 @@ async def test_engines_that_compete_start_jobs_by_priority(world):
     assert world.runs == {"high": 40, "low": 40}
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"global_concurrency": 1}, {"global_rate": "2/s"}])
 @pytest.mark.parametrize("is_full_first", [True, False])
 @simulated
@@ -193,6 +196,8 @@ def test_jobs_are_left_to_enough_engines_that_wait_for_their_limit(engine, waite
     assert priority_left_to_others(engine, waiters, demands) == priority
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", LIMITS)
 @simulated
 async def test_another_engine_waits_for_a_global_limit_when_the_only_one_dies(world, limit):
@@ -205,6 +210,8 @@ async def test_another_engine_waits_for_a_global_limit_when_the_only_one_dies(wo
         await world.until_ran("step", world.runs["step"] + 5)
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", LIMITS)
 @simulated
 async def test_an_urgent_job_is_not_left_behind_the_backlog_of_a_global_limit(world, limit):
@@ -215,6 +222,8 @@ async def test_an_urgent_job_is_not_left_behind_the_backlog_of_a_global_limit(wo
         assert await (await world.client.submit("step", -1, priority=1)) == -1
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"global_concurrency": 10}, {"global_rate": "5/s"}])
 @simulated
 async def test_engines_join_until_they_fill_a_global_limit(world, limit):
@@ -224,6 +233,7 @@ async def test_engines_join_until_they_fill_a_global_limit(world, limit):
         await world.until_ran("step", 20)
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_job_is_not_left_to_an_engine_that_is_full_of_steps_with_its_limit(world):
     step = world.step("step", seconds=0.3, global_concurrency=2)
@@ -239,6 +249,8 @@ async def test_a_job_is_not_left_to_an_engine_that_is_full_of_steps_with_its_lim
         assert await (await world.client.submit("step", -1)) == -1
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", LIMITS)
 @simulated
 async def test_another_engine_waits_for_the_limit_of_a_step_when_the_only_one_dies(world, limit):

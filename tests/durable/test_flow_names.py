@@ -297,6 +297,7 @@ async def test_a_started_job_needs_force_once_to_move_to_another_modules_flow(
     assert await world.client.job(job.id) == "users"
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_job_moves_to_the_next_version_in_a_module_named_after_it(world, waiting):
     node = await world.start(waiting["invoices", None])

@@ -144,6 +144,7 @@ async def test_keys_take_turns_for_the_slots_of_an_engine(world):
     assert "".join(order) in ("ababa", "babaa")
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_slot_is_left_to_an_earlier_release_that_asks_for_the_turn(world):
     await start_each(world, world.step("query", global_concurrency=1), "job")
@@ -158,6 +159,7 @@ async def test_a_slot_is_left_to_an_earlier_release_that_asks_for_the_turn(world
 # --- slots that are lost ---
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_engine_frees_a_slot_that_only_the_store_says_it_holds(world):
     step = world.step("query", seconds=30, global_concurrency=1)

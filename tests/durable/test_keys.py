@@ -16,6 +16,7 @@ def inputs(world):
     return [value for _, value in world.ran]
 
 
+@pytest.mark.slow
 @simulated
 async def test_queues_take_turns_and_jobs_without_a_key_are_one_queue(world):
     step = world.step("step", seconds=1)
@@ -323,6 +324,7 @@ async def test_a_flow_with_a_limit_of_keys_cannot_be_a_step():
             await engine.execute(job)
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_limits_of_a_flow_with_a_handler_for_its_errors_apply(world):
     options = {"failures": 9, "on_error": lambda error: round(world.sim.time() / 10)}

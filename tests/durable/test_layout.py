@@ -53,6 +53,7 @@ def test_other_packages_import_only_the_interface(imports):
     assert wrong == set()
 
 
+@pytest.mark.slow
 def test_a_part_imports_another_part_through_its_init(imports):
     wrong = {
         (name, module)
@@ -63,6 +64,7 @@ def test_a_part_imports_another_part_through_its_init(imports):
     assert wrong == set()
 
 
+@pytest.mark.slow
 def test_imports_for_typing_follow_the_layers_too(imports):
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]
     (layers,) = (c["layers"] for c in contracts["contracts"] if c.get("containers") == [DURABLE])
@@ -78,6 +80,7 @@ def test_imports_for_typing_follow_the_layers_too(imports):
     assert wrong == set()
 
 
+@pytest.mark.slow
 def test_the_files_of_jobs_have_no_import_cycle(imports):
     graph = {
         name: modules - {f"{DURABLE}.{part_of(name)}"}

@@ -42,6 +42,7 @@ async def test_a_long_retry_keeps_few_records_one_key_and_the_number_of_attempts
     assert last["attempt"] == 30
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_long_retry_stops_at_its_limit_and_continues_after_a_resume(world):
     job = flow(retried(world.step("poll", failures=13), 12), name="job")

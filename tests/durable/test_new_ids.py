@@ -1,10 +1,13 @@
 """The ids that a job gives to an integration, such as the `run_id` of an agent."""
 
+import pytest
+
 from holon_actors import flow, flows
 from holon_actors.flows.probe import active_probe
 from holon_actors.testing import TestEngine
 
 
+@pytest.mark.slow
 def test_ids_differ_between_calls_attempts_and_jobs_but_not_in_a_replay():
     ids_by_place = {}
 

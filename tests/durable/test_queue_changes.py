@@ -85,6 +85,7 @@ def test_a_queue_of_0_3_0_has_used_up_at_most_one_burst_of_a_new_rate():
 # --- order ---
 
 
+@pytest.mark.slow
 @simulated
 async def test_equal_due_times_keep_the_order_of_all_kinds_of_submits(world):
     step = world.step("step", key_concurrency=1)

@@ -45,6 +45,7 @@ class Clock:
         return [round(time.timestamp() - self.zero, 3) for _, time in self.world.ran]
 
 
+@pytest.mark.slow
 @simulated
 async def test_each_time_has_one_job_with_three_engines_and_a_short_retention(world):
     clock, every = await Clock.of(world), Schedule(world.step("tick"), every="10s")
@@ -134,6 +135,7 @@ async def test_times_within_a_second_have_distinct_ids(world):
     assert ends == ["03Z", "02.750Z", "02.500Z"]
 
 
+@pytest.mark.slow
 @simulated
 async def test_jobs_get_the_input_and_the_timeout_of_their_schedule(world):
     def nothing() -> str:

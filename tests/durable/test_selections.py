@@ -88,6 +88,7 @@ async def test_jobs_resume_oldest_first_and_once_even_if_they_fail_again(world, 
     assert await world.client.resume_all(flow=step) == 0
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_job_that_needs_force_is_skipped_without_it(world):
     step = world.step("step", seconds=5, idempotent=False)

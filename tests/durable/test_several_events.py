@@ -54,6 +54,7 @@ def test_events_of_several_names_come_in_the_order_of_the_store(count):
         assert run(engine, job, [("other", -1), *events]) == (events, [-1])
 
 
+@pytest.mark.slow
 def test_each_name_has_its_type_whenever_the_engine_crashes():
     job = collecting(flows.wait_for_any({"day": date, "count": int}, timeout="1d"))
 
@@ -164,6 +165,7 @@ async def test_a_running_engine_names_what_lacks_its_await_once(caplog):
     assert caplog.messages == ["job 'job-1': 'effect' was never awaited: add `await`"]
 
 
+@pytest.mark.slow
 def test_steps_that_are_awaited_after_a_restart_cause_no_warning(caplog, recwarn):
     @flow(durable=True)
     async def job():

@@ -116,6 +116,8 @@ async def test_it_stores_what_a_program_would_have_stored(target, data, by_name,
     assert quick == await stored_after(copy, target)
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "data"),
     [("echo", 1), ("echo", "x" * 4_096), (flow(move), {"point": Point(1)})],

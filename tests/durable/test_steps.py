@@ -347,6 +347,7 @@ async def test_crashes_with_another_cause_do_not_use_up_the_attempts_of_a_step(w
     assert await job == 1
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_step_that_is_in_flight_during_five_crashes_is_poison_and_others_are_not(world):
     @flow
@@ -370,6 +371,7 @@ async def test_a_step_that_is_in_flight_during_five_crashes_is_poison_and_others
     assert await harmless == "done"
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_loop_keeps_no_records_of_finished_iterations_and_continues_after_a_crash(world):
     add = world.step("add", lambda n: n + 1, seconds=0.1)

@@ -199,6 +199,7 @@ async def test_if_queued_returns_the_job_that_waits(world, if_queued, result):
     assert await queued == result
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_loop_keeps_no_rows_for_the_submits_of_its_finished_iterations(world):
     mail = world.step("mail")

@@ -66,6 +66,7 @@ async def test_a_resumed_job_waits_and_a_queued_one_can_be_cancelled_or_time_out
     assert await failed == 1
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_exclusive_engine_claims_only_jobs_that_require_one_of_its_labels(world):
     plain, train = world.step("plain"), world.step("train", requires="gpu")

@@ -307,6 +307,7 @@ async def test_the_nodes_of_a_cancelled_flow_are_parents_of_what_they_have_start
     assert [(s.name, bool(s.error)) for s in spans if s.span_id == span_id] == [("stuck", True)]
 
 
+@pytest.mark.slow
 async def test_a_flow_that_is_not_sampled_passes_a_valid_header_on():
     @flow
     async def header() -> str:

@@ -85,6 +85,8 @@ async def test_a_worker_keeps_the_order_of_stored_jobs_under_all_names(world, de
     assert events == in_turn(5)
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(runs(200, quick=2)))
 def test_engines_that_race_never_run_two_jobs_of_a_key(seed):
     async def scenario(sim):

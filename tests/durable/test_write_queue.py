@@ -103,6 +103,7 @@ async def test_a_small_write_passes_large_ones(world):
     assert all(await asyncio.gather(*large))
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_engine_keeps_its_lease_behind_a_slow_commit(world):
     async def slow_results(writes):

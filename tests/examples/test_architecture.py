@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from tests.examples.pages import REPOSITORY
 
 PAGE = re.sub(r"```.*?```", "", (REPOSITORY / "ARCHITECTURE.md").read_text(), flags=re.DOTALL)
 DIRECTORIES = ("holon_actors", "transports", "tests", "docs", "examples", "benchmarks")
 
 
+@pytest.mark.slow
 def test_the_files_and_directories_that_it_names_exist():
     paths = [f"/{path}" for name in DIRECTORIES for path in (REPOSITORY / name).rglob("*")]
     named = set(re.findall(r"`([\w./]+(?:\.py|\.md|\.js|\.html|/))`", PAGE))

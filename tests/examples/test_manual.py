@@ -84,6 +84,7 @@ def test_lines_have_at_most_120_columns(path):
     assert [line for line in lines if len(line) > 120] == []
 
 
+@pytest.mark.slow
 def test_the_reference_is_made_from_the_docstrings():
     files = {path.name: path.read_text() for path in reference.DIRECTORY.iterdir()}
     up_to_date = files == reference.written()
@@ -94,6 +95,7 @@ def test_the_main_names_of_the_reference_can_be_imported_from_the_top():
     assert set(reference.MAIN_NAMES) <= set(holon_actors.__all__)
 
 
+@pytest.mark.slow
 def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
     packages = [name for names in reference.PACKAGES.values() for name in names]
     public = {name for package in packages for name in import_module(package).__all__}

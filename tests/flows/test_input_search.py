@@ -182,6 +182,7 @@ def test_an_iterator_that_is_appended_to_a_constant_table_reaches_each_reader(co
     assert (flows.tap(both) | both)(table) == [LINES, LINES]
 
 
+@pytest.mark.slow
 def test_a_constant_table_is_not_kept_alive(costs):
     table = used_table(lambda numbers: [Box(0), *numbers], 20)
     first = weakref.ref(table[0])

@@ -203,6 +203,7 @@ def test_the_limit_of_kept_bytes_counts_the_parts_of_items_but_not_a_table_that_
         failing_once(all)({"id": at, "pages": [bytes(100_000)]} for at in range(400))
 
 
+@pytest.mark.slow
 def test_the_limit_of_bytes_counts_the_text_of_cells_and_not_their_objects():
     rows = csv.reader([",".join(["12.5"] * 80)] * 9_000)
     assert failing_once(lambda given: sum(1 for _ in given))(rows) == [9_000, 9_000]
@@ -338,6 +339,7 @@ async def test_the_attempts_in_a_branch_share_a_descriptor_with_only_that_branch
     assert await twice(branch)(text_file) == [[b"a\n", b"b", "\n"]] * 2
 
 
+@pytest.mark.slow
 @needs_proc
 def test_a_file_that_many_readers_have_had_keeps_no_descriptors(text_file):
     gc.collect()
@@ -380,6 +382,7 @@ async def test_a_file_does_not_follow_the_descriptor_of_a_cancelled_execution(te
     assert (os.read(descriptor, 9), text_file.read()) == (b"a\nb\n", "a\nb\n")
 
 
+@pytest.mark.slow
 @needs_proc
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
 def test_the_descriptors_of_a_file_that_is_not_closed_are_collected_with_it(text_file):

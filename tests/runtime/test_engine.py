@@ -400,6 +400,7 @@ async def _starts_under_a_rate_limit() -> list[float]:
     return started
 
 
+@pytest.mark.slow
 async def test_nothing_new_starts_while_the_process_tree_is_over_its_limits(
     monkeypatch: pytest.MonkeyPatch, until: Until
 ) -> None:

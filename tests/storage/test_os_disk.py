@@ -521,6 +521,7 @@ def stored(writer: DirectWriter, fd: int, offset: int, data: bytes, keep: bool =
     return os.pread(fd, len(data), offset)
 
 
+@pytest.mark.slow
 @settings(
     max_examples=runs(100, quick=20),
     suppress_health_check=[HealthCheck.function_scoped_fixture],

@@ -257,6 +257,7 @@ def test_a_single_run_that_had_no_fault_by_chance_is_not_reported():
     assert "crashed" not in {event.kind for event in simulation.trace}
 
 
+@pytest.mark.slow
 def test_a_schedule_does_not_use_up_the_skips_of_a_sleeping_job(monkeypatch):
     monkeypatch.setattr(driver, "_SKIPS_MAX", 10)
     parent = flow(flows.child(naps), name="parent")

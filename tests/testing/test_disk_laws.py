@@ -21,6 +21,7 @@ from tests.support.soak import runs
 from tests.testing.disk_kit import run
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**32), st.floats(0, 1), st.booleans())
 @settings(deadline=None)
 def test_the_same_tape_gives_the_same_crash(seed: int, survival: float, torn: bool) -> None:

@@ -94,6 +94,7 @@ def test_an_exhaustive_exploration_says_whether_it_was_complete() -> None:
     assert not explore(scenario, strategy="exhaustive", seeds=2).complete
 
 
+@pytest.mark.slow
 def test_an_exhaustive_exploration_meets_every_order() -> None:
     seen: set[str] = set()
 

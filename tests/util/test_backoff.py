@@ -16,6 +16,7 @@ def test_a_delay_is_never_negative_nor_longer_than_its_limit(failures, first_s, 
     assert 0 <= backoff_s(failures, first_s, max_s, growth) <= max_s
 
 
+@pytest.mark.slow
 @given(st.integers(1, 2000), st.sampled_from(GROWTHS))
 def test_delays_never_get_shorter(failures, growth):
     assert backoff_s(failures, 0.1, 60, growth) <= backoff_s(failures + 1, 0.1, 60, growth)

@@ -48,6 +48,8 @@ def test_a_simulated_network_checks_endpoints_under_the_old_name() -> None:
     Simulation(0).run(scenario)
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cls", "name"), [(Execution, "become"), (Execution, "alone"), (SimNetwork, "bind")]
 )

@@ -66,6 +66,7 @@ async def test_it_lists_all_actors_and_those_below_a_path(bank, admin):
     assert [row.path for row in page.rows] == ["/user/ada", "/user/a"]
 
 
+@pytest.mark.slow
 async def test_a_walk_over_many_actors_lets_others_run_meanwhile(bank, admin):
     for _ in range(5_000):
         bank.spawn(Collector, [])

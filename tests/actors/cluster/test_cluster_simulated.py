@@ -70,6 +70,7 @@ def test_a_healed_partition_converges_within_five_seconds(seed: int) -> None:
     Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_minority_suspects_and_a_majority_decides(seed: int) -> None:
     async def scenario(sim: Simulation) -> None:
@@ -117,6 +118,7 @@ def test_a_crashed_node_is_downed_and_its_next_start_takes_its_place(seed: int) 
     Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_quiet_cluster_does_not_change() -> None:
     async def scenario(sim: Simulation) -> None:
         systems = await form(sim, "abc")

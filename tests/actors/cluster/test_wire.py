@@ -101,6 +101,7 @@ plain = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(plain)
 def test_garbage_is_refused_and_nothing_else_happens(garbage: Any) -> None:
@@ -108,6 +109,7 @@ def test_garbage_is_refused_and_nothing_else_happens(garbage: Any) -> None:
         unpack("me:1", garbage, 10)
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(st.sampled_from(SAMPLES), st.data())
 def test_a_message_with_one_part_replaced_is_refused_or_well_formed(

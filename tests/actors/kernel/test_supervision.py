@@ -31,6 +31,7 @@ def test_the_defaults_are_three_restarts_in_five_seconds() -> None:
     assert judge(OneForOne(), ValueError(), (), 0.0, Lowest()).directive is Directive.RESTART
 
 
+@pytest.mark.slow
 @given(TIMES, st.integers(0, 5), st.floats(0.1, 20))
 def test_no_window_ever_holds_more_restarts_than_the_budget(
     failures: list[float], max_restarts: int, window_s: float

@@ -299,6 +299,7 @@ async def test_a_host_that_cannot_start_workers_keeps_no_message(scene, strategy
     assert {type(failed.error) for failed in scene.failures} == {OSError}
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_keys_of_a_worker_that_cannot_start_move_with_their_backlog(scene):
     await scene.join("a", "broken")
@@ -312,6 +313,7 @@ async def test_the_keys_of_a_worker_that_cannot_start_move_with_their_backlog(sc
     assert_keys_in_order()
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_broadcast_for_a_worker_that_cannot_start_does_not_hold_up_a_drain(scene):
     await scene.join("a", "broken")
@@ -379,6 +381,7 @@ async def test_keys_stay_in_order_when_they_return_from_a_host_that_had_joined(s
     assert handled() == sorted(handled())
 
 
+@pytest.mark.slow
 @simulated
 async def test_only_the_asks_in_flight_on_a_lost_host_raise(scene):
     pool = await scene.pool_on("ab", 0.5)
@@ -464,6 +467,7 @@ async def test_the_pool_ends_with_a_last_worker_that_stops_by_itself(scene):
     await eventually(lambda: scene.actors() == [])
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_frozen_host_gets_new_workers_when_it_returns(scene):
     pool = await scene.pool_on("ab", 0.2)

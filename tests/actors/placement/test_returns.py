@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+import pytest
+
 from holon_actors import OneForOne, PerNode, Priority, Remote, remotable
 from tests.actors.placement.kit import JOURNAL, Do, Scene, Work, Worker, handled, simulated, until
 
@@ -61,6 +63,8 @@ async def test_the_messages_in_flight_to_a_worker_that_cannot_restart_go_to_the_
     await break_a_worker(scene, "init")
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @simulated
 async def test_those_of_one_key_stay_in_order(scene):
     by_key = {"routing": "consistent-hash", "key": lambda _: 0}

@@ -202,6 +202,7 @@ async def test_with_keys_nobody_pushes_out_a_connected_node_by_claiming_its_endp
         assert await other.ref(f"holon://node@{node.endpoint}/user/ada").ask(Total()) == 3
 
 
+@pytest.mark.slow
 async def test_a_node_that_dials_ever_new_endpoints_gets_no_more_links_than_allowed(
     node: ActorSystem,
 ) -> None:

@@ -174,6 +174,7 @@ def test_a_peer_that_restarts_ends_the_old_session() -> None:
     assert pipe.a.session.reason
 
 
+@pytest.mark.slow
 def test_packets_of_an_old_session_do_not_affect_a_new_one() -> None:
     for seed in range(30):
         pipe = opened(seed, loss=0.1)

@@ -72,6 +72,7 @@ def kinds(rng: random.Random, number: int) -> Any:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(runs(8, quick=1)))
 async def test_all_kinds_from_all_senders_keep_their_order(pair: Any, seed: int) -> None:
     one, other = pair
@@ -256,6 +257,7 @@ async def test_actors_that_have_ended_make_a_dead_letter_of_each(pair: Any) -> N
     assert len(seen) == 1
 
 
+@pytest.mark.slow
 async def test_room_is_counted_in_messages(pair: Any) -> None:
     one, other = pair
     letters = Heard(one, DeadLetter)

@@ -352,6 +352,7 @@ def test_a_real_member_is_shown(holon, group):
     assert any("Add(amount=3)" in line["text"] for line in lines)
 
 
+@pytest.mark.slow
 def test_a_real_member_does_what_it_is_asked_or_says_why_not(holon, group):
     taken = json.loads(holon("raft", "snapshot", group, "--json").out)["index"]
     assert json.loads(holon("raft", "status", group, "--json").out)["snapshot_index"] == taken

@@ -451,6 +451,7 @@ def test_a_disk_that_cannot_be_read_is_reported() -> None:
     Simulation().run(scenario)
 
 
+@pytest.mark.slow
 def test_a_host_takes_several_groups_from_its_folder() -> None:
     async def scenario(sim: Simulation) -> None:
         await begun(sim, "orders")

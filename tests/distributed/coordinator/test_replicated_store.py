@@ -228,6 +228,7 @@ def test_a_coordinator_whose_disk_fails_is_not_ready_and_ends_with_the_cause() -
     Simulation(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_leader_whose_actor_fails_finishes_its_jobs_and_stays_in_service(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

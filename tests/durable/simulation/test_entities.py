@@ -30,6 +30,7 @@ def test_the_entities_of_a_dead_host_reply_within_its_lease_and_two_seconds():
     explore(failover, seeds=runs(40, quick=3), **OPTIONS)
 
 
+@pytest.mark.slow
 def test_no_ask_fails_during_a_rolling_restart():
     explore(rolling_restart, seeds=runs(40, quick=1), **OPTIONS)
 

@@ -50,6 +50,8 @@ def test_the_jobs_of_a_dead_engine_are_taken_over_within_its_lease_and_two_secon
     explore(takeover, seeds=runs(40, quick=4), **OPTIONS)
 
 
+@pytest.mark.matrix
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", [random_jobs, random_stops, random_change])
 def test_the_same_seed_gives_the_same_run(scenario):
     def fingerprint(seed):

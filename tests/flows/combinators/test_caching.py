@@ -51,6 +51,7 @@ def test_each_input_is_computed_once(inputs: list[int]) -> None:
     assert sorted(counted.inputs) == sorted(set(inputs))
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=25))
 @given(st.lists(st.integers(0, 5), max_size=12))
 def test_each_input_is_computed_once_however_many_tasks_ask(inputs: list[int]) -> None:

@@ -42,6 +42,7 @@ def test_repeat_runs_that_many_times(times: int, x: int) -> None:
     assert flows.repeat(inc, times)(x) == x + times
 
 
+@pytest.mark.slow
 def test_repeat_and_loop_do_not_recurse() -> None:
     assert flows.repeat(inc, 50_000)(0) == 50_000
     assert flows.loop(inc, lambda x: x < 50_000)(0) == 50_000

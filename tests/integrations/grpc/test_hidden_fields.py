@@ -22,6 +22,7 @@ class Card(BaseModel):
 CARD = Card(number="visa-42", pin="p1n")
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("hint", [Card, Any])
 async def test_results_jobs_and_streams_hide_excluded_and_masked_fields(hint, tmp_path):
     async def one():

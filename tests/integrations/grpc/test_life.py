@@ -44,6 +44,7 @@ async def test_run_serves_until_sigterm() -> None:
         assert await running == 0
 
 
+@pytest.mark.slow
 async def test_a_server_goes_on_if_only_its_port_is_kept() -> None:
     engine = Engine()
     listeners: list[Any] = []
@@ -69,6 +70,7 @@ async def test_a_server_ends_the_engine_that_it_has_started() -> None:
     assert engine.state == "closed"
 
 
+@pytest.mark.system
 def test_without_grpc_its_extra_is_named_on_construction() -> None:
     code = WITHOUT_GRPC + (
         "from holon_actors import MissingExtra\n"
@@ -84,6 +86,7 @@ def test_without_grpc_its_extra_is_named_on_construction() -> None:
     assert done.stdout.count('pip install "holon-actors[grpc]"') == 4
 
 
+@pytest.mark.system
 def test_the_command_names_the_extra_in_one_line(tmp_path: Path) -> None:
     file = tmp_path / "flows.py"
     file.write_text("from holon_actors import flow\n\n@flow\ndef one() -> int:\n    return 1\n")

@@ -33,6 +33,7 @@ def odd(
     return {"a": optional}
 
 
+@pytest.mark.slow
 async def test_compiled_messages_are_those_of_the_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

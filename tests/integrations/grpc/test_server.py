@@ -99,6 +99,7 @@ async def client(server: GrpcServer) -> AsyncIterator[GrpcClient]:
         yield client
 
 
+@pytest.mark.slow
 async def test_requests_have_a_limit_and_results_have_none(client: GrpcClient) -> None:
     assert await client.call("size", bytes(4_000_000)) == 4_000_000
     with pytest.raises(GrpcCallError, match="larger than max") as caught:
@@ -263,6 +264,7 @@ async def test_stock_clients_find_every_service_and_the_health_of_each(server: G
             assert found.status == health_pb2.HealthCheckResponse.SERVING
 
 
+@pytest.mark.system
 async def test_tls_lets_in_who_has_a_certificate(tmp_path: Path) -> None:
     make_certificates(tmp_path)
     paths = [str(tmp_path / name) for name in ("server.pem", "server.key", "ca.pem")]

@@ -38,6 +38,7 @@ MORE: list[tuple[Any, Any]] = [
 ]
 
 
+@pytest.mark.slow
 async def test_a_stored_answer_is_the_same_as_one_without_a_key() -> None:
     values = [*MORE, *((kind, value) for kind, value, _ in VALUES)]
     flows = {f"echo{number}": echo(kind) for number, (kind, _) in enumerate(values)}

@@ -105,6 +105,7 @@ async def client(flows: dict[str, Any]) -> AsyncIterator[GrpcClient]:
         yield client
 
 
+@pytest.mark.slow
 async def test_every_type_comes_back_as_its_json_value_or_exactly(client: GrpcClient) -> None:
     for number, (kind, value, expected) in enumerate(VALUES):
         found = await client.call(f"echo{number}", {"value": value})

@@ -1,5 +1,6 @@
 """The hidden fields and secrets of a served durable flow."""
 
+import pytest
 from pydantic import BaseModel, Field, SecretStr, field_serializer
 
 from holon_actors import flow, flows
@@ -33,6 +34,7 @@ async def log_in(user: str, key: SecretStr | None = None) -> str:
     return user
 
 
+@pytest.mark.system
 async def test_output_and_progress_hide_fields_of_a_class_that_no_hint_names(tmp_path):
     async with serving([issue], store=tmp_path / "jobs.db") as send:
         job = (await send("POST /issue", json="visa-42")).headers["Location"]
@@ -43,6 +45,7 @@ async def test_output_and_progress_hide_fields_of_a_class_that_no_hint_names(tmp
         assert (await send(f"GET {job}")).body["progress"] == {"number": "42"}
 
 
+@pytest.mark.system
 async def test_a_secret_that_no_job_can_store_is_a_fault_of_the_server(tmp_path, caplog):
     async with serving([log_in], store=tmp_path / "jobs.db") as send:
         assert "durable flow 'log_in' takes a secret" in caplog.text

@@ -58,6 +58,7 @@ async def ended(send, path, **given):
             return job
 
 
+@pytest.mark.system
 async def test_a_job_is_accepted_survives_its_server_and_has_its_declared_result(tmp_path):
     options = {"store": tmp_path / "jobs.db", "root_path": "/api"}
     async with serving([order, approve], **options) as send:
@@ -251,6 +252,7 @@ async def test_a_flow_that_waits_for_a_job_leaves_its_slot_to_the_steps():
     assert [each.body for each in replies] == [*range(5)]
 
 
+@pytest.mark.system
 async def test_a_drain_lets_the_step_in_flight_finish_and_starts_no_other(tmp_path):
     ran, may_end = [], asyncio.Event()
 

@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Annotated, Any, Literal
 
 import aiohttp
+import pytest
 from jsonschema import Draft202012Validator
 from pydantic import Field
 
@@ -74,6 +75,7 @@ async def test_classes_with_one_name_keep_their_own_schemas() -> None:
     assert "status" in document["components"]["schemas"]["Problem"]["required"]
 
 
+@pytest.mark.slow
 async def test_a_discriminator_refers_to_the_components() -> None:
     text = json.dumps(await document_of(feed, solve))
     assert '"cat": "#/components/schemas/Cat"' in text

@@ -108,6 +108,7 @@ def test_calls_from_before_the_rest_change_nothing(outcome: HealthOutcome) -> No
     assert calls.breaker.until == until
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from(HealthOutcome), st.booleans()), max_size=40))
 def test_whatever_happens_it_comes_back_after_one_good_probe(
     history: list[tuple[HealthOutcome, bool]],

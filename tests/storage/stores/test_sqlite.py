@@ -196,6 +196,7 @@ async def test_a_frozen_writer_delays_commits_but_not_reads(path):
         assert await waiting == [True]
 
 
+@pytest.mark.slow
 async def test_commits_behind_a_frozen_writer_fail_together(path, monkeypatch):
     with opened(path) as store:
         await store.commit([insert(b"a")])

@@ -10,6 +10,7 @@ from holon_actors.testing.errors import TapeMalformed, TapeMismatch
 DRAWS = st.lists(st.tuples(st.sampled_from(STREAMS), st.text(max_size=3), st.integers(1, 2**70)))
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(seed=st.integers(), draws=DRAWS)
 def test_a_tape_replays_what_a_seed_drew(seed: int, draws: list[tuple[str, str, int]]) -> None:

@@ -67,6 +67,7 @@ def test_a_cycle_across_nodes_is_found_too() -> None:
     }
 
 
+@pytest.mark.slow
 def test_two_lines_that_cross_are_a_cycle_under_some_seeds_only() -> None:
     async def scenario(sim: Simulation) -> None:
         a, b = line(sim, "ab")
@@ -87,6 +88,7 @@ def test_two_lines_that_cross_are_a_cycle_under_some_seeds_only() -> None:
     assert set(ends) == {"fine", "cycle"}
 
 
+@pytest.mark.slow
 def test_a_chain_and_a_diamond_are_no_cycle() -> None:
     async def scenario(sim: Simulation) -> None:
         a, b, c, d = line(sim, "abcd")
@@ -96,6 +98,7 @@ def test_a_chain_and_a_diamond_are_no_cycle() -> None:
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_an_answer_that_was_deferred_is_no_part_of_a_cycle() -> None:
     async def scenario(sim: Simulation) -> None:
         a, b = line(sim, "ab", a="deferred", b="deferred")

@@ -113,6 +113,7 @@ packed = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(packed, st.lists(packed, max_size=3))
 def test_well_formed_nonsense_raises_nothing_else(payload: Any, definition: list[Any]) -> None:

@@ -137,6 +137,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(values)
 def test_a_value_comes_back_equal_and_of_the_same_types(value: Any) -> None:

@@ -161,6 +161,7 @@ async def test_a_dead_letter_is_replayed_once(page, *_):
     assert again["id"] != letter["id"]
 
 
+@pytest.mark.slow
 @application
 async def test_an_entity_has_its_state_reminders_and_history_in_pages(page, engine, *_):
     for number in range(55):

@@ -53,6 +53,7 @@ def test_a_message_that_a_member_refuses_is_a_violation() -> None:
     assert failure.rule == "members understand each other"
 
 
+@pytest.mark.slow
 def test_afterwards_garbage_is_collected_as_before() -> None:
     before = gc.isenabled(), gc.get_freeze_count() > 0
     sweep(range(2))

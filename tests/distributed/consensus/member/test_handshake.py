@@ -196,6 +196,7 @@ def test_who_has_answered_a_greeting_remembers_it_when_the_power_fails() -> None
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_member_that_has_joined_is_found_out_as_well() -> None:
     async def scenario(sim: Simulation) -> None:
         group = await start(sim, "ab")

@@ -260,6 +260,7 @@ async def led(sim: Simulation, client: RaftClient, group: SimGroup) -> str:
     return group.leader
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(runs(10, quick=1)))
 def test_clients_go_on_with_the_others_when_the_disk_of_the_leader_hangs(seed: int) -> None:
     async def scenario(sim: Simulation) -> None:
@@ -285,6 +286,7 @@ def test_clients_go_on_with_the_others_when_the_disk_of_the_leader_hangs(seed: i
     Simulation(seed=seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_slow_disk_deposes_nobody() -> None:
     async def scenario(sim: Simulation) -> None:
         group = SimGroup(sim)

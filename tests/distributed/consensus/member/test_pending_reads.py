@@ -176,6 +176,7 @@ async def test_many_that_wait_are_asked_a_few_at_a_time(sim, group, client) -> N
     assert 0 < most <= 256
 
 
+@pytest.mark.slow
 @with_patient
 async def test_a_read_that_waits_is_answered_over_a_snapshot_that_its_member_got(
     sim, group, client
