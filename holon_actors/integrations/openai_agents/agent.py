@@ -19,7 +19,7 @@ from agents.sandbox import SandboxAgent
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.openai_agents.mcp_servers import DurableServer
-from holon_actors.integrations.openai_agents.models import DurableModel
+from holon_actors.integrations.openai_agents.models import DurableModel, ModelName
 from holon_actors.integrations.openai_agents.tools import (
     durable_tool,
     tool_of_clone,
@@ -82,8 +82,7 @@ class _Copier:
 
         clone = _clone_with_fixed_settings(agent)
         self._copies[id(agent)] = (agent, clone)
-        model = self._durable_model(clone, agent.model)
-        clone.model = model
+        clone.model = self._durable_model(clone, agent.model)
         clone.mcp_servers = [_durable_server(server) for server in agent.mcp_servers]
         try:
             clone.tools = [self._durable_tool(tool, agent) for tool in agent.tools]
@@ -91,7 +90,7 @@ class _Copier:
         except ConfigError:
             del self._copies[id(agent)]
             raise
-        _make_clones_durable(clone, model.chosen_provider)
+        _make_clones_durable(clone, _model_of(clone).chosen_provider)
         vars(clone)["as_tool"] = partial(tool_of_durable_agent, clone)
         return clone
 
@@ -101,7 +100,8 @@ class _Copier:
     def _durable_model(self, clone: agents.Agent[Any], model: Any) -> Any:
         if type(model) is DurableModel:  # The user has cloned a durable agent.
             return DurableModel(clone, model.choice, self._provider or model.chosen_provider)
-        return DurableModel(clone, model, self._provider)
+        choice = str(model) if type(model) is ModelName else model
+        return DurableModel(clone, choice, self._provider)
 
     def _durable_handoff(self, handoff: Any) -> Any:
         if isinstance(handoff, agents.Agent):
@@ -135,13 +135,13 @@ class _Cloner(_Copier):
     def clone(self, agent: agents.Agent[Any], changes: dict[str, Any]) -> agents.Agent[Any]:
         clone = type(agent).clone(agent, **changes)
         # A model that is durable already keeps the name of its steps, which stored jobs have.
-        model: Any = clone.model
-        if type(model) is not DurableModel:
-            model = self._durable_model(clone, model)
+        if type(_model_of(clone)) is not DurableModel:
+            model = self._durable_model(clone, clone.model)
             clone = _clone_with_fixed_settings(clone)
             clone.model = model
         if "tools" in changes:
-            clone.tools = [self._durable_tool(tool, model.durable_agent) for tool in clone.tools]
+            model_owner = _model_of(clone).durable_agent
+            clone.tools = [self._durable_tool(tool, model_owner) for tool in clone.tools]
         if "mcp_servers" in changes:
             clone.mcp_servers = [_durable_server(server) for server in clone.mcp_servers]
         if "handoffs" in changes:
@@ -150,11 +150,23 @@ class _Cloner(_Copier):
         return clone
 
     def durable_agent(self, agent: agents.Agent[Any]) -> agents.Agent[Any]:
-        model: Any = agent.model
-        return agent if type(model) is DurableModel else super().durable_agent(agent)
+        return agent if type(_model_of(agent)) is DurableModel else super().durable_agent(agent)
+
+    def _durable_model(self, clone: agents.Agent[Any], model: Any) -> Any:
+        durable_model = super()._durable_model(clone, model)
+        if type(model) is not str:
+            return durable_model
+        name = ModelName(model)
+        name.durable_model = durable_model
+        return name
 
     def _durable_tool(self, tool: agents.Tool, agent: agents.Agent[Any]) -> agents.Tool:
         return tool_of_clone(tool, agent.name)
+
+
+def _model_of(agent: agents.Agent[Any]) -> Any:
+    """Return the model that an agent has in a job."""
+    return agent.model.durable_model if type(agent.model) is ModelName else agent.model
 
 
 def _make_clones_durable(agent: agents.Agent[Any], provider: agents.ModelProvider | None) -> None:

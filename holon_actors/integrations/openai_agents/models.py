@@ -105,6 +105,29 @@ class DurableModel(Proxy):
         return await recorder.with_question(question_digest(input), record)
 
 
+class ModelName(str):
+    """The name of a clone's model, which acts as its `durable_model` only in a job's code.
+
+    Elsewhere the runner has to see a name, or it would not ask the run's `model_provider`.
+    """
+
+    __slots__ = ("durable_model",)
+    durable_model: DurableModel
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return self.durable_model.__class__ if flows.in_durable_function() else str
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("__") or not flows.in_durable_function():
+            raise AttributeError(name)
+        return getattr(self.durable_model, name)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # The name becomes a part of requests and traces, whose copies must not include the agent.
+        return str, (str(self),)
+
+
 @contextmanager
 def _keeping_retry_headers() -> Iterator[None]:
     """Copy the headers that the library's retry policies read into an attribute of the error.

@@ -64,7 +64,19 @@ def tool_of_clone(tool: agents.Tool, model_step: str) -> agents.Tool:
     """
     if not isinstance(tool, _Invocable) or isinstance(tool.on_invoke_tool, _Invoker):
         return tool
+    if _waits_for_event(tool):
+        return _with_invoker(tool, _Invoker(tool))
     return _with_invoker(tool, _CloneInvoker(tool, model_step))
+
+
+def _waits_for_event(tool: _Invocable) -> bool:
+    """Return whether a tool's own function uses `flows.wait_for_event`, which fails in a step."""
+    function = inspect.unwrap(getattr(tool, "__wrapped__", tool.on_invoke_tool))
+    if not inspect.isfunction(function) or "wait_for_event" not in function.__code__.co_names:
+        return False
+    # Other libraries have methods of that name too.
+    used_globals = map(function.__globals__.get, function.__code__.co_names)
+    return any(value is flows or value is flows.wait_for_event for value in used_globals)
 
 
 def warn_unless_step(tool: agents.Tool) -> None:

@@ -480,3 +480,41 @@ def test_an_approval_survives_a_saved_state(server, route):
 
     assert in_job(open_approvals) == 0
     assert refunds == [900]
+
+
+@both_ways
+def test_a_clone_with_a_named_model_uses_the_provider_of_a_run_outside_of_jobs(server, run):
+    def provider_of(server):
+        return agents.OpenAIProvider(openai_client=server.client())
+
+    agent = durable(agents.Agent("a"), model_provider=provider_of(server))
+    clone = agent.clone(model="small").clone(tools=[])
+    with ModelServer(lambda request: [says(request["model"])]) as other_server:
+        config = agents.RunConfig(model_provider=provider_of(other_server))
+        result = asyncio.run(agents.Runner.run(clone, "Hello", run_config=config))
+    assert result.final_output == clone.model == "small"
+
+    async def outputs():
+        again = durable(clone, model_provider=provider_of(server))
+        return [(await run(agent, "Hello")).final_output for agent in (clone, again)]
+
+    assert in_job(outputs) == ["hello", "hello"]
+    assert [request["model"] for request in server.requests] == ["small", "small"]
+
+
+def test_a_tool_of_a_clone_may_wait_for_an_event(server):
+    @agents.function_tool
+    async def ask_person() -> str:
+        return await flows.wait_for_event("reply", str)
+
+    clone = durable(agents.Agent("a", model=model_of(server))).clone(tools=[ask_person])
+
+    @flow(durable=True)
+    async def ask() -> str:
+        return (await run_whole(clone, "Hello")).final_output
+
+    with testing.TestEngine([ask]) as engine:
+        job = engine.submit(ask, id="job")
+        engine.advance("1h")
+        engine.send_event("job", "reply", "yes")
+        assert job.result() == "got yes"
