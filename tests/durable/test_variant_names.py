@@ -10,6 +10,7 @@ import pytest
 from holon_actors import DurableEngine, flow, flows
 from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.durable import Schedule
+from holon_actors.durable.host.operations import Children
 from holon_actors.durable.rows import Head, keys
 from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue, backlog_row
 from holon_actors.serving.errors import KeyReused
@@ -206,3 +207,15 @@ def test_a_stand_in_has_either_name(name, use):
             engine.execute([*parents, mail_in_order][0], 7)
         engine.advance("1h")
     assert (set(faked), events) == ({7}, [])
+
+
+@simulated
+async def test_a_child_that_was_queued_without_its_parents_place_gets_it(world, monkeypatch):
+    # Holon 0.5.0 stores children in this way.
+    monkeypatch.setattr(Children, "_share_place_with_variants", lambda self, head: None)
+    parent = await world.client.submit(descend, 2, key="k")
+    later = await world.client.submit(descend_patiently, 0, key="k")
+    await world.start(descend)
+    assert await asyncio.wait_for(later, 200) == 0
+    assert await world.status(parent) == "done"
+    assert await parent == 2

@@ -27,6 +27,7 @@ import asyncio
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from itertools import chain, islice, pairwise
 from typing import Any, NamedTuple
 
@@ -37,6 +38,7 @@ from holon_actors.durable.claiming.shared_limits import demands_in, demands_key,
 from holon_actors.durable.claiming.sharing import Demand, priority_left_to_others
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.start_order import QUICK_GRANTS, QUICK_RATE_S, StartOrder
+from holon_actors.durable.client import share_sibling_places
 from holon_actors.durable.replay import Limit, global_limits_of
 from holon_actors.durable.rows import (
     JobRows,
@@ -57,6 +59,7 @@ from holon_actors.storage.store import Range, Row, Write
 _GAP_ROWS = 32  # One poll reads at most this many rows of a gap: see `FlowRanges`.
 
 _MARKERS = 256  # One poll reads at most this many key markers of a range.
+_SEARCH_EVERY_S = 30.0  # How often `_free_descendants` may search for the jobs of one queue.
 _STATES = 1_000  # One poll checks at most this many queues of keys for changed limits.
 _MANY_TURNS = 20  # This many turns are enough for a batch of quick jobs.
 _ANY_VERSION = keys.version(None, is_any=True)
@@ -533,6 +536,8 @@ class KeyedJobs:
         self._flows: Sequence[str] = ()  # This engine's flows at the last `_apply_changed_limits`.
         self._engines: set[str] = set()  # The engines that had a lease at that time.
         self.next_timer = keys.TIMERS  # The jobs of all timers before this key have been queued.
+        self._searched: set[tuple[str, str]] = set()  # The recent queues of `_free_descendants`.
+        self._searched_since = 0.0
 
     def ranges(self) -> list[Range]:
         """Return the ranges of the markers that the next poll on duty reads."""
@@ -731,11 +736,26 @@ class KeyedJobs:
             applied.append([self._claimer.write(write) for write in writes])
             self.has_more |= queue.next_sibling is not None  # That sibling gets a marker.
         await asyncio.gather(*chain.from_iterable(applied))
+        pairs = zip(visits, queues, strict=True)
+        held = [visit for visit, queue in pairs if queue.is_held_by_sibling]
+        if held:
+            await asyncio.gather(*(self._free_descendants(visit, snapshot.now) for visit in held))
         return [
             queue
             for queue, futures in zip(queues, applied, strict=True)
             if all(future.result() for future in futures)
         ]
+
+    async def _free_descendants(self, visit: _Visit, now: float) -> None:
+        """Search for jobs of a queue that wait for the place of their own ancestor."""
+        if now - self._searched_since >= _SEARCH_EVERY_S:
+            self._searched.clear()
+            self._searched_since = now
+        queue = visit.flow, visit.key
+        if queue not in self._searched:
+            self._searched.add(queue)
+            with suppress(ConfigError):  # An unreadable row must not stop the other queues.
+                await share_sibling_places(self._claimer.connection, *queue, visit.limits.siblings)
 
 
 def _can_wait(visits: Sequence[_Visit], turns: Collection[KeyTurn]) -> bool:

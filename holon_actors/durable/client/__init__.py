@@ -23,7 +23,12 @@ from holon_actors.durable.client.job_streams import (
     StreamUpdate,
     progress_of,
 )
-from holon_actors.durable.client.job_trees import plan_resume, renew_places, resume_tree
+from holon_actors.durable.client.job_trees import (
+    plan_resume,
+    renew_places,
+    resume_tree,
+    share_sibling_places,
+)
 from holon_actors.durable.client.keyed_jobs import why_held
 from holon_actors.durable.client.new_jobs import (
     ID_MAX,
@@ -162,6 +167,7 @@ __all__ = [
     "resume_tree",
     "send_to_mailbox",
     "set_open_driver",
+    "share_sibling_places",
     "subscribers_of",
     "timestamp_of",
     "version_range",

@@ -35,6 +35,7 @@ from holon_actors.durable.rows import (
     life_cycle,
     request_to,
     share_places,
+    unpack,
 )
 from holon_actors.jobs import FINISHED
 
@@ -217,6 +218,35 @@ async def renew_places(connection: StoreConnection, parent: Head, record: JobRec
         version = connection.new_row_version()
         if not child.needs_write or await connection.write(child.write(version)):
             return
+
+
+async def share_sibling_places(
+    connection: StoreConnection, flow: str, key: str, siblings: Sequence[str]
+) -> None:
+    """Let the queued jobs of a flow start in the place of an ancestor that waits for them, and is
+    in a sibling queue (see `rows.sibling_queues`).
+
+    A child normally has that right from its start. But neither an engine of 0.5.0 nor a client that
+    resumes the child knows which flows are siblings.
+    """
+    snapshot = await connection.read([keys.under(keys.places(name, key)) for name in siblings])
+    holder_keys = [keys.head(unpack(row.value)[0]) for rows in snapshot.rows for row in rows]
+    holders = [Head.of(row.value) for row in await connection.get(holder_keys) if row is not None]
+    parents = [head for head in holders if head.has_place and head.has_children]
+    while parents:
+        parent = parents.pop()
+        records = await read_records(connection, parent.id)
+        awaited = [record for record in records if record.has_open_child]
+        writes = []
+        for child in (await children_of(connection, parent, awaited)).values():
+            head = child.head
+            if head.status == "queued" and head.queue == (flow, key):
+                share_places(head, [flow, *(head.shared_places or ())])
+            if child.needs_write:
+                writes.append(connection.write(child.write(connection.new_row_version())))
+            if head.has_children and head.status not in FINISHED:
+                parents.append(head)
+        await asyncio.gather(*writes)
 
 
 def _is_detached(head: Head) -> bool:

@@ -283,6 +283,11 @@ class KeyQueue:
         return is_full or self.next_sibling is not None
 
     @property
+    def is_held_by_sibling(self) -> bool:
+        """True if `admit` has left new jobs waiting while a sibling has a place."""
+        return self._siblings is not None and self._siblings.places > 0 and bool(self._new)
+
+    @property
     def next_sibling(self) -> str | None:
         """The sibling whose first new job comes before all of this queue's."""
         if self._siblings is None:
