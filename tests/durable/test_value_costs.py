@@ -8,13 +8,13 @@ from statistics import median_low
 from typing import Any
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, model_validator
 
 from holon_actors import Args, flow
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.codec import encode_input, input_digest, value_digest, values
 from holon_actors.durable.codec.copies import is_copy
-from tests.durable.kit import CountingStore
+from tests.durable.kit import CountingStore, simulated
 
 WALKS = {
     values._dump.__code__: "dump",
@@ -181,3 +181,29 @@ async def test_the_inputs_of_an_iterator_cost_no_more_than_those_of_a_list():
     with counted() as of_iterator:
         await client.submit_many(echo_model, iter([MODEL] * 20))
     assert of_iterator["calls"] < 1.2 * of_list["calls"]
+
+
+class ImportedOrder(BaseModel):
+    customer: str
+    tags: list[str]
+
+    @model_validator(mode="before")
+    @classmethod
+    def from_export(cls, row):
+        row["customer"] = row.pop("Name")
+        row["tags"].append("imported")
+        return row
+
+
+@simulated
+async def test_a_validator_changes_only_a_copy_of_the_item_of_an_iterator(world):
+    @flow
+    async def tags_of(order: ImportedOrder) -> list[str]:
+        return order.tags
+
+    await world.start(tags_of)
+    tags = ["new"]
+    rows = ({"Name": name, "tags": tags} for name in ("Ada", "Bo"))
+    jobs = await world.client.submit_many(tags_of, rows, id=lambda row: row["Name"])
+    expected = ["new", "imported"]
+    assert {job.id: await job for job in jobs} == {"Ada": expected, "Bo": expected}

@@ -515,7 +515,7 @@ def many_inputs(
     may_refill = not isinstance(inputs, Collection)
     for index, data in enumerate(inputs):
         try:
-            if may_refill and _is_copied_as_bytes(data):
+            if may_refill and _is_copied_as_bytes(flow, data):
                 stored = encode_input(flow, data)
             else:
                 stored = without_django_values(snapshot(data) if may_refill else data)
@@ -526,10 +526,14 @@ def many_inputs(
     return ManyInputs(flow, name, shared, jobs, "id" in functions)
 
 
-def _is_copied_as_bytes(data: Any) -> bool:
-    """Return whether a snapshot would cost as much as encoding. A `TestEngine` needs the object."""
+def _is_copied_as_bytes(flow: Flow[Any, Any] | None, data: Any) -> bool:
+    """Return whether to encode an input at once, as a snapshot would cost as much. A `TestEngine`
+    needs the object, and a validator needs a copy that it may change.
+    """
     is_simple = type(data) in IMMUTABLE or (type(data) is dict and is_flat(data))
-    return not is_simple and open_driver() is None
+    if is_simple or open_driver() is not None:
+        return False
+    return flow is None or not values.may_change_input(flow)
 
 
 def job_for(

@@ -53,12 +53,13 @@ def classes_in_unions(flow: Flow[Any, Any]) -> frozenset[type]:
     if classes is None:
         classes = frozenset()
         with suppress(Exception):  # A hint that cannot be resolved is not validated either.
-            classes = _classes_in_unions(_parameter_hints(flow))
+            classes = _classes_in_unions(parameter_hints(flow))
         flow.__dict__["_classes_in_unions"] = classes
     return classes
 
 
-def _parameter_hints(flow: Flow[Any, Any]) -> list[Any]:
+def parameter_hints(flow: Flow[Any, Any]) -> list[Any]:
+    """Return the hints of the parameters of all functions in a flow."""
     hints = []
     for stage in stages_of(flow):
         if isinstance(stage.body, FunctionBody):

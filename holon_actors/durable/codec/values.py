@@ -48,7 +48,7 @@ from holon_actors.durable.codec.stored_errors import (
     error_text,
     load_error,
 )
-from holon_actors.durable.codec.unions import classes_in_unions
+from holon_actors.durable.codec.unions import classes_in_unions, parameter_hints
 from holon_actors.flows import Err, Flow, FlowInputError
 from holon_actors.flows.inputs import (
     NO_INPUT,
@@ -63,7 +63,7 @@ from holon_actors.flows.signatures.plain_input import plain_input
 from holon_actors.flows.signatures.schema import ExternalInput, coerce_input, invalid_input
 from holon_actors.flows.signatures.text_input import read_named_texts
 from holon_actors.serving.catalog import allow_classes, allow_hinted_classes
-from holon_actors.typed_values.hint_checks import adapter_of, check_of, has_secrets
+from holon_actors.typed_values.hint_checks import adapter_of, check_of, has_secrets, runs_own_code
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting
 from holon_actors.typed_values.json_values import (
     ContentError,
@@ -553,6 +553,19 @@ def encode_input(
         return EncodedInput(data, digests)
     digests.append(_OF_UNIONS + union_digest(flow, valid, union_classes))
     return EncodedInput(data, digests, class_names(data[_HEADER_SIZE:]) or None)
+
+
+def may_change_input(flow: Flow[Any, Any]) -> bool:
+    """Return whether `encode_input` runs validators of the application, which may change the given
+    object. It is computed once.
+    """
+    may_change: bool | None = flow.__dict__.get("_may_change_input")
+    if may_change is None:
+        may_change = True
+        with suppress(Exception):  # An annotation is any expression.
+            may_change = any(map(runs_own_code, parameter_hints(flow)))
+        flow.__dict__["_may_change_input"] = may_change
+    return may_change
 
 
 def _encode_unvalidated(given: Any) -> EncodedInput:
