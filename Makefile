@@ -47,9 +47,7 @@ BACKENDS := tests/distributed/test_backends.py tests/distributed/test_backends_d
 	tests/conformance/test_on_backends.py
 
 test-services: $(VENV)/.installed-dev ## run the tests with Kafka, Redis, PostgreSQL, etcd, Prometheus, Chromium, Dask and Ray
-ifneq ($(SERVICE),backends)
 	$(PYTEST) --tier services --timeout 300 $(addprefix --service ,$(SERVICE)) $(addprefix --ignore ,$(BACKENDS)) $(ARGS)
-endif
 ifneq ($(filter backends,$(or $(SERVICE),backends)),)
 	$(BIN)/python -m pytest --tier services --timeout 300 $(BACKENDS) $(ARGS)
 endif
