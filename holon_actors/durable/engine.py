@@ -168,7 +168,7 @@ class DurableEngine(ScheduleClient):
         self._lease_s = seconds_of("DurableEngine(lease)", lease)
         retention_s = seconds_of("DurableEngine(retention)", retention)
         if failed_retention is None:
-            failed_retention = retention
+            failed_retention = retention_s
         self._failed_retention_s = seconds_of("DurableEngine(failed_retention)", failed_retention)
         own_labels = _labels_of(labels)
         require("DurableEngine(exclusive)", exclusive, isinstance(exclusive, bool), "True or False")

@@ -538,6 +538,7 @@ HOMES: dict[str, dict[str, str]] = {
         "resume_tree": "holon_actors.durable.client.job_trees",
         "send_to_mailbox": "holon_actors.durable.client.mailboxes",
         "set_open_driver": "holon_actors.durable.client.drivers",
+        "share_sibling_places": "holon_actors.durable.client.job_trees",
         "subscribers_of": "holon_actors.durable.client.mailboxes",
         "timestamp_of": "holon_actors.durable.client.new_jobs",
         "version_range": "holon_actors.durable.client.output_pages",

@@ -21,6 +21,7 @@ def store(holon, store_url):
     return Store(holon, store_url)
 
 
+@pytest.mark.system
 def test_errors_are_grouped_with_the_largest_first(store):
     groups = store.json("errors")
     assert [group["count"] for group in groups] == [2, 1, 1]
@@ -30,6 +31,7 @@ def test_errors_are_grouped_with_the_largest_first(store):
     assert "2  charge: ProviderError: HTTP 503 for order #" in store.jobs("errors").out
 
 
+@pytest.mark.system
 def test_filters_select_the_jobs_to_list_count_and_repair(store):
     selections = {
         "--error=http 503": {"1", "2", "4"},
