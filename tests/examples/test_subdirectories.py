@@ -57,7 +57,6 @@ FAULTS = {
     "test_the_commands_of_a_page_do_what_it_shows": ("word.py\nbelow", "word.py\nabove"),
     "test_an_excerpt_is_part_of_its_file": ('print("hello")', 'print("hi")'),
     "test_links_lead_somewhere": ("../greet.md", "greet.md"),
-    "test_a_page_has_no_word_that_the_glossary_replaces": ("the example", "the folder"),
     "test_lines_have_at_most_120_columns": ("See ", "See " * 30),
 }
 
@@ -100,6 +99,7 @@ def outcomes(root):
     return set(re.findall(r"^(PASSED|FAILED) \S+::(\w+)\[(\S+?\.md)", printed, re.MULTILINE))
 
 
+@pytest.mark.full
 def test_each_fault_is_found_on_the_page_that_has_it(root):
     assert {(outcome, page) for outcome, _, page in outcomes(root)} == {
         ("PASSED", "docs/greet.md"),

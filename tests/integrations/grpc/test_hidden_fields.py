@@ -7,6 +7,7 @@ import pytest
 from pydantic import BaseModel, Field, field_serializer
 
 from holon_actors import flow
+from holon_actors.durable.codec import values
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 
 
@@ -31,6 +32,7 @@ async def test_results_jobs_and_streams_hide_excluded_and_masked_fields(hint, tm
     def many():
         yield CARD
 
+    values.allow_type(Card)  # With the hint `Any`, no flow names the class.
     one.__annotations__["return"], many.__annotations__["return"] = hint, Iterator[hint]
     served = [one, many, flow(one, name="job", durable=True)]
     server = GrpcServer(flows=served, store=tmp_path / "jobs.db")
