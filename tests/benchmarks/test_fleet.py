@@ -36,12 +36,14 @@ def test_a_job_costs_at_most_twice_the_statements_with_32_engines(workload):
     assert_is_flat(workload, 32)
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("workload", LIMITS)
 def test_32_engines_keep_a_global_limit_in_use(workload):
     assert measure(workload, 32).per_second >= 0.95 * measure(workload, 1).per_second
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_32_engines_delete_what_has_expired_with_hardly_more_than_their_idle_polls():
     busy = fleet.busy_statements(measure("retention", 32), measure("idle", 32))

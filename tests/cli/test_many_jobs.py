@@ -338,6 +338,7 @@ async def test_a_write_to_a_full_pipe_can_be_cancelled_and_notices_a_closed_one(
                 await write_stdout("x" * 10_000_000)
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_stream_follows_until_the_end_a_closed_pipe_or_ctrl_c(store, start_holon):
     store.submit("a", "wait")
@@ -358,6 +359,7 @@ async def _finish(store, job_id):
         await engine.job(job_id)
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_command_that_waits_shows_a_bar_only_on_a_terminal(store, start_holon, environment):
     store.submit("a", "wait")

@@ -156,6 +156,7 @@ def test_an_actor_that_outlasts_the_drain_timeout_is_reported(
     assert "actors killed at the drain timeout" in host.stderr.read()
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_node_with_keys_joins_a_seed_that_starts_later_and_restarts(
     holon, seed, start_boss, start_host

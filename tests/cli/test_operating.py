@@ -98,6 +98,7 @@ async def test_a_process_that_works_off_many_blocking_calls_is_kept(start) -> No
     assert set(pids) == set(served.facts["pids"])
 
 
+@pytest.mark.full
 async def test_a_blocked_process_with_a_lease_fails_healthz_and_survives_a_reload(start, tmp_path):
     served = start(f"serve app.py {WATCHED} --store jobs.db --lease 5s", SOURCE + JOB)
     (pid,) = served.facts["pids"]
@@ -167,6 +168,7 @@ def as_a_service() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1000))
 
 
+@pytest.mark.full
 @pytest.mark.matrix
 @pytest.mark.parametrize(
     "words", ["coordinator --bind tcp://127.0.0.1:0", "worker app.py --store jobs.db"]
@@ -183,6 +185,7 @@ async def test_a_server_raises_its_file_limit_survives_sighup_and_logs_only_json
     assert all(json.loads(line)["level"] for line in log.splitlines())
 
 
+@pytest.mark.full
 async def test_a_server_shuts_down_gracefully_when_its_terminal_closes(start) -> None:
     def in_the_terminal() -> None:
         signal.signal(signal.SIGHUP, signal.SIG_DFL)
@@ -210,6 +213,7 @@ async def poll(in_pool: bool) -> None:
 """
 
 
+@pytest.mark.full
 @pytest.mark.matrix
 @pytest.mark.parametrize(("in_pool", "name"), [(False, "poller"), (True, "_0")])
 async def test_a_thread_delays_the_exit_only_until_the_drain_timeout(start, in_pool, name) -> None:
@@ -221,6 +225,7 @@ async def test_a_thread_delays_the_exit_only_until_the_drain_timeout(start, in_p
     assert await asyncio.to_thread(served.process.wait, 60) == 1
 
 
+@pytest.mark.full
 async def test_http_and_grpc_follow_renewed_certificates_and_authorities(start, tmp_path) -> None:
     for name in ("old", "new"):
         (tmp_path / name).mkdir()

@@ -105,6 +105,7 @@ def test_one_page_has_the_store_and_all_processes_also_a_replaced_one(tmp_path: 
     assert code == 0
 
 
+@pytest.mark.full
 def test_a_cluster_shows_its_coordinator_and_workers(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -159,6 +160,7 @@ serving._dashboard, ServerGroup.drain = slow_dashboard, drain
 """
 
 
+@pytest.mark.full
 def test_a_call_finishes_after_a_sigterm_while_the_dashboard_starts(tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text(SIGNALLED)
     ended = holon("serve", str(tmp_path / "app.py"), "--http=0", "--dashboard=0")

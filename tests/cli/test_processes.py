@@ -182,6 +182,7 @@ async def test_a_killed_process_is_replaced_and_only_its_callers_notice(serve) -
     assert await served.metric("holon_serve_process_restarts_total") == 1
 
 
+@pytest.mark.full
 async def test_code_that_fails_to_start_leaves_the_old_processes_serving(serve) -> None:
     served = serve("--http", "0")
     log = await served.reload("raise RuntimeError('broken release')", "the old processes go on")
@@ -201,6 +202,7 @@ async def test_a_call_in_flight_at_a_reload_ends_with_the_old_code(serve, tmp_pa
     assert await held == [1, 1]
 
 
+@pytest.mark.full
 async def test_at_a_reload_a_job_ends_its_step_and_goes_on_with_the_new_code(serve, tmp_path):
     source = SOURCE + JOB
     served = serve("--http", "0", "--store", "jobs.db", source=source, processes=1)
@@ -226,6 +228,7 @@ async def test_keys_and_counts_hold_across_processes_and_reloads(serve, tmp_path
     assert await served.metric(paid) == 5
 
 
+@pytest.mark.full
 async def test_a_sigterm_to_all_processes_at_once_lets_calls_finish(serve, tmp_path) -> None:
     served = serve("--http", "0")
     held = asyncio.ensure_future(served.post("/hold", "a"))
@@ -237,6 +240,7 @@ async def test_a_sigterm_to_all_processes_at_once_lets_calls_finish(serve, tmp_p
     assert (await held, await asyncio.to_thread(served.process.wait, 60)) == (1, 0)
 
 
+@pytest.mark.full
 async def test_a_process_drains_at_a_sigterm_as_soon_as_it_has_reported_ready(
     start_holon, write, environment
 ) -> None:
@@ -272,6 +276,7 @@ pathlib.Path("first").touch()
 """
 
 
+@pytest.mark.full
 async def test_no_request_is_answered_until_all_processes_are_ready(start_holon, write, tmp_path):
     write("app.py", SOURCE.format(release=1) + SLOW_SECOND)
     process = start_holon("serve", "app.py", "--http", "0", "--processes", "2")
@@ -288,6 +293,7 @@ async def test_no_request_is_answered_until_all_processes_are_ready(start_holon,
     assert await asyncio.to_thread(process.wait, 60) == 0
 
 
+@pytest.mark.full
 async def test_a_process_that_is_killed_during_the_drain_is_logged(serve, tmp_path) -> None:
     served = serve("--http", "0", processes=1)
     (pid,) = served.facts["pids"]
@@ -317,6 +323,7 @@ async def test_the_processes_end_when_the_supervising_one_is_killed(serve) -> No
     await until(lambda: all(map(has_ended, processes)), 60)
 
 
+@pytest.mark.full
 def test_a_file_that_cannot_be_loaded_is_reported_once(start_holon, write) -> None:
     write("app.py", "raise RuntimeError('broken release')")
     codes = []
@@ -347,6 +354,7 @@ def test_an_option_that_would_have_no_effect_is_an_error(start_holon, write, opt
     assert (process.returncode, text in error) == (2, True), error
 
 
+@pytest.mark.full
 async def test_new_connections_avoid_a_process_that_is_blocked(serve) -> None:
     served = serve("--http", "0")
     blocked, other = served.facts["pids"]

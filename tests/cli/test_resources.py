@@ -121,6 +121,7 @@ def test_a_server_opens_resources_before_it_is_ready_and_closes_them_when_it_sto
     assert pids_in(tmp_path / "pool.log", "close") == [process.pid]
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.matrix
 @pytest.mark.parametrize(
@@ -144,6 +145,7 @@ def test_a_resource_that_fails_to_open_ends_the_command_with_its_name(
     assert pids_in(tmp_path / "pool.log", "open") == pids_in(tmp_path / "pool.log", "close") != []
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.matrix
 @pytest.mark.parametrize("isolation", ["auto", "process"])
@@ -194,6 +196,7 @@ def test_a_server_answers_while_stages_block_in_a_thread_and_in_a_process(served
     assert tuple(call.result().json() for call in blocked) == names
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.matrix
 @pytest.mark.parametrize("deploy", ["edit", "switch"])

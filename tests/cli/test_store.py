@@ -271,6 +271,7 @@ def test_a_worker_runs_jobs_until_sigterm(
     assert worker.wait() == 0
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_the_processes_of_a_server_run_jobs_hide_the_store_and_report_its_outage(
     holon, shop, start_holon

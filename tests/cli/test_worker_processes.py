@@ -103,6 +103,7 @@ pathlib.Path("first").touch()
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 async def test_sigterm_is_a_graceful_shutdown_once_the_first_process_runs_jobs(
     client, write, monkeypatch, tmp_path_factory

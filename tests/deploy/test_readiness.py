@@ -134,6 +134,7 @@ async def test_http_and_grpc_beside_a_node_wait_for_its_first_registration_only(
         await wait_for_readiness(http.address, "ok")
 
 
+@pytest.mark.full
 async def test_calls_go_on_through_the_mesh_while_the_idempotency_store_is_away() -> None:
     (closed,) = free_ports(1)
     store = f"--idempotency-store=redis://127.0.0.1:{closed}"
@@ -152,6 +153,7 @@ async def test_calls_go_on_through_the_mesh_while_the_idempotency_store_is_away(
             serving.__exit__(None, None, None)
 
 
+@pytest.mark.full
 async def test_a_dashboard_is_not_ready_while_its_system_is_away() -> None:
     with (
         running("node", FLOWS, "--port=0") as node,

@@ -126,6 +126,7 @@ async def ended(process: Process) -> tuple[int | None, str]:
     return process.returncode, errors.decode()
 
 
+@pytest.mark.full
 async def test_a_job_runs_on_what_the_manifests_start(tmp_path: Path) -> None:
     async with AsyncExitStack() as running:
         deployed = Deployed(tmp_path, running)

@@ -288,6 +288,7 @@ def runs(pid: int) -> bool:
         return False
 
 
+@pytest.mark.full
 async def test_a_cluster_that_cannot_start_says_why(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -45,6 +45,7 @@ async def test_the_result_of_a_submitted_job_lists_its_failed_items(on: str) -> 
     assert last == "error: flow 'halve' failed on 2 of 4 items"
 
 
+@pytest.mark.full
 async def test_a_generator_that_fails_late_is_a_failed_item(on: str) -> None:
     code, out, errors = await holon(
         "run", f"{FLOWS}:count", on, "--each", "--keep-going", "--input=[2, 3]"
@@ -53,12 +54,14 @@ async def test_a_generator_that_fails_late_is_a_failed_item(on: str) -> None:
     assert "item 1 (3): ZeroDivisionError" in errors
 
 
+@pytest.mark.full
 async def test_the_error_for_a_generator_names_the_options_that_run_it(on: str) -> None:
     code, out, errors = await holon("run", f"{FLOWS}:count", on, "--input=2")
     assert (code, out) == (2, "")
     assert "--each --keep-going" in errors
 
 
+@pytest.mark.full
 async def test_a_followed_log_is_printed_while_the_job_runs(on: str, tmp_path: Path) -> None:
     _, job, _ = await holon("submit", f"{FLOWS}:chatty", on, f"--input=until={tmp_path}/end")
     following = await started("jobs", "logs", job.strip(), "-f", on)

@@ -48,6 +48,7 @@ def kill_workers_and_go_on(address: str) -> None:
         assert client.execute("threads") == str(math.ceil(available_cores()))
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.timeout(300)
 async def test_a_cluster_outlives_a_task_that_kills_its_workers(

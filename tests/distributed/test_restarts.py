@@ -100,6 +100,7 @@ async def states() -> dict[str, str]:
     return {each["process"]: each["state"] for each in json.loads(out)["processes"]}
 
 
+@pytest.mark.full
 async def test_a_cluster_loads_new_code_while_a_task_runs_and_survives_broken_code(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

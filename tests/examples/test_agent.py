@@ -93,12 +93,14 @@ def example(tmp_path):
     return Example(tmp_path)
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_it_is_typed_strictly():
     checked = type_check(AGENT / "agent.py", AGENT / "model.py")
     assert checked.returncode == 0, checked.stdout
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_stream_continues_across_a_reload_of_several_processes(example):
     with (

@@ -13,6 +13,7 @@ BANK = "python examples/bank_entities.py"
 COMMANDS = [BANK]
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_the_bank_prints_the_balances_that_the_manual_shows():
     (block,) = (each for each in blocks() if each.source.endswith("/test_bank_entities.py"))

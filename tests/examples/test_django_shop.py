@@ -26,6 +26,7 @@ def test_its_own_tests_pass(django, store_url, tmp_path):
     shop(tmp_path, store_url, django).run_tests(".", with_plugins=True)
 
 
+@pytest.mark.full
 async def test_one_command_runs_the_site_and_its_jobs(store_url, tmp_path):
     project, (port,) = shop(tmp_path, store_url), free_ports(1)
 

@@ -78,6 +78,7 @@ def test_the_commands_of_a_page_do_what_it_shows(page):
         assert each.as_shown, f"{each.command.line} in {named(each.block)} prints {each.printed}"
 
 
+@pytest.mark.full
 @pytest.mark.matrix
 @pytest.mark.parametrize("path", SIMULATIONS, ids=lambda path: path.name)
 def test_an_example_of_a_simulation_prints_what_it_found(path):

@@ -55,6 +55,7 @@ def test_it_is_typed_strictly():
     python("mypy", *options, f"--cache-dir={ROOT / '.mypy_cache' / 'search'}", "src")
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_its_own_tests_pass():
     assert " passed" in python("pytest", "-q", "-p", "no:cacheprovider")
@@ -66,6 +67,7 @@ def test_it_finds_a_page_of_the_manual_without_the_model(tmp_path):
     assert best_page_for(query, tmp_path, SEARCH_MODEL="lexical") == "resources"
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_it_ingests_a_directory_on_a_cluster_past_unreadable_files(tmp_path):
     notes = tmp_path / "notes"
@@ -87,6 +89,7 @@ def test_it_ingests_a_directory_on_a_cluster_past_unreadable_files(tmp_path):
         assert db.execute("select distinct owner from documents").fetchall() == [("ada",)]
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_its_server_ingests_a_directory_as_a_job_and_for_a_session(tmp_path):
     (home := tmp_path / "files" / "ada").mkdir(parents=True)
@@ -111,6 +114,7 @@ def test_its_server_ingests_a_directory_as_a_job_and_for_a_session(tmp_path):
         assert of_bob.json() == {"waiting": [], "ingestions": []}
 
 
+@pytest.mark.full
 @pytest.mark.services("model")
 def test_its_own_tests_pass_with_the_real_model():
     assert "1 passed" in python("pytest", "-q", "-p", "no:cacheprovider", "-m", "model")

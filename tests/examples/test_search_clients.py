@@ -21,7 +21,7 @@ from tests.examples.served_search import ADA, BOB, SERVE, served
 from tests.support.generated_client import generated_client
 from tests.support.soak import runs
 
-pytestmark = [pytest.mark.system, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.system, pytest.mark.timeout(300), pytest.mark.full]
 
 TEXT = "Le café crème se sert très chaud."
 DIRECT = {"trust_env": False}  # no proxy

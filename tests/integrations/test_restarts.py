@@ -160,6 +160,7 @@ async def test_no_idempotent_call_is_lost_and_no_charge_is_made_twice(tmp_path: 
         assert times.keys() | unknown == charged.keys()
 
 
+@pytest.mark.full
 async def test_a_call_that_was_under_way_when_its_server_died_answers_outcome_unknown(
     tmp_path: Path,
 ) -> None:

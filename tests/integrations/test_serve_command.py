@@ -87,6 +87,7 @@ async def test_a_change_of_the_file_starts_the_server_anew_unless_it_is_broken(
     assert process.returncode == 0
 
 
+@pytest.mark.full
 async def test_a_server_goes_on_if_a_change_takes_away_the_flow_that_it_serves(
     tmp_path: Path,
 ) -> None:
@@ -101,6 +102,7 @@ async def test_a_server_goes_on_if_a_change_takes_away_the_flow_that_it_serves(
             assert await client.call("/add", 1) == 2
 
 
+@pytest.mark.full
 @pytest.mark.matrix
 @pytest.mark.parametrize("ending", [signal.SIGHUP, signal.SIGTERM], ids=["hang-up", "terminate"])
 async def test_a_server_that_reloads_leaves_no_process_behind(tmp_path: Path, ending: int) -> None:
@@ -125,6 +127,7 @@ async def test_a_server_that_reloads_leaves_no_process_behind(tmp_path: Path, en
         signal.signal(signal.SIGHUP, before)
 
 
+@pytest.mark.full
 async def test_an_access_log_needs_no_other_option(tmp_path: Path) -> None:
     file = tmp_path / "sums.py"
     file.write_text(FLOWS)
@@ -135,6 +138,7 @@ async def test_an_access_log_needs_no_other_option(tmp_path: Path) -> None:
         assert b"POST '/add' 200" in await process.stderr.readline()
 
 
+@pytest.mark.full
 async def test_a_configuration_with_reload_starts_one_server(tmp_path: Path) -> None:
     file = tmp_path / "sums.py"
     file.write_text(FLOWS)
@@ -165,6 +169,7 @@ async def test_a_drain_delay_ends_readiness_and_takes_calls(tmp_path: Path, prob
             assert await client.call("/add", 1) == 2
 
 
+@pytest.mark.full
 async def test_every_new_grpc_client_with_a_wrong_token_is_told_so(tmp_path: Path) -> None:
     """The rejection may arrive before the client has sent its request for the schema."""
     file = tmp_path / "sums.py"

@@ -60,6 +60,7 @@ async def test_a_flow_gets_all_digits_and_the_bytes_that_holon_has_written(
         assert (code, json.loads(out)) == (0, ["12345678901234567890.10", "6869"])
 
 
+@pytest.mark.full
 async def test_the_live_view_goes_on_until_ctrl_c_and_ends_without_an_error(
     node: NodeProcess,
 ) -> None:
@@ -93,6 +94,7 @@ async def test_ctrl_c_ends_the_flow_too() -> None:
         await ended.wait()
 
 
+@pytest.mark.full
 async def test_a_node_passes_calls_on_to_others(node: NodeProcess, tmp_path: Path) -> None:
     other = tmp_path / "other.py"
     other.write_text("from holon_actors import flow\nlength = flow(len, name='length')\n")
@@ -113,6 +115,7 @@ async def test_a_node_passes_calls_on_to_others(node: NodeProcess, tmp_path: Pat
         assert (await entry.end())[0] == 0
 
 
+@pytest.mark.full
 async def test_the_items_of_a_generator_are_printed(tmp_path: Path) -> None:
     other = tmp_path / "other.py"
     other.write_text(
@@ -140,6 +143,7 @@ async def test_the_items_of_a_generator_are_printed(tmp_path: Path) -> None:
         assert [(await each.end())[0] for each in (entry, server)] == [0, 0]
 
 
+@pytest.mark.full
 @pytest.mark.matrix
 @pytest.mark.parametrize(
     ("args", "code", "text"),
@@ -160,6 +164,7 @@ async def test_what_cannot_be_called_is_one_clear_error(
     assert len(errors.splitlines()) == 1
 
 
+@pytest.mark.full
 async def test_a_flow_may_be_called_with_the_name_of_its_service(node: NodeProcess) -> None:
     assert await call(node, "sample_flows/double", "--input", "21") == (0, "42\n", "")
     code, _, errors = await call(node, "other/double", "--input", "21")
@@ -167,6 +172,7 @@ async def test_a_flow_may_be_called_with_the_name_of_its_service(node: NodeProce
     assert "service 'other/double': no flow 'other/double' is served here; available:" in errors
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("command", "error"),
     [("serve", "one of --http PORT, --grpc PORT and --mesh"), ("node", "either --port or --bind")],
@@ -199,6 +205,7 @@ async def test_a_node_that_nobody_reaches_is_exit_4() -> None:
     assert address in errors
 
 
+@pytest.mark.full
 async def test_health_and_metrics_are_told_by_http(tmp_path: Path) -> None:
     port = free_ports(1)[0]
     file = tmp_path / "holon.toml"

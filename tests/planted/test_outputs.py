@@ -1,5 +1,7 @@
 """The random test of output and progress finds a bug in each of their rules."""
 
+import pytest
+
 from holon_actors.durable.client import job_streams
 from holon_actors.durable.host import job_output
 from holon_actors.durable.rows import OutputBuffer, Source
@@ -26,6 +28,7 @@ def test_a_replay_that_skips_new_values_is_found(monkeypatch):
     finds("a replay loses|the last progress")
 
 
+@pytest.mark.full
 def test_values_of_code_that_is_unwound_are_found(monkeypatch):
     monkeypatch.setattr(job_output, "is_running_job_code", lambda: True)
     finds("a replay repeats|a replay loses")

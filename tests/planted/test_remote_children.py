@@ -232,6 +232,7 @@ def test_a_deploy_that_drops_deferred_replies_is_found(monkeypatch):
     assert_reported("a deploy cancels the work", "hosts_are_deployed")
 
 
+@pytest.mark.full
 def test_notifications_of_the_old_host_for_a_moved_subscriber_are_found(monkeypatch):
     monkeypatch.setattr(Guest, "_leave_groups", do_nothing)
     for module in (home_side, host_side):
@@ -239,6 +240,7 @@ def test_notifications_of_the_old_host_for_a_moved_subscriber_are_found(monkeypa
     assert_reported("wrong view of its group", "hosts_are_deployed")
 
 
+@pytest.mark.full
 def test_restarts_that_stay_on_a_broken_host_are_found(monkeypatch):
     monkeypatch.setattr(Hosts, "has_other_than", do_nothing)
     assert_reported("a broken host ends", "host_is_broken", family(OneForOne()))

@@ -146,6 +146,7 @@ def test_a_job_with_an_entity_survives_a_kill_and_a_schedule_fires(kind, monkeyp
         assert worker.wait() == 0
 
 
+@pytest.mark.full
 def test_an_actor_runs_on_another_node():
     code = """
         import asyncio, sys
@@ -166,6 +167,7 @@ def test_an_actor_runs_on_another_node():
         assert "admin" in python(*HOLON, "tree", address, "/")
 
 
+@pytest.mark.full
 def test_a_django_project_submits_a_job_and_its_worker_runs_it(monkeypatch):
     settings = """
         INSTALLED_APPS = ["mail", "holon_actors.integrations.django"]
@@ -187,6 +189,7 @@ def test_a_django_project_submits_a_job_and_its_worker_runs_it(monkeypatch):
         assert python("-c", dedent(submit)).strip() == "ADA"
 
 
+@pytest.mark.full
 def test_a_celery_task_runs():
     code = """
         from celery import Celery

@@ -137,6 +137,7 @@ async def test_the_result_the_error_and_its_path_are_those_of_a_direct_call(
     assert 0.1 < failures / count < 0.9
 
 
+@pytest.mark.full
 @pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize(("isolations", "count"), CASES)
@@ -154,6 +155,7 @@ async def test_a_durable_job_has_the_outcome_of_a_direct_call_too(isolations, co
     assert pids_in(journal, "open") == pids_in(journal, "close")
 
 
+@pytest.mark.full
 @pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize(("isolations", "count"), CASES)

@@ -208,6 +208,7 @@ async def test_a_cancelled_stage_keeps_its_slot_until_its_thread_returns(until):
         await later
 
 
+@pytest.mark.full
 @system
 async def test_a_stage_whose_process_dies_can_be_retried_within_its_composition(tmp_path):
     @flow(isolation="process")

@@ -360,6 +360,7 @@ async def test_flows_of_two_files_keep_their_own_neighbours_in_a_worker(tmp_path
             assert result.side == side
 
 
+@pytest.mark.full
 @pytest.mark.timeout(runs(300, quick=120))  # each round may start a worker
 async def test_a_timeout_at_the_moment_of_the_reply_does_not_end_the_next_flow() -> None:
     async with engine() as one:

@@ -89,6 +89,7 @@ async def use(client: CoordinatorClient, torment: asyncio.Task[None]) -> int:
     return done
 
 
+@pytest.mark.full
 @pytest.mark.timeout(300 + 4 * SECONDS)
 async def test_each_result_is_there_once_while_processes_die(cluster: Cluster) -> None:
     seed = random.randrange(1_000) if SOAK else 1

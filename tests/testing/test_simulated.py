@@ -129,6 +129,7 @@ async def test_exhaustive(sim):
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.timeout(300)
 def test_the_printed_command_repeats_the_failure_in_a_new_process(tmp_path: Path) -> None:

@@ -651,6 +651,7 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed() -> None:
     assert one != output(sys.executable, PROGRAM, 2, hash_seed=0)
 
 
+@pytest.mark.full
 @pytest.mark.matrix("3.15")
 @pytest.mark.system
 @pytest.mark.parametrize("version", PYTHONS)

@@ -57,6 +57,7 @@ def kept_at_home(home):
     return counts
 
 
+@pytest.mark.full
 @pytest.mark.slow
 def test_hosts_that_join_and_are_lost_leave_nothing_at_home():
     async def scenario(sim):

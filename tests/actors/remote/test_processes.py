@@ -100,6 +100,7 @@ async def test_a_killed_node_fails_its_asks_and_watches(
     await until(lambda: not any(sizes(here).values()))
 
 
+@pytest.mark.matrix("tcp")
 async def test_a_paused_node_is_lost_and_comes_back_in_a_new_session(
     here: ActorSystem, children: Children, endpoint: str
 ) -> None:

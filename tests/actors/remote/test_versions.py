@@ -112,6 +112,7 @@ async def test_this_version_can_join_a_cluster_of_the_other_node(
     assert await visitor.members(here, 2) == ["here", "other"]
 
 
+@pytest.mark.full
 async def test_nodes_that_meet_through_the_other_node_learn_all_versions_without_a_warning(
     here: ActorSystem, other: Other, release: Release, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -48,6 +48,7 @@ def test_a_program_whose_loop_is_blocked_says_by_what(app, holon):
     assert "time.sleep(3600)" in ended.out
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_program_that_is_stopped_does_not_answer(app, real_holon):
     process = app()

@@ -136,6 +136,7 @@ def versions(previous_release):
         ]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("seed", range(runs(40, quick=2)))
 def test_jobs_and_entities_survive_upgrades_and_rollbacks_at_any_point(versions, tmp_path, seed):
     def run_shift(number, **shift):

@@ -16,6 +16,7 @@ def test_tasks_have_options_schedules_and_fakes(django, tmp_path):
     Project.ledger(str(tmp_path / "db"), django).run_tests("check_tasks.py", with_plugins=True)
 
 
+@pytest.mark.full
 def test_jobs_check_knows_the_tasks_of_all_queues(tmp_path):
     project = Project.ledger(str(tmp_path / "db"))
     project.run("manage.py", "shell", "-c", "from ledger import tasks; tasks.crash_once.enqueue()")

@@ -280,6 +280,7 @@ def test_a_job_that_cannot_finish_names_what_is_missing_and_the_engine_stays_usa
         assert job.result() == "yes"
 
 
+@pytest.mark.full
 @pytest.mark.slow
 def test_a_job_is_stuck_after_a_thousand_skips():
     @flow(durable=True)
