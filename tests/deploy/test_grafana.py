@@ -84,6 +84,7 @@ def test_the_first_rows_are_those_of_the_dashboard_page() -> None:
     assert re.findall(r"histogram_quantile\((.*?),", of_flows) == ["0.5", "0.95", "0.99"]
 
 
+@pytest.mark.full
 @pytest.mark.services("prometheus")
 async def test_every_query_has_data(tmp_path: Path) -> None:
     try:

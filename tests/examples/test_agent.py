@@ -128,6 +128,7 @@ def test_a_stream_continues_across_a_reload_of_several_processes(example):
     assert (end, example.refunds) == ({"status": "done"}, 0)
 
 
+@pytest.mark.full
 @pytest.mark.services("browser")
 @pytest.mark.timeout(300)
 @needs_browser

@@ -124,6 +124,7 @@ async def test_the_site_is_dark_for_a_reader_who_prefers_that(site):
     assert max(map(int, re.findall(r"\d+", color))) < 64
 
 
+@pytest.mark.full
 async def test_the_old_address_of_a_page_leads_to_the_new_one_with_its_anchor(site):
     redirects = yaml.safe_load((REPOSITORY / "mkdocs.yml").read_text())["extra"]["redirects"]
     assert redirects

@@ -15,6 +15,7 @@ def run_tests(selected, database, django="installed"):
     project.run("-m", "pytest", *options, "-k", selected, "check_admin.py")
 
 
+@pytest.mark.matrix("6-postgres")
 @pytest.mark.system
 @each_django_and_database
 def test_the_admin_shows_and_changes_jobs(django, store_url):

@@ -228,6 +228,7 @@ async def test_an_operator_filters_jobs_and_resumes_or_cancels_a_selection(tmp_p
         await page.get_by_text("1 job refused").wait_for()
 
 
+@pytest.mark.full
 @in_browser
 async def test_progress_and_output_stay_text_and_follow_the_job_on_a_phone(tmp_path):
     path = tmp_path / "store.db"
