@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import tempfile
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 import pytest
 
@@ -15,14 +18,19 @@ if TYPE_CHECKING:
 
 __all__ = ["_shared_postgres", "postgres", "postgres_url", "store_url"]
 
+# The test that first asks for the shared server may have a temporary directory of its own.
+_TEMPORARY_DIRECTORY = tempfile.gettempdir()
+
 
 @pytest.fixture(scope="session")
 def _shared_postgres() -> Iterator[PostgresServer]:
     from tests.support.services.postgres import running_postgres
 
     try:
-        # Without fsync, commits still survive the end of the server's processes.
-        with running_postgres("fsync=off") as server:
+        with ExitStack() as stack:
+            with patch.object(tempfile, "tempdir", _TEMPORARY_DIRECTORY):
+                # Without fsync, commits still survive the end of the server's processes.
+                server = stack.enter_context(running_postgres("fsync=off"))
             yield server
     except ServiceMissing as error:
         skip_or_fail(error)
