@@ -22,6 +22,7 @@ from collections.abc import Callable, Sequence
 from contextvars import Context
 
 from holon_actors.durable.claiming.claimer import Claimer
+from holon_actors.durable.claiming.plan import SMALL_FLEET
 from holon_actors.durable.claiming.queues import ReadyJob, ReadyJobs
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row
@@ -32,6 +33,7 @@ _REFRESH_S = 0.07  # The next poll starts this long after the last, so that it f
 # for the order would outnumber those that it saves.
 _RECENT_S = 0.5
 _FREED_MIN = 8
+_JOBS_PER_SLOT_IN_FLEET = 6  # In a large fleet, each slot must have been freed this often.
 _SUPPLY_S = 0.15  # A poll reads as many jobs as the engine has lately finished in this time.
 _SLOTS_MAX = 64  # An engine with more slots claims its jobs in large batches anyway.
 _JOBS_MAX = 128
@@ -71,9 +73,13 @@ class ReadAhead:
     @property
     def is_worthwhile(self) -> bool:
         """True while the engine works quickly through a backlog."""
-        if len(self._freed_at) < _FREED_MIN or not self._claimer.capacity.has_backlog:
+        freed_min = _FREED_MIN
+        if len(self._claimer.leases.rotation.engines) > SMALL_FLEET:
+            # A poll then also reads the rows of many other engines, so it must serve more jobs.
+            freed_min = min(max(_JOBS_PER_SLOT_IN_FLEET * self._slots, freed_min), _JOBS_MAX)
+        if len(self._freed_at) < freed_min or not self._claimer.capacity.has_backlog:
             return False
-        return self._clock() - self._freed_at[-_FREED_MIN] < _RECENT_S
+        return self._clock() - self._freed_at[-freed_min] < _RECENT_S
 
     @property
     def poll_age_s(self) -> float:
