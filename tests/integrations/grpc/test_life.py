@@ -137,5 +137,10 @@ async def test_a_client_does_not_repeat_a_started_call_whose_connection_breaks()
     ):
         with pytest.raises(GrpcServerUnreachable):
             await client.call("pay", 1)
-        assert await client.call("pay", 2) == 2  # so a retry would have reached the server
+        # A later call shows that a retry would have reached the server. Until gRPC has finished
+        # closing the broken connection, it still puts calls on that one.
+        async with asyncio.timeout(30):
+            while 2 not in calls:
+                with suppress(GrpcServerUnreachable):
+                    assert await client.call("pay", 2) == 2
     assert calls == [1, 2]
