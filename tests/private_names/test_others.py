@@ -29,7 +29,7 @@ def test_exit_handlers_can_be_run_early() -> None:
 
 
 def test_a_protocol_is_marked() -> None:
-    """For `holon_transports/codec/_checks.py`."""
+    """For `holon_transports/codec/_classes/checks.py`."""
 
     class Closes(Protocol):
         def close(self) -> None: ...
@@ -38,7 +38,7 @@ def test_a_protocol_is_marked() -> None:
 
 
 def test_the_generated_constructor_of_a_frozen_dataclass_is_marked() -> None:
-    """For `holon_transports/codec/_shapes.py`."""
+    """For `holon_transports/codec/_classes/shapes.py`."""
 
     @dataclass(frozen=True)
     class Point:
@@ -48,6 +48,6 @@ def test_the_generated_constructor_of_a_frozen_dataclass_is_marked() -> None:
 
 
 def test_a_masked_array_shows_whether_it_has_its_own_fill_value() -> None:
-    """For `holon_transports/codec/_numpy.py`."""
+    """For `holon_transports/codec/_adapters/numpy.py`."""
     assert np.ma.array([1])._fill_value is None
     assert np.ma.array([1], fill_value=7)._fill_value == 7

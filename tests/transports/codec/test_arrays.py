@@ -8,7 +8,7 @@ import msgpack  # type: ignore[import-untyped]
 import numpy as np
 import pytest
 from holon_transports.codec import Decoder, Encoder, Limits, dumps, loads
-from holon_transports.codec._marks import Code
+from holon_transports.codec._packing.marks import Code
 from holon_transports.errors import CodecError
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -4,15 +4,28 @@ cause an import only of the libraries in `adapters`.
 A value arrives with the type that was sent, or decoding fails. `Encoder` and `Decoder` are the two
 ends of a session; `dumps` and `loads` do the same for a single value that is stored.
 
-Where to find what:
+Other packages use the modules at this level:
 
-- The packed form: `_marks`. To it: `encoder` and `_lowering`. From it: `decoder` and `_lifting`.
-- Which classes are allowed: `registry`. Those of Python and of libraries: `adapters`.
-- The user's classes as messages: `_shapes` and `_definitions`. As a flow's values: `_states`.
-- Values in a store, which outlive the code that wrote them: `stored` and `_records`.
+    encoder, decoder    the ends of a session
+    values, lists       a single value, and a list whose elements become known one at a time
+    run                 many messages of one class as one item
+    stored              values in a store, which outlive the code that wrote them
+    limits              the size and depth that a value may have
+    registry            which of the user's classes are allowed
+    adapters            which classes of Python and of libraries are allowed
+    database_values     what database drivers and ORMs return
+    django_values       Django's strings, choices and models
+
+The sub-packages implement them:
+
+    _packing            the packed form, and the conversion to it and from it
+    _classes            the fields, type hints and names of message classes
+    _objects            restores stored objects and the values of flows as they were
+    _stored             the encoder and decoders of `stored`
+    _adapters           the adapters of each library
 """
 
-from holon_transports.codec._scripts import in_same_file, script_name
+from holon_transports.codec._classes.scripts import in_same_file, script_name
 from holon_transports.codec.decoder import Decoder
 from holon_transports.codec.encoder import Encoder
 from holon_transports.codec.limits import Limits

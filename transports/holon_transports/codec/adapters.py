@@ -2,10 +2,10 @@
 
 An adapted value is sent like a message, under the name of its class. A node that lacks the adapter
 therefore rejects only that value, and can name its class. If the value had a msgpack extension type
-of its own, as a tuple does (see `_marks`), that node would have to reject all values that arrive
-with it. Adapters are imported at their first use, and only from the table in this module.
+of its own, as a tuple does (see `_packing.marks`), that node would have to reject all values that
+arrive with it. Adapters are imported at their first use, and only from the table in this module.
 
-A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
+A *shape* says how to read and rebuild the values of a class (see `_classes.shapes`).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from functools import lru_cache
 from importlib import import_module
 from typing import Any
 
-from holon_transports.codec._shapes import Field, Shape, shape_of
+from holon_transports.codec._classes.shapes import Field, Shape, shape_of
 from holon_transports.errors import CodecError
 
 __all__ = [
@@ -52,9 +52,9 @@ LIBRARIES = ("numpy", "pandas", "polars", "pyarrow", "pydantic")
 
 # The module whose `ADAPTERS` has the classes of a package or module.
 _PROVIDERS = {
-    **dict.fromkeys(_STANDARD, "holon_transports.codec._standard"),
-    "holon_transports.codec._arrays": "holon_transports.codec._numpy",
-    **{name: f"holon_transports.codec._{name}" for name in LIBRARIES},
+    **dict.fromkeys(_STANDARD, "holon_transports.codec._adapters.standard"),
+    "holon_transports.codec._packing.arrays": "holon_transports.codec._adapters.numpy",
+    **{name: f"holon_transports.codec._adapters.{name}" for name in LIBRARIES},
     # An `Err` needs the errors of actors, which are in a layer above the transports.
     _OUTCOMES: "holon_actors.runtime.outcome_adapters",
     "holon_actors.flows.inputs": "holon_actors.runtime.outcome_adapters",

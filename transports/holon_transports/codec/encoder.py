@@ -22,12 +22,12 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from holon_actors.util.values.lazy_items import with_lists
-from holon_transports.codec._checks import LEAVES
-from holon_transports.codec._lowering import LOWERERS, LazyItemsFound, Lowerer, lowerer_for
-from holon_transports.codec._marks import PACKED, PACKED_MESSAGE, Code
-from holon_transports.codec._rows import SIMPLE, levels_of_rows
-from holon_transports.codec._shapes import Role, Shape, is_serializable
-from holon_transports.codec._states import sent_shape
+from holon_transports.codec._classes.checks import LEAVES
+from holon_transports.codec._classes.shapes import Role, Shape, is_serializable
+from holon_transports.codec._objects.states import sent_shape
+from holon_transports.codec._packing.lowering import LOWERERS, LazyItemsFound, Lowerer, lowerer_for
+from holon_transports.codec._packing.marks import PACKED, PACKED_MESSAGE, Code
+from holon_transports.codec._packing.rows import SIMPLE, levels_of_rows
 from holon_transports.codec.adapters import adapter_for, sent_name
 from holon_transports.codec.limits import Limits, new_packer
 from holon_transports.codec.registry import REGISTRY
@@ -228,7 +228,7 @@ class Encoder:
         self._lower_fields(defined.shape, fields, self._depth_max)
         return defined.class_id, fields
 
-    # The following methods are called by `_lowering`.
+    # The following methods are called by `_packing.lowering`.
 
     def lower(self, value: Any, depth_left: int) -> Any:
         """Convert a value of at most `depth_left` levels to types that msgpack can pack."""

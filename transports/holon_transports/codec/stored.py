@@ -1,7 +1,8 @@
 """Encodes values that are stored for long, and read by later versions of the user's code.
 
 The bytes have the form of `dumps`: the definitions of the classes, and then one item. The user's
-objects are restored by the rules of `_records`. A value can also be decoded without their classes.
+objects are restored by the rules of `_objects.structs`. A value can also be decoded without their
+classes.
 
 Most stored values are small, and creating an encoder or a decoder would take longer than the value
 itself. So this module keeps idle ones, and has fast paths for numbers and for flat dataclasses.
@@ -19,13 +20,12 @@ from typing import Any
 import msgpack
 
 from holon_actors.util.values.hidden_fields import Audience
-from holon_transports.codec._attributes import is_data
-from holon_transports.codec._extensions import EXTENSION, Extensions, extension
-from holon_transports.codec._frames import Unframer
-from holon_transports.codec._marks import CLASSLESS
-from holon_transports.codec._records import Record, record_of
-from holon_transports.codec._scripts import same_named
-from holon_transports.codec._stored_decoder import (
+from holon_transports.codec._classes.scripts import same_named
+from holon_transports.codec._objects.attributes import is_data
+from holon_transports.codec._objects.structs import Record, record_of
+from holon_transports.codec._packing.frames import Unframer
+from holon_transports.codec._packing.marks import CLASSLESS
+from holon_transports.codec._stored.decoder import (
     Classes,
     NamingDecoder,
     StoredDecoder,
@@ -35,12 +35,13 @@ from holon_transports.codec._stored_decoder import (
     record_named,
     subclasses,
 )
-from holon_transports.codec._stored_encoder import (
+from holon_transports.codec._stored.encoder import (
     REGISTRY_LOCK,
     STORED_LIMITS,
     StoredEncoder,
     stored_name,
 )
+from holon_transports.codec._stored.extensions import EXTENSION, Extensions, extension
 from holon_transports.codec.limits import new_packer
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError

@@ -13,7 +13,12 @@ from collections.abc import Callable, Collection
 from itertools import chain
 from typing import Any
 
-from holon_transports.codec._hints import is_typed_dict, required_keys, resolved_hints, value_of
+from holon_transports.codec._classes.hints import (
+    is_typed_dict,
+    required_keys,
+    resolved_hints,
+    value_of,
+)
 
 # The *leaves* are the types that msgpack and Python share. Their values need no conversion.
 LEAVES = frozenset({type(None), bool, int, float, str, bytes})

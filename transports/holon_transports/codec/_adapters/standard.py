@@ -18,7 +18,7 @@ from functools import partial
 from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
-from holon_transports.codec import _zones
+from holon_transports.codec._packing import zones
 from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 
@@ -142,11 +142,11 @@ def _address(cls: Any, text: str) -> Any:
 
 
 def _read_zone(value: dt.tzinfo) -> list[Any]:
-    return [_zones.lower_zone(value)]
+    return [zones.lower_zone(value)]
 
 
 def _zone(zone: int | str | list[Any]) -> Any:
-    return _zones.lift_zone(zone)
+    return zones.lift_zone(zone)
 
 
 ADAPTERS = (

@@ -1,6 +1,6 @@
 """*Lifts* the objects that msgpack has unpacked: turns them back into the values that were sent.
 
-This is the reverse of `_lowering`. A value of a type that msgpack lacks arrives as an array, here
+This is the reverse of `lowering`. A value of a type that msgpack lacks arrives as an array, here
 called `parts`, whose first element is a *mark* that names the type. For example, the tuple `(1, 2)`
 arrives as `[mark of TUPLE, 1, 2]`.
 
@@ -17,8 +17,8 @@ import uuid
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_transports.codec import _arrays, _zones
-from holon_transports.codec._marks import Code
+from holon_transports.codec._packing import arrays, zones
+from holon_transports.codec._packing.marks import Code
 from holon_transports.errors import CodecError
 
 if TYPE_CHECKING:
@@ -75,12 +75,12 @@ def _memoryview(decoder: Decoder, parts: list[Any], depth_left: int) -> memoryvi
 
 def _array(decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
     _, dtype, order, shape, content = parts
-    return _arrays.lift_array(dtype, order, shape, decoder.content(content))
+    return arrays.lift_array(dtype, order, shape, decoder.content(content))
 
 
 def _scalar(decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
     _, dtype, content = parts
-    return _arrays.lift_scalar(dtype, content)
+    return arrays.lift_scalar(dtype, content)
 
 
 def _int(decoder: Decoder, parts: list[Any], depth_left: int) -> int:
@@ -93,7 +93,7 @@ def _int(decoder: Decoder, parts: list[Any], depth_left: int) -> int:
 def _datetime(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.datetime:
     _, text, zone, fold = parts
     when = dt.datetime.fromisoformat(text)
-    return when.replace(tzinfo=_zones.lift_zone(zone), fold=fold)
+    return when.replace(tzinfo=zones.lift_zone(zone), fold=fold)
 
 
 def _date(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.date:
@@ -102,7 +102,7 @@ def _date(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.date:
 
 def _time(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.time:
     _, text, zone, fold = parts
-    return dt.time.fromisoformat(text).replace(tzinfo=_zones.lift_zone(zone), fold=fold)
+    return dt.time.fromisoformat(text).replace(tzinfo=zones.lift_zone(zone), fold=fold)
 
 
 def _timedelta(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.timedelta:

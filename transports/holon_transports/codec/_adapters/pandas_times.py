@@ -10,7 +10,7 @@ from typing import Any
 
 import pandas as pd
 
-from holon_transports.codec import _zones
+from holon_transports.codec._packing import zones
 from holon_transports.errors import CodecError
 
 _PYTZ = "pytz"  # the zones of pandas before version 3
@@ -19,17 +19,17 @@ _PYTZ = "pytz"  # the zones of pandas before version 3
 def lower_zone(zone: Any) -> Any:
     """Return a time zone, or None, as simple values. Raises `CodecError`."""
     if type(zone).__module__.partition(".")[0] != _PYTZ:
-        return _zones.lower_zone(zone)
+        return zones.lower_zone(zone)
     if zone.zone is None:  # a fixed offset, which has no name
-        return _zones.lower_zone(dt.timezone(zone.utcoffset(None)))
+        return zones.lower_zone(dt.timezone(zone.utcoffset(None)))
     return {_PYTZ: zone.zone}
 
 
 def lift_zone(zone: Any) -> Any:
     """Return the zone, or the name of one for which pandas chooses the class."""
     if type(zone) is dict:
-        return str(_zones.lift_zone(zone[_PYTZ]))  # checked, as pandas also takes names of files
-    return _zones.lift_zone(zone)
+        return str(zones.lift_zone(zone[_PYTZ]))  # checked, as pandas also takes names of files
+    return zones.lift_zone(zone)
 
 
 def lower_frequency(offset: Any) -> Any:

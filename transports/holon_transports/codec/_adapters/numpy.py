@@ -1,9 +1,9 @@
-"""Adapters for the numpy values that `_arrays` has no mark for: arrays of records, objects and
-variable-width strings, masked arrays, and dtypes.
+"""Adapters for the numpy values that `_packing.arrays` has no mark for: arrays of records, objects
+and variable-width strings, masked arrays, and dtypes.
 
 An *adapter* tells the codec how to send a class that is not the user's: one function reads a value
-as a list of fields, and another builds the value from these fields. `_arrays` itself handles the
-arrays of numbers, times and fixed-width strings.
+as a list of fields, and another builds the value from these fields. `_packing.arrays` itself
+handles the arrays of numbers, times and fixed-width strings.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from holon_transports.codec._arrays import SpecialArray, is_simple, simple_dtype
+from holon_transports.codec._packing.arrays import SpecialArray, is_simple, simple_dtype
 from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 

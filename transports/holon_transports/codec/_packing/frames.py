@@ -13,7 +13,7 @@ from typing import Any
 
 from msgpack import OutOfData, Unpacker
 
-from holon_transports.codec._marks import mark_of
+from holon_transports.codec._packing.marks import mark_of
 from holon_transports.codec.limits import Limits
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer

@@ -1,12 +1,12 @@
 """The encoder of stored values. `stored` is its interface.
 
 It differs in three ways from `Encoder`, which sends values to another node. It reads the user's
-objects by the rules of `_records`. Each value defines all its classes again, so that it can be
-decoded by itself. And it counts a lower bound of the size as it walks, so that it gives up early on
-a huge value.
+objects by the rules of `_objects.structs`. Each value defines all its classes again, so that it can
+be decoded by itself. And it counts a lower bound of the size as it walks, so that it gives up early
+on a huge value.
 
 To *lower* a value is to convert it to types that msgpack can pack.
-A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
+A *shape* says how to read and rebuild the values of a class (see `_classes.shapes`).
 
 A *record* is a dataclass, a pydantic model, a named tuple or an enum member. It is *flat* if all
 its fields are simple values. *Rows* are a list of dicts from strings to simple values.
@@ -23,13 +23,13 @@ from itertools import chain, repeat
 from typing import Any
 
 from holon_actors.util.wire_names import stable_name
-from holon_transports.codec._extensions import Extensions
-from holon_transports.codec._lowering import LOWERERS, Lowerer
-from holon_transports.codec._marks import PACKED_MESSAGE
-from holon_transports.codec._records import KINDS, NOTES, record_of
-from holon_transports.codec._rows import BULK_MIN, SIMPLE, levels_of_rows
-from holon_transports.codec._scripts import script_name
-from holon_transports.codec._shapes import Field, Shape, is_serializable
+from holon_transports.codec._classes.scripts import script_name
+from holon_transports.codec._classes.shapes import Field, Shape, is_serializable
+from holon_transports.codec._objects.structs import KINDS, NOTES, record_of
+from holon_transports.codec._packing.lowering import LOWERERS, Lowerer
+from holon_transports.codec._packing.marks import PACKED_MESSAGE
+from holon_transports.codec._packing.rows import BULK_MIN, SIMPLE, levels_of_rows
+from holon_transports.codec._stored.extensions import Extensions
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.encoder import DefinedClass, Encoder
 from holon_transports.codec.limits import Limits

@@ -21,7 +21,7 @@ from sqlalchemy.orm import PassiveFlag, make_transient_to_detached
 from sqlalchemy.orm.attributes import flag_modified
 from sqlalchemy.orm.exc import DetachedInstanceError
 
-from holon_transports.codec._records import ModelRecord
+from holon_transports.codec._objects.structs import ModelRecord
 
 # The keys of the notes. A row has one of them, unless a release before 0.6.0 has stored it. Each
 # note is a list of names within a list, because an empty note would be dropped.

@@ -14,11 +14,11 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from holon_transports.codec import _pandas_objects
-from holon_transports.codec._arrays import simple_dtype
-from holon_transports.codec._numpy import object_array
-from holon_transports.codec._pandas_times import lift_zone, lower_zone
-from holon_transports.codec._pyarrow import batch_of, stream_of
+from holon_transports.codec._adapters import pandas_objects
+from holon_transports.codec._adapters.numpy import object_array
+from holon_transports.codec._adapters.pandas_times import lift_zone, lower_zone
+from holon_transports.codec._adapters.pyarrow import batch_of, stream_of
+from holon_transports.codec._packing.arrays import simple_dtype
 from holon_transports.errors import CodecError
 
 Converted = tuple[list[Any], Any]  # layout, and Arrow array
@@ -71,7 +71,7 @@ def _to_arrow(column: Any) -> Converted:
 
 def _numpy_to_arrow(values: Any) -> Converted:
     if values.dtype.kind == "O":
-        layout, array = _pandas_objects.to_arrow(values.tolist())
+        layout, array = pandas_objects.to_arrow(values.tolist())
         return ["object", layout], array
     if values.dtype.kind in "mM":
         return ["time", values.dtype.str], pa.array(values.view("i8"))
@@ -182,7 +182,7 @@ _READERS: dict[str, Callable[..., Any]] = {
     "interval": _intervals,
     "masked": _masked,
     "number": _numbers,
-    "object": lambda array, layout: object_array(_pandas_objects.from_arrow(layout, array)),
+    "object": lambda array, layout: object_array(pandas_objects.from_arrow(layout, array)),
     "period": _periods,
     "string": _strings,
     "time": _times,

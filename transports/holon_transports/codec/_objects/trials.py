@@ -24,7 +24,7 @@ from hashlib import blake2b
 from itertools import repeat
 from typing import Any, TypeVar
 
-from holon_transports.codec._attributes import DATA_DEPTH_MAX, attributes_of, is_data
+from holon_transports.codec._objects.attributes import DATA_DEPTH_MAX, attributes_of, is_data
 
 T = TypeVar("T")
 

@@ -12,7 +12,7 @@ import sys
 from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_transports.codec._marks import PACKED, Code
+from holon_transports.codec._packing.marks import PACKED, Code
 from holon_transports.codec.adapters import imported
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
@@ -30,7 +30,7 @@ _AXES_MAX = 64  # the maximum of numpy 2; numpy 1 allows half as many
 
 
 class SpecialArray(NamedTuple):
-    """An array whose dtype is not simple. `_numpy` has the adapter for it."""
+    """An array whose dtype is not simple. `_adapters.numpy` has the adapter for it."""
 
     array: Any
 

@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 import polars as pl
 
-from holon_transports.codec._arrow_stream import check_stream
+from holon_transports.codec._adapters.arrow_stream import check_stream
 from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 

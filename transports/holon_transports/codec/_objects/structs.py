@@ -35,19 +35,19 @@ from typing import Any
 from holon_actors.errors import builtin_base
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.values.hidden_fields import Audience, Hidden, HiddenFields, hidden_fields
-from holon_transports.codec._attributes import (
+from holon_transports.codec._classes.checks import ANYTHING, check_of
+from holon_transports.codec._classes.hints import resolved_hints
+from holon_transports.codec._classes.models import attribute_reader, is_model
+from holon_transports.codec._classes.shapes import has_generated_init, is_created_normally, is_plain
+from holon_transports.codec._objects.attributes import (
     attributes_of,
     is_data,
     is_settable,
     only_data,
     slots_of,
 )
-from holon_transports.codec._checks import ANYTHING, check_of
-from holon_transports.codec._hints import resolved_hints
-from holon_transports.codec._models import attribute_reader, is_model
-from holon_transports.codec._rows import SIMPLE
-from holon_transports.codec._shapes import has_generated_init, is_created_normally, is_plain
-from holon_transports.codec._trials import Trials
+from holon_transports.codec._objects.trials import Trials
+from holon_transports.codec._packing.rows import SIMPLE
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError, UnknownEnumMember
 
@@ -560,7 +560,7 @@ def record_of(cls: type) -> Record:
     if issubclass(cls, enum.Enum):
         return _Enum(cls)
     if is_model(cls) and hasattr(cls, "__mapper__"):
-        from holon_transports.codec._sqlmodel import TableRecord  # noqa: PLC0415
+        from holon_transports.codec._objects.sqlmodel import TableRecord  # noqa: PLC0415
 
         return TableRecord(cls)
     if is_model(cls):

@@ -10,7 +10,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from holon_transports.codec._arrow_stream import check_stream
+from holon_transports.codec._adapters.arrow_stream import check_stream
 from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 

@@ -2,7 +2,7 @@
 
 A *shape* is that knowledge for one class. It is independent of bytes and sessions. Messages are
 rebuilt through the class's own constructor, so that `__post_init__` and validators check the values
-of a peer like those of a caller. The inputs and results of flows are not: see `_states`.
+of a peer like those of a caller. The inputs and results of flows are not: see `_objects.states`.
 
 The *wire name* of a class is the name by which other processes know it. An *adapter* is a shape
 that is written by hand, for a class of Python or of a library.
@@ -20,14 +20,14 @@ from typing import Any, Literal
 
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.values.lazy_items import has_lazy_fields, with_lists
-from holon_transports.codec import _models
-from holon_transports.codec._checks import Check, check_of
-from holon_transports.codec._hints import resolved_hints
+from holon_transports.codec._classes import models
+from holon_transports.codec._classes.checks import Check, check_of
+from holon_transports.codec._classes.hints import resolved_hints
 from holon_transports.errors import CodecError
 
 # A value with a *role* is the input or the result of a flow. It is restored without running its
-# validators again: see `_states`. A message class names the fields that hold such values, with
-# their roles, in `__flow_values__`.
+# validators again: see `_objects.states`. A message class names the fields that hold such values,
+# with their roles, in `__flow_values__`.
 Role = Literal[
     "value",  # Its classes have to be allowed at both ends.
     "input",  # Its classes need not be allowed at the sender, which may know only the flow's name.
@@ -129,7 +129,7 @@ def is_serializable(cls: object) -> bool:
         return False
     if issubclass(cls, enum.Enum):
         return bool(cls.__members__)
-    return dataclasses.is_dataclass(cls) or _is_named_tuple(cls) or _models.is_model(cls)
+    return dataclasses.is_dataclass(cls) or _is_named_tuple(cls) or models.is_model(cls)
 
 
 def is_plain(cls: Any) -> bool:
@@ -169,7 +169,7 @@ def shape_of(cls: type, name: str, *, whole: bool = False, constructed: bool = T
     """
     if issubclass(cls, enum.Enum):
         return _enum(cls, name)
-    if _models.is_model(cls):
+    if models.is_model(cls):
         return _building_lists(_model(cls, name, constructed))
     if _is_named_tuple(cls):
         return _named_tuple(cls, name, constructed)
@@ -223,13 +223,13 @@ def _member_name(member: Any) -> list[Any]:
 
 
 def _model(cls: type, name: str, constructed: bool) -> Shape:
-    fields = tuple(Field(*field) for field in _models.fields_of(cls))
+    fields = tuple(Field(*field) for field in models.fields_of(cls))
 
     def build_later(values: dict[str, Any]) -> Any:
-        return _models.builder(cls, name)(values)
+        return models.builder(cls, name)(values)
 
-    build = _models.builder(cls, name) if constructed else build_later
-    return Shape(cls, name, "model", fields, _models.reader(cls), build, checked=False)
+    build = models.builder(cls, name) if constructed else build_later
+    return Shape(cls, name, "model", fields, models.reader(cls), build, checked=False)
 
 
 def _named_tuple(cls: Any, name: str, constructed: bool) -> Shape:
@@ -242,7 +242,7 @@ def _dataclass(cls: Any, name: str, constructed: bool) -> Shape:
     init_fields = [field for field in dataclasses.fields(cls) if field.init]
     fields = tuple(Field(field.name, _has_default(field)) for field in init_fields)
     positional = constructed and _takes_by_position(cls, fields, name)
-    read = _models.attribute_reader(tuple(field.name for field in fields))
+    read = models.attribute_reader(tuple(field.name for field in fields))
     return Shape(cls, name, "record", fields, read, lambda values: cls(**values), positional)
 
 
@@ -265,7 +265,7 @@ def _with_non_init_fields(shape: Shape) -> Shape:
         return instance
 
     fields = (*shape.fields, *(Field(name, optional=True) for name in added))
-    read = _models.attribute_reader((*shape.field_names, *added))
+    read = models.attribute_reader((*shape.field_names, *added))
     return dataclasses.replace(shape, fields=fields, read=read, build=build, positional=False)
 
 

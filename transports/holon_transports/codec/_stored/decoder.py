@@ -20,11 +20,10 @@ from typing import Any, Literal
 
 from holon_actors.util.lazy_names import load_own_classes
 from holon_actors.util.values.hidden_fields import Audience
-from holon_transports.codec._definitions import Definition, Maker
-from holon_transports.codec._extensions import EXTENSION, Extensions
-from holon_transports.codec._lifting import LIFTERS, Lifter
-from holon_transports.codec._marks import MESSAGE_MARK, Code
-from holon_transports.codec._records import (
+from holon_transports.codec._classes.definitions import Definition, Maker
+from holon_transports.codec._classes.scripts import closest, same_named
+from holon_transports.codec._classes.shapes import is_created_normally
+from holon_transports.codec._objects.structs import (
     KINDS,
     NOTES,
     Record,
@@ -32,10 +31,11 @@ from holon_transports.codec._records import (
     record_of,
     without_class,
 )
-from holon_transports.codec._rows import BULK_MIN
-from holon_transports.codec._scripts import closest, same_named
-from holon_transports.codec._shapes import is_created_normally
-from holon_transports.codec._stored_encoder import REGISTRY_LOCK, STORED_LIMITS, stored_name
+from holon_transports.codec._packing.lifting import LIFTERS, Lifter
+from holon_transports.codec._packing.marks import MESSAGE_MARK, Code
+from holon_transports.codec._packing.rows import BULK_MIN
+from holon_transports.codec._stored.encoder import REGISTRY_LOCK, STORED_LIMITS, stored_name
+from holon_transports.codec._stored.extensions import EXTENSION, Extensions
 from holon_transports.codec.decoder import Decoder
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError

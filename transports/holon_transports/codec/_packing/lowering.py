@@ -1,6 +1,6 @@
 """*Lowers* each kind of value: converts it to types that msgpack can pack.
 
-`_marks` describes the packed forms. Only exact types are converted. A value of a subclass of a
+`marks` describes the packed forms. Only exact types are converted. A value of a subclass of a
 built-in type would be received as the built-in type, so it is rejected.
 
 A *lowerer* takes the encoder, a value, and `depth_left`: the number of levels that the value may
@@ -22,10 +22,11 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_actors.util.libraries import is_installed
 from holon_actors.util.values.lazy_items import is_lazy
-from holon_transports.codec import _arrays, _zones, django_values
-from holon_transports.codec._checks import LEAVES
-from holon_transports.codec._marks import PACKED, Code
-from holon_transports.codec._rows import SIMPLE
+from holon_transports.codec import django_values
+from holon_transports.codec._classes.checks import LEAVES
+from holon_transports.codec._packing import arrays, zones
+from holon_transports.codec._packing.marks import PACKED, Code
+from holon_transports.codec._packing.rows import SIMPLE
 from holon_transports.codec.adapters import LIBRARIES, adapter_for
 from holon_transports.errors import CodecError
 
@@ -122,7 +123,7 @@ def _memoryview(encoder: Encoder, value: memoryview, depth_left: int) -> list[An
 
 def _datetime(encoder: Encoder, value: dt.datetime, depth_left: int) -> list[Any]:
     text = value.replace(tzinfo=None).isoformat()
-    return [PACKED[Code.DATETIME], text, _zones.lower_zone(value.tzinfo), value.fold]
+    return [PACKED[Code.DATETIME], text, zones.lower_zone(value.tzinfo), value.fold]
 
 
 def _date(encoder: Encoder, value: dt.date, depth_left: int) -> list[Any]:
@@ -131,7 +132,7 @@ def _date(encoder: Encoder, value: dt.date, depth_left: int) -> list[Any]:
 
 def _time(encoder: Encoder, value: dt.time, depth_left: int) -> list[Any]:
     text = value.replace(tzinfo=None).isoformat()
-    return [PACKED[Code.TIME], text, _zones.lower_zone(value.tzinfo), value.fold]
+    return [PACKED[Code.TIME], text, zones.lower_zone(value.tzinfo), value.fold]
 
 
 def _timedelta(encoder: Encoder, value: dt.timedelta, depth_left: int) -> list[Any]:
@@ -179,9 +180,9 @@ def lowerer_for(cls: type, reference: Reference | None) -> Lowerer:
             return _reference(to_text)
     numpy = sys.modules.get("numpy")
     if numpy is not None and cls is numpy.ndarray:
-        return _arrays.lower_array
+        return arrays.lower_array
     if numpy is not None and issubclass(cls, numpy.generic):
-        return _arrays.lower_scalar
+        return arrays.lower_scalar
     if issubclass(cls, type):
         return _reject_class
     if is_lazy(cls):

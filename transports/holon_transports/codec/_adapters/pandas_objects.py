@@ -19,7 +19,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from holon_transports.codec._numpy import object_array
+from holon_transports.codec._adapters.numpy import object_array
 from holon_transports.errors import CodecError
 
 # The values that count as missing. A layout stores each as its index in this tuple.

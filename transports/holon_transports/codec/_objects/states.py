@@ -10,7 +10,7 @@ earlier releases ignore it. If not all attributes could be sent, the constructor
 others, and the fields are then set to what was sent. A *misfit* is a field whose value does not
 match its type hint.
 
-A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
+A *shape* says how to read and rebuild the values of a class (see `_classes.shapes`).
 """
 
 from __future__ import annotations
@@ -21,12 +21,17 @@ from collections.abc import Callable
 from functools import cached_property, lru_cache
 from typing import Any
 
-from holon_transports.codec._attributes import attributes_of, is_settable, only_data, slots_of
-from holon_transports.codec._checks import check_of
-from holon_transports.codec._hints import resolved_hints
-from holon_transports.codec._models import EXTRA, UNSET, generic_origin, is_model
-from holon_transports.codec._records import may_derive, record_of
-from holon_transports.codec._shapes import Field, Shape, shape_of
+from holon_transports.codec._classes.checks import check_of
+from holon_transports.codec._classes.hints import resolved_hints
+from holon_transports.codec._classes.models import EXTRA, UNSET, generic_origin, is_model
+from holon_transports.codec._classes.shapes import Field, Shape, shape_of
+from holon_transports.codec._objects.attributes import (
+    attributes_of,
+    is_settable,
+    only_data,
+    slots_of,
+)
+from holon_transports.codec._objects.structs import may_derive, record_of
 from holon_transports.codec.django_values import is_choices
 from holon_transports.codec.registry import REGISTRY, Registry
 from holon_transports.errors import CodecError

@@ -1,4 +1,4 @@
-"""Adapters for pandas. The data of columns and indexes is sent as Arrow, see `_pandas_columns`.
+"""Adapters for pandas. The data of columns and indexes is sent as Arrow, see `pandas_columns`.
 
 Names, and the labels of an index of objects, may be of any types that the codec can send. What
 arrives owns its memory, so it can be changed in place.
@@ -16,8 +16,8 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from holon_transports.codec._numpy import object_array
-from holon_transports.codec._pandas_times import (
+from holon_transports.codec._adapters.numpy import object_array
+from holon_transports.codec._adapters.pandas_times import (
     lift_frequency,
     lift_zone,
     lower_frequency,
@@ -50,7 +50,9 @@ _ARRAYS = (
 
 def _arrow() -> Any:
     """Return the module for columns. Single values need no pyarrow."""
-    return imported("holon_transports.codec._pandas_columns", "serializing a table of pandas")
+    return imported(
+        "holon_transports.codec._adapters.pandas_columns", "serializing a table of pandas"
+    )
 
 
 def _columns_of(table: Any) -> Iterator[tuple[str, Any]]:

@@ -1,0 +1,8 @@
+"""Implements `codec.stored`: values that outlive the code that wrote them.
+
+Where to find what:
+
+    encoder       writes each value with the definitions of all its classes
+    decoder       reads a value with the current classes, or without them
+    extensions    lets a layer above the codec store its own types, such as exceptions
+"""
