@@ -25,7 +25,7 @@ from itertools import count, repeat
 from typing import Any
 
 from holon_actors.typed_values.hint_checks import adapter_of, check_of
-from holon_actors.typed_values.json_records import ANY, RECORDS, RecordSchema, record_of
+from holon_actors.typed_values.json_structs import ANY, RECORDS, RecordSchema, record_of
 from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
 from holon_actors.util.values.core_schemas import choices_of
 

@@ -20,7 +20,7 @@ from enum import Enum
 from typing import Any
 
 from holon_actors.typed_values.arrays import labelled
-from holon_actors.typed_values.json_records import ANY
+from holon_actors.typed_values.json_structs import ANY
 from holon_actors.typed_values.orm_rows import fetched, is_query, set_field
 from holon_actors.typed_values.to_json import in_order
 from holon_actors.util.values.core_schemas import choices_of, is_required, item_schemas

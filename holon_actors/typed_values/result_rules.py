@@ -17,7 +17,7 @@ from datetime import datetime, time, timedelta
 from functools import partial
 from typing import Any
 
-from holon_actors.typed_values.json_records import ANY
+from holon_actors.typed_values.json_structs import ANY
 from holon_actors.typed_values.pydantic_private import build_serializer
 from holon_actors.typed_values.served_values import marked
 from holon_actors.util.values.core_schemas import schemas_in, with_parts

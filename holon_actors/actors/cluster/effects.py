@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
+from holon_actors.actors.cluster.member_state import MemberRecord
 from holon_actors.actors.cluster.messages import Message
-from holon_actors.actors.cluster.record import MemberRecord
 
 ChangeKind: TypeAlias = Literal[
     "joined", "suspected", "recovered", "left", "down", "self-down", "superseded"

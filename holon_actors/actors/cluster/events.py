@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from holon_actors.actors.cluster.effects import Announcement, ChangeKind
-from holon_actors.actors.cluster.record import MemberRecord, State
+from holon_actors.actors.cluster.member_state import MemberRecord, State
 from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.util.wire_names import wire_named

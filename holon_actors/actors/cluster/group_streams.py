@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.cluster import group_table
-from holon_actors.actors.cluster.record import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberRecord
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef

@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from holon_actors.actors.cluster.record import FINAL, RANKS, MemberRecord, merge
+from holon_actors.actors.cluster.member_state import FINAL, RANKS, MemberRecord, merge
 
 
 @dataclass(slots=True)

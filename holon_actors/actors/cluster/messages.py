@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from holon_actors.actors.cluster.record import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberRecord
 
 Records: TypeAlias = tuple[MemberRecord, ...]
 

@@ -21,7 +21,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Mapping
 
-from holon_actors.actors.cluster.record import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberRecord
 from holon_actors.actors.cluster.settings import SwimSettings
 
 

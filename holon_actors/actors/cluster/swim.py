@@ -30,7 +30,7 @@ from dataclasses import replace
 from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.detector import Detector
 from holon_actors.actors.cluster.effects import MembershipEffects
-from holon_actors.actors.cluster.record import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberRecord
 from holon_actors.actors.cluster.seeds import SeedIdentity, Seeds
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.suspicion_poll import SuspicionPoll

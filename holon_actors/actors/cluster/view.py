@@ -18,9 +18,9 @@ from typing import Literal
 
 from holon_actors.actors.cluster.broadcasts import BroadcastQueue
 from holon_actors.actors.cluster.effects import Announcement, ChangeKind
+from holon_actors.actors.cluster.member_state import NUMBER_MAX, MemberRecord, State, Vote, merge
 from holon_actors.actors.cluster.member_table import MemberEntry, MemberTable
 from holon_actors.actors.cluster.quorum import admitted, suspicion_time, tally, voters
-from holon_actors.actors.cluster.record import NUMBER_MAX, MemberRecord, State, Vote, merge
 from holon_actors.actors.cluster.settings import SwimSettings
 
 NEVER = float("inf")

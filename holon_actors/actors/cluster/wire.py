@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 
 from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.errors import InvalidGossip
-from holon_actors.actors.cluster.record import NUMBER_MAX, RANKS, MemberRecord, State, Vote
+from holon_actors.actors.cluster.member_state import NUMBER_MAX, RANKS, MemberRecord, State, Vote
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import check_name
 

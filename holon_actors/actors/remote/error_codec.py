@@ -8,10 +8,10 @@ exception to run, or a module to be imported.
 
 An exception is sent in two forms at once. The *summary* has its class, its plain arguments, and its
 plain attributes, which are called *facts* here. Releases up to 0.3 read and send only that. The
-*record*, see `error_records`, has all details, and travels as one of the facts.
+*record*, see `error_details`, has all details, and travels as one of the facts.
 
 The *wire name* of a class is the name by which all nodes know it. A *stand-in* is a subclass that
-`error_records` makes when it cannot restore an exception with its own class.
+`error_details` makes when it cannot restore an exception with its own class.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from holon_transports.codec import dumps, loads
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.remote.error_classes import STAND_IN, has_lineage, identity_of
-from holon_actors.actors.remote.error_records import RECORD, ErrorRecord, Reader, Writer
+from holon_actors.actors.remote.error_details import RECORD, ErrorRecord, Reader, Writer
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.tracebacks import application_frames
 from holon_actors.util.user_errors import add_note, traceback_entries

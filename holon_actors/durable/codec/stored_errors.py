@@ -12,7 +12,7 @@ from textwrap import indent
 from holon_transports import CodecError
 from holon_transports.codec import dumps, loads
 
-from holon_actors.actors.remote.error_records import ErrorRecord, record_of, restored
+from holon_actors.actors.remote.error_details import ErrorRecord, record_of, restored
 
 # The first byte of every stored value and exception.
 FORMAT = 1

@@ -21,7 +21,7 @@ from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
-from holon_actors.typed_values.json_records import ANY, RECORDS, record_of
+from holon_actors.typed_values.json_structs import ANY, RECORDS, record_of
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.util.values.core_schemas import schemas_in
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from holon_actors.actors.cluster.member_state import MemberRecord, Vote
 from holon_actors.actors.cluster.member_table import MemberTable
-from holon_actors.actors.cluster.record import MemberRecord, Vote
 
 B = MemberRecord("b", "B", 1)
 

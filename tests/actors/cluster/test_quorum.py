@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from holon_actors.actors.cluster.member_state import MemberRecord, Vote
 from holon_actors.actors.cluster.quorum import admitted, majority, suspicion_time, tally, voters
-from holon_actors.actors.cluster.record import MemberRecord, Vote
 from holon_actors.actors.cluster.settings import SwimSettings
 
 SETTINGS = SwimSettings()

@@ -5,8 +5,8 @@ from __future__ import annotations
 from random import Random
 
 from holon_actors.actors.cluster.effects import MembershipEffects
+from holon_actors.actors.cluster.member_state import MemberRecord, Vote
 from holon_actors.actors.cluster.messages import Confirm, Gossip, Poll
-from holon_actors.actors.cluster.record import MemberRecord, Vote
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 

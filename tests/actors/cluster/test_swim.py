@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
+from holon_actors.actors.cluster.member_state import NUMBER_MAX, MemberRecord, Vote
 from holon_actors.actors.cluster.messages import Ack, Addressee, Gossip, Join, Ping, Sync, Welcome
-from holon_actors.actors.cluster.record import NUMBER_MAX, MemberRecord, Vote
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 from tests.actors.cluster.simulator import Cluster

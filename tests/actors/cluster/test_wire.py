@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.errors import InvalidGossip
+from holon_actors.actors.cluster.member_state import MemberRecord, Vote
 from holon_actors.actors.cluster.messages import Message, Ping, Poll, Sync
-from holon_actors.actors.cluster.record import MemberRecord, Vote
 from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
 from tests.support.soak import runs
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from holon_actors.actors.cluster.record import FINAL, RANKS, MemberRecord, Vote, merge
+from holon_actors.actors.cluster.member_state import FINAL, RANKS, MemberRecord, Vote, merge
 from tests.support.soak import runs
 
 NAMES = st.sampled_from(["a", "b", "c"])

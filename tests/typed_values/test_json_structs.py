@@ -9,7 +9,7 @@ from typing_extensions import TypedDict
 
 from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import _innermost
-from holon_actors.typed_values.json_records import RecordSchema, record_of
+from holon_actors.typed_values.json_structs import RecordSchema, record_of
 
 
 @dataclass
