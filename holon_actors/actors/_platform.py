@@ -5,7 +5,7 @@ dispatcher, tasks, transports and the classes of cells. A system takes its platf
 attribute `holon_platform` of its event loop. A simulation's loop sets that attribute, and any other
 loop gets `RealPlatform`.
 
-The *dispatcher* runs the actors on the event loop. A *cell* is the kernel's record of one actor,
+The *dispatcher* runs the actors on the event loop. A *cell* is the kernel's object for one actor,
 and its class decides where the actor's code runs. An *incarnation* is a number that distinguishes
 the starts of a system.
 """

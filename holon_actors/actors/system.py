@@ -7,9 +7,10 @@ so that a system without them does not import their code.
 
 Any number of systems can live in one process, as there is no module-level state.
 
-A *cell* is the kernel's record of one actor, and a *uid* is the number that distinguishes the actor
-from earlier ones at the same path. The system's *incarnation* is a number that is higher for each
-start. A *remote child* is an actor of this system that runs on another node, where it is a *guest*.
+A *cell* is the kernel's object for one actor, and a *uid* is the number that distinguishes the
+actor from earlier ones at the same path. The system's *incarnation* is a number that is higher for
+each start. A *remote child* is an actor of this system that runs on another node, where it is a
+*guest*.
 """
 
 from __future__ import annotations

@@ -4,7 +4,8 @@ A system that is not traced must pay nothing for tracing. So no flag is checked 
 Instead, `trace_actors` changes the class of each user actor's cell to a subclass that records
 spans, and `untrace_actors` changes it back. `kernel/inspection/traced.py` has those subclasses.
 
-A *cell* is the kernel's record of one actor. A *span* is the record of one handler call in a trace.
+A *cell* is the kernel's object for one actor. A *span* is the record of one handler call in a
+trace.
 """
 
 from __future__ import annotations

@@ -300,7 +300,7 @@ def _values_in(result: Any) -> list[Any]:
             pending.append(value.value)
         elif kind_of(cls) == "container":
             pending += parts_of(value)
-        elif kind_of(cls) == "record":
+        elif kind_of(cls) == "struct":
             pending += attributes_of(value).values()
         elif not (is_simple(cls) or is_query(value) or isinstance(value, type)):
             values += attributes_of(value).values()

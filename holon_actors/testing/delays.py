@@ -1,6 +1,6 @@
 """Distributions of delays in a simulation. Their arguments are in seconds of virtual time.
 
-Every delay is drawn as a single integer, so that a *tape*, the record of a run's random choices,
+Every delay is drawn as a single integer, so that a *tape*, which holds a run's random choices,
 can store it. The integer 0 gives the shortest delay.
 """
 

@@ -11,8 +11,8 @@ seed gives the same run. Without `faults` there are no faults. Trying many seeds
 failing run is the task of `explore`.
 
 A *draw* is one random choice of a run: an integer below a bound. It comes from a *stream*, which
-records it so that the run can be repeated. The *tape* is the record of all streams, and the *trace*
-that of the run's events. A *swarm* draws a plan of faults at random.
+records it so that the run can be repeated. The *tape* holds the draws of all streams, and the
+*trace* holds the run's events. A *swarm* draws a plan of faults at random.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ from typing import (
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.arrays import with_arrays
 from holon_actors.typed_values.hints import resolved_hints
-from holon_actors.typed_values.json_structs import keeps_undeclared_keys, record_of
+from holon_actors.typed_values.json_structs import keeps_undeclared_keys, struct_of
 from holon_actors.typed_values.pydantic_private import build_validator
 from holon_actors.typed_values.units import parse_duration
 from holon_actors.util.values.core_schemas import choices_of, schemas_in, with_parts
@@ -467,7 +467,7 @@ def _keeping(schema: dict[str, Any], used: list[str]) -> Any:
         inner["choices"] = list(map(_labelled, schema["choices"], inner["choices"]))
     if not keeps_undeclared_keys(schema):
         return inner
-    declared = record_of(schema, schema.get("config", {})).fields
+    declared = struct_of(schema, schema.get("config", {})).fields
     function = {"type": "no-info", "function": partial(_validate_and_keep, declared)}
     inner = dict(inner)
     ref = {"ref": inner.pop("ref")} if "ref" in inner else {}

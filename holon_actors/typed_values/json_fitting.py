@@ -12,7 +12,7 @@ each class of value, and "every" has one for each branch of a `parallel`.
 
 A *marked text* is a string that stands for bytes: their base64 behind `json_values.MARK`.
 
-A *core schema* is the nested dicts into which pydantic translates a type hint. A *record* is a type
+A *core schema* is the nested dicts into which pydantic translates a type hint. A *struct* is a type
 with named fields, such as a model. A `JsonFloat` is a float that also keeps the digits of its JSON
 text.
 """
@@ -25,7 +25,7 @@ from itertools import count, repeat
 from typing import Any
 
 from holon_actors.typed_values.hint_checks import adapter_of, check_of
-from holon_actors.typed_values.json_structs import ANY, RECORDS, RecordSchema, record_of
+from holon_actors.typed_values.json_structs import ANY, STRUCTS, StructSchema, struct_of
 from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
 from holon_actors.util.values.core_schemas import choices_of
 
@@ -70,21 +70,21 @@ class Fitting:
         # The cost of the conversions so far, by which a union picks its member.
         self._changes = 0
         self._definitions: dict[str, Schema] = {}
-        # A cache of each record and its config, by the ids of the schema and config that led to it.
-        self._records: dict[tuple[int, int], tuple[RecordSchema, Schema]] = {}
+        # A cache of each struct and its config, by the ids of the schema and config that led to it.
+        self._structs: dict[tuple[int, int], tuple[StructSchema, Schema]] = {}
 
     def fit(self, schema: Schema, value: Any, path: Path = (), config: Schema = _NO_CONFIG) -> Any:
         """Return the value for `schema`, or `MISFIT`."""
         if _is_simple(value):
             return value
         cache_key = id(schema), id(config)
-        if cache_key in self._records:
-            return self._record(*self._records[cache_key], value, path)
+        if cache_key in self._structs:
+            return self._struct(*self._structs[cache_key], value, path)
         schema, config = _innermost(schema, config)
         kind = schema["type"]
-        if kind in RECORDS:
-            self._records[cache_key] = record_of(schema, config), config
-            return self._record(*self._records[cache_key], value, path)
+        if kind in STRUCTS:
+            self._structs[cache_key] = struct_of(schema, config), config
+            return self._struct(*self._structs[cache_key], value, path)
         match kind:
             case "input":
                 chosen = schema.get(type(value).__name__, schema["other"])
@@ -126,7 +126,7 @@ class Fitting:
         return self._plain(value)
 
     def _container(self, schema: Schema, value: Any, path: Path, config: Schema) -> Any:
-        """Fit a list or a dict to a schema that is no record."""
+        """Fit a list or a dict to a schema that is no struct."""
         if schema["type"] in _SCALARS or schema["type"] == "float":
             return MISFIT
         items = schema.get("items_schema")
@@ -149,31 +149,31 @@ class Fitting:
             schemas = _spread(items, schema, len(value))
         return self._list(schemas, value, path, config)
 
-    def _record(self, record: RecordSchema, config: Schema, value: Any, path: Path) -> Any:
-        """Fit a value to a record, and note the keys that no field takes."""
-        fields = record.fields
+    def _struct(self, struct: StructSchema, config: Schema, value: Any, path: Path) -> Any:
+        """Fit a value to a struct, and note the keys that no field takes."""
+        fields = struct.fields
         if type(value) is not dict:
             if type(value) is not list:
                 return MISFIT
             schemas = list(fields.values())
-            return self._list(schemas, value, path, config) if record.positional else MISFIT
+            return self._list(schemas, value, path, config) if struct.positional else MISFIT
         if not fields.keys() >= value.keys():
             value = {self._plain(key): item for key, item in value.items()}
-            if record.others is None:
+            if struct.others is None:
                 unused_fields = tuple(key for key in fields if key not in value)
-                is_kept = record.is_open and not self._in_model
+                is_kept = struct.is_open and not self._in_model
                 self.unknown += [
                     (path, key, unused_fields, is_kept) for key in value if key not in fields
                 ]
-        if not record.required <= value.keys():
+        if not struct.required <= value.keys():
             return MISFIT
-        # Most records have only simple values, which need no fitting.
+        # Most structs have only simple values, which need no fitting.
         if self._simple.issuperset(map(type, value.values())):
             return value
-        extra_schema = record.others or ANY
+        extra_schema = struct.others or ANY
         entries = [(key, item, fields.get(key, extra_schema)) for key, item in value.items()]
         outer = self._in_model
-        self._in_model = self._in_model or record.is_model
+        self._in_model = self._in_model or struct.is_model
         fitted = self._items(value, entries, path, config)
         self._in_model = outer
         return fitted

@@ -1,7 +1,7 @@
-"""Reads from a core schema which keys a *record* takes.
+"""Reads from a core schema which keys a *struct* takes.
 
-A record is a type with named fields: a model, a dataclass, a `TypedDict` or a named tuple. pydantic
-describes each of them differently, and `record_of` gives all of them one form.
+A struct is a type with named fields: a model, a dataclass, a `TypedDict` or a named tuple. pydantic
+describes each of them differently, and `struct_of` gives all of them one form.
 
 A *core schema* is the nested dicts into which pydantic translates a type hint.
 """
@@ -15,11 +15,11 @@ from typing import Any
 from holon_actors.util.values.core_schemas import is_required
 
 ANY = {"type": "any"}
-RECORDS = frozenset({"typed-dict", "model-fields", "dataclass-args", "named-tuple", "call"})
+STRUCTS = frozenset({"typed-dict", "model-fields", "dataclass-args", "named-tuple", "call"})
 
 
 @dataclass(frozen=True, slots=True)
-class RecordSchema:
+class StructSchema:
     """A type with named fields. A key may be an alias."""
 
     fields: Mapping[str, Any]  # the schema of each key
@@ -29,12 +29,12 @@ class RecordSchema:
     # True if a list of values is accepted too.
     positional: bool = False
     is_model: bool = False
-    # True if an engine keeps undeclared keys, provided that the record is not within a model.
+    # True if an engine keeps undeclared keys, provided that the struct is not within a model.
     is_open: bool = False
 
 
-def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> RecordSchema:
-    """Return the fields of a record: a schema whose type is in `RECORDS`."""
+def struct_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> StructSchema:
+    """Return the fields of a struct: a schema whose type is in `STRUCTS`."""
     match schema["type"]:
         case "typed-dict" | "model-fields":
             fields = [{"name": name, **field} for name, field in schema["fields"].items()]
@@ -53,7 +53,7 @@ def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> RecordSch
         # If a field can be given under several keys, none of them is required.
         if len(keys) == 1 and is_required(field, total):
             required.add(keys[0])
-    return RecordSchema(
+    return StructSchema(
         fields=schemas,
         required=frozenset(required),
         others=None if extra == "ignore" else schema.get("extras_schema", ANY),

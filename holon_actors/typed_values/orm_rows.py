@@ -135,7 +135,7 @@ def _parts_getter(cls: Any) -> Callable[[Any], Any] | None:
         return (lambda model: vars(model).values()) if _may_hold_rows(cls) else None
     names = _field_names(cls)
     if names:
-        return lambda record: [getattr(record, name, None) for name in names]
+        return lambda struct: [getattr(struct, name, None) for name in names]
     return None
 
 
@@ -175,10 +175,10 @@ def with_copied_rows(value: Any) -> Any:
     return copied
 
 
-def set_field(record: Any, name: str, value: Any) -> None:
+def set_field(struct: Any, name: str, value: Any) -> None:
     """Set a field of a copy, even if its class is frozen."""
-    if is_mapped(type(record)):
+    if is_mapped(type(struct)):
         # SQLAlchemy would take an assignment for a change of the original row.
-        vars(record)[name] = value
+        vars(struct)[name] = value
     else:
-        object.__setattr__(record, name, value)
+        object.__setattr__(struct, name, value)

@@ -13,7 +13,7 @@ ways, from the fastest to the most general:
 *Marked text* stands for bytes until the JSON is written: it is their base64 behind a random prefix
 (see `served_values`).
 
-A *core schema* is the nested dicts into which pydantic translates a type hint. A *record* is a
+A *core schema* is the nested dicts into which pydantic translates a type hint. A *struct* is a
 model, a dataclass or a typed dict.
 """
 
@@ -63,7 +63,7 @@ _REPLACED: dict[Any, Any] = {Collection: Iterable, defaultdict: dict}
 
 
 def direct_check(fitting: ResultFitting) -> Check:
-    """Return a quick test of whether the records in a value are of their declared classes. It may
+    """Return a quick test of whether the structs in a value are of their declared classes. It may
     raise for a value of another shape.
     """
     return _Checks(fitting).of(fitting.root) or (lambda _: True)
@@ -74,7 +74,7 @@ class _Checks:
 
     def __init__(self, fitting: ResultFitting) -> None:
         self._fitting = fitting
-        self._of_records: dict[int, Check] = {}
+        self._of_structs: dict[int, Check] = {}
         # The classes of each check that is only an `isinstance`, so that a list can skip the calls.
         self._flat: dict[Check, Any] = {}
 
@@ -83,12 +83,12 @@ class _Checks:
         schema = self._fitting.innermost(schema)
         if schema["type"] in ("model", "dataclass", "typed-dict"):
             key = id(schema)
-            if key not in self._of_records:
+            if key not in self._of_structs:
                 # A type that refers to itself gets this placeholder, which finds the real check
                 # later.
-                self._of_records[key] = lambda value: self._of_records[key](value)  # noqa: PLW0108
-                self._of_records[key] = self._record(schema)
-            return self._of_records[key]
+                self._of_structs[key] = lambda value: self._of_structs[key](value)  # noqa: PLW0108
+                self._of_structs[key] = self._struct(schema)
+            return self._of_structs[key]
         if "values_schema" in schema:
             check_values = self._each(schema["values_schema"])
             if check_values is None:
@@ -129,7 +129,7 @@ class _Checks:
         checks = {key: self.of(schema) for key, schema in schemas.items()}
         return [(key, check) for key, check in checks.items() if check]
 
-    def _record(self, schema: Schema) -> Check:
+    def _struct(self, schema: Schema) -> Check:
         if schema.get("root_model"):
             parts = self._parts({"root": schema["schema"]})
         else:
@@ -311,8 +311,8 @@ def core_schema_of(hint: Any) -> Any:
     # pydantic lets a dataclass or typed dict have fields of unknown classes only if a type around
     # it allows them. So the hint is wrapped in `Optional`, and the wrapper is removed from the
     # schema.
-    is_record = is_dataclass(hint) or hasattr(hint, "__required_keys__")
-    adapter = adapter_of(Optional[hint], any_class=True) if is_record else None  # noqa: UP045
+    is_struct = is_dataclass(hint) or hasattr(hint, "__required_keys__")
+    adapter = adapter_of(Optional[hint], any_class=True) if is_struct else None  # noqa: UP045
     if adapter is None:
         return None
     schema: Any = adapter.core_schema

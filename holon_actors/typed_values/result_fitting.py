@@ -4,7 +4,7 @@ A flow that is declared `-> User` may return a dict, a row or an object of anoth
 module copies the declared fields of such a value into a `User`. It rejects nothing: a missing field
 stays missing, and a part that has nothing in common with its type stays as it is.
 
-A *record* is a model, a dataclass or a typed dict. A *score* is a tuple that says how well a value
+A *struct* is a model, a dataclass or a typed dict. A *score* is a tuple that says how well a value
 fits a member of a union. The highest score wins, and its first number is one of the ranks below.
 
 A *core schema* is the nested dicts into which pydantic translates a type hint.
@@ -37,8 +37,8 @@ _HAS_FIELDS = 2
 _TAKES_ANYTHING = 3
 _IS_INSTANCE = 4
 
-_NO_RECORDS = (str, bytes, int, float, list, set, frozenset, Enum, BaseException, type(None))
-_RECORDS = frozenset({"model", "dataclass", "typed-dict"})
+_NO_STRUCTS = (str, bytes, int, float, list, set, frozenset, Enum, BaseException, type(None))
+_STRUCTS = frozenset({"model", "dataclass", "typed-dict"})
 _CONTAINERS = {"set": set, "frozenset": frozenset, "tuple": tuple, "deque": deque}
 # Schemas that stand for another one in a serializer, with the key of that one.
 _INNER = {
@@ -108,8 +108,8 @@ class ResultFitting:
             return None
         schema = self.innermost(schema)
         kind = schema["type"]
-        if kind in _RECORDS:
-            fit = self._root_model if schema.get("root_model") else self._record
+        if kind in _STRUCTS:
+            fit = self._root_model if schema.get("root_model") else self._struct
             return fit(schema, value)
         if "choices" in schema:
             _, fitted = self.member_for(schema, value)
@@ -130,11 +130,11 @@ class ResultFitting:
         if rows is not None:
             value = rows
         if not _has_items(value):
-            # A single record in place of a list is fitted too, so that it leaks no undeclared
+            # A single struct in place of a list is fitted too, so that it leaks no undeclared
             # field.
             is_list = schema["type"] == "list"
             one = self.innermost(schema.get("items_schema", ANY)) if is_list else schema
-            return self._fit(one, value) if one["type"] in _RECORDS else MISFIT
+            return self._fit(one, value) if one["type"] in _STRUCTS else MISFIT
         if isinstance(value, set | frozenset):
             value = in_order(value)
         schemas = item_schemas(schema, len(value))
@@ -149,22 +149,22 @@ class ResultFitting:
 
     def _may_fetch(self, schema: Schema, query: Any) -> bool:
         """Return False for a query that pydantic may have used up. That is one that can be read
-        only once, and whose items are no records, as nothing checks those beforehand.
+        only once, and whose items are no structs, as nothing checks those beforehand.
         """
         if not isinstance(query, Iterator):
             return True
-        return all(self.innermost(item)["type"] in _RECORDS for item in item_schemas(schema, 1))
+        return all(self.innermost(item)["type"] in _STRUCTS for item in item_schemas(schema, 1))
 
-    # --- records ---
+    # --- structs ---
 
     def _root_model(self, schema: Schema, value: Any) -> Any:
         root = value.root if getattr(value, "__pydantic_root_model__", False) else value
         return schema["cls"].model_construct(self._part(schema["schema"], root))
 
-    def _record(self, schema: Schema, value: Any) -> Any:
+    def _struct(self, schema: Schema, value: Any) -> Any:
         """Copy the declared fields of a value into a model, a dataclass or a typed dict."""
-        if type(value) is list:  # The flow has returned several records in place of one.
-            items = [self._record(schema, part) for part in value]
+        if type(value) is list:  # The flow has returned several structs in place of one.
+            items = [self._struct(schema, part) for part in value]
             return MISFIT if any(part is MISFIT for part in items) else items
         fields = self.fields_of(schema)
         is_instance = schema["type"] != "typed-dict" and isinstance(value, schema["cls"])
@@ -193,9 +193,9 @@ class ResultFitting:
         vars(instance).update({name: values[name] for name in present})
         return instance
 
-    def fields_of(self, record: Schema) -> Mapping[str, Schema]:
+    def fields_of(self, struct: Schema) -> Mapping[str, Schema]:
         """Return the fields of a model, dataclass or typed dict by their names."""
-        inner = record if record["type"] == "typed-dict" else self.innermost(record["schema"])
+        inner = struct if struct["type"] == "typed-dict" else self.innermost(struct["schema"])
         fields = inner.get("fields", {})
         if isinstance(fields, list):
             return {field["name"]: field for field in fields if not field.get("init_only")}
@@ -206,7 +206,7 @@ class ResultFitting:
         place of a string.
         """
         inner = self.innermost(schema)
-        if inner["type"] in _RECORDS:
+        if inner["type"] in _STRUCTS:
             return self._part(schema, value)
         if id(schema) not in self._validators:
             self._validators[id(schema)] = _validator_of(schema, self._definitions.values())
@@ -222,8 +222,8 @@ class ResultFitting:
         """Return how well a value fits a member of a union."""
         schema = self.innermost(schema)
         kind = schema["type"]
-        if kind in _RECORDS:
-            return self._record_score(schema, value)
+        if kind in _STRUCTS:
+            return self._struct_score(schema, value)
         if "choices" in schema:
             return max(self._score(choice, value) for choice in choices_of(schema))
         if "values_schema" in schema and isinstance(value, Mapping):
@@ -239,8 +239,8 @@ class ResultFitting:
             return max(self._score(schema, first), (_SAME_CONTAINER,))
         return (_SAME_CONTAINER,)
 
-    def _record_score(self, schema: Schema, value: Any) -> tuple[int, ...]:
-        """Return how well a value fits a record. An instance of its class is best. Otherwise the
+    def _struct_score(self, schema: Schema, value: Any) -> tuple[int, ...]:
+        """Return how well a value fits a struct. An instance of its class is best. Otherwise the
         fewest wrong literals win, then the fewest missing fields, and then the most fields present.
         """
         if schema["type"] != "typed-dict" and isinstance(value, schema["cls"]):
@@ -288,7 +288,7 @@ def _paths_of(name: str, field: Schema) -> list[list[Any]]:
 
 def _found(fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
     """Return the declared fields that a value has, under their names or their aliases."""
-    if isinstance(value, _NO_RECORDS) or type(value) is tuple:
+    if isinstance(value, _NO_STRUCTS) or type(value) is tuple:
         return {}
     keys = set(value.keys()) if _has_keys(value) else None
     present = {}
@@ -321,9 +321,9 @@ def _along(value: Any, path: list[Any]) -> Any:
     return value
 
 
-def _extras(record: Schema, fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
+def _extras(struct: Schema, fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
     """Return the further fields of a value, if its type declares that it takes any."""
-    extra = record.get("extra_behavior") or record.get("config", {}).get("extra_fields_behavior")
+    extra = struct.get("extra_behavior") or struct.get("config", {}).get("extra_fields_behavior")
     entries = value if isinstance(value, Mapping) else getattr(value, "__pydantic_extra__", None)
     if extra != "allow" or not entries:
         return {}

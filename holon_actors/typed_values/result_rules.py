@@ -5,7 +5,7 @@ have in `to_json.py`: a `timedelta` is seconds, bytes are base64, and a set is s
 that is used in both places has two definitions.
 
 A *core schema* is the nested dicts into which pydantic translates a type hint. A *definition* is a
-named part of it, to which other parts refer. A *record* is a model, a dataclass or a typed dict. To
+named part of it, to which other parts refer. A *struct* is a model, a dataclass or a typed dict. To
 *fit* a result is to copy it into its declared classes (see `result_fitting`). *Marked text* stands
 for bytes until the JSON is written.
 """
@@ -28,7 +28,7 @@ Schema = dict[str, Any]
 BASE64 = "holon_base64"
 # The prefix for the name of a definition that is used outside of models.
 _OUTSIDE = "outside."
-_RECORDS = frozenset({"model", "dataclass", "typed-dict"})
+_STRUCTS = frozenset({"model", "dataclass", "typed-dict"})
 # Schemas of these types take any value.
 _OPEN = frozenset({"any", "callable", "function-plain", "is-subclass"})
 # The types that Holon writes itself outside of models, each with its Python classes.
@@ -48,7 +48,7 @@ class ResultRules:
     `untyped` returns the JSON form of a value by its own type. With `keeps_bytes`, bytes in a model
     that are no UTF-8 are marked and not an error, and NaN and infinities stay as they are.
 
-    `write_part` writes unions with records and computed fields in place of pydantic, which would
+    `write_part` writes unions with structs and computed fields in place of pydantic, which would
     write all fields of a value that does not fit exactly. It gets a schema, its config and a value.
     """
 
@@ -115,7 +115,7 @@ class ResultRules:
             if "ref" in rewritten and not in_model:
                 rewritten["ref"] = _OUTSIDE + rewritten["ref"]
         is_floats = kind == "list" and schema.get("items_schema", ANY)["type"] == "float"
-        self.needs_pydantic |= kind in _RECORDS or is_floats or "serialization" in schema
+        self.needs_pydantic |= kind in _STRUCTS or is_floats or "serialization" in schema
         if kind == "typed-dict-field" and "validation_alias" in schema:
             self.needs_fitting = True  # pydantic would drop a value that is under the alias
         if rewritten["type"] == "union":
@@ -159,7 +159,7 @@ class ResultRules:
     def _defined(self, ref: str, in_model: bool) -> str:
         """Rewrite a definition once, and return its name."""
         definition = self._given[ref]
-        in_model = in_model or self._record_in(definition).get("type") == "model"
+        in_model = in_model or self._struct_in(definition).get("type") == "model"
         name = ref if in_model else _OUTSIDE + ref
         if name not in self._made:
             self._made[name] = (
@@ -203,16 +203,16 @@ class ResultRules:
             schema = choice[0] if isinstance(choice, tuple) else choice
             # pydantic may pick a member that takes any value, and so write all fields.
             self.needs_fitting |= schema["type"] in _OPEN
-            record = self._record_in(schema)
-            while "fields" not in record and "schema" in record:
-                record = record["schema"]
-            return len(record.get("fields", ()))
+            struct = self._struct_in(schema)
+            while "fields" not in struct and "schema" in struct:
+                struct = struct["schema"]
+            return len(struct.get("fields", ()))
 
         union["choices"] = sorted(union["choices"], key=size, reverse=True)
 
-    def _record_in(self, schema: Schema) -> Schema:
+    def _struct_in(self, schema: Schema) -> Schema:
         """Return the model, dataclass or typed dict behind references and validators, or {}."""
-        while schema["type"] not in _RECORDS:
+        while schema["type"] not in _STRUCTS:
             if schema["type"] == "definition-ref":
                 schema = self._given[schema["schema_ref"].removeprefix(_OUTSIDE)]
             elif schema["type"] in ("function-after", "function-before", "function-wrap"):
@@ -256,7 +256,7 @@ def _simplified(schema: Schema) -> Schema:
 
 def _has_rules(schema: Any) -> bool:
     """Return whether a part of a schema has fields or a serializer."""
-    kinds = (*_RECORDS, "definition-ref")
+    kinds = (*_STRUCTS, "definition-ref")
     return any(part["type"] in kinds or "serialization" in part for part in schemas_in(schema))
 
 

@@ -57,8 +57,8 @@ class NumberedSchema(ResultSchema):
         serializer = schema.get("serialization", {})
         has_users_serializer = is_users(serializer) and not _is_byte_size(schema)
         returned = serializer.get("return_schema") if has_users_serializer else None
-        is_record = schema["type"] in ("model", "dataclass", "typed-dict", "definition-ref")
-        vague_types = ("any", "dict") if is_record else ("any",)
+        is_struct = schema["type"] in ("model", "dataclass", "typed-dict", "definition-ref")
+        vague_types = ("any", "dict") if is_struct else ("any",)
         if returned is None or returned["type"] in vague_types:
             return super().generate_inner(schema)
         described = super().generate_inner(returned)
@@ -86,9 +86,9 @@ class NumberedSchema(ResultSchema):
         self,
         described: dict[str, Any],
         fields: Iterable[tuple[str, Any]],
-        record: Mapping[str, Any],
+        struct: Mapping[str, Any],
     ) -> dict[str, Any]:
-        """Return a record's schema with the names that are sent. A field that is never sent keeps
+        """Return a struct's schema with the names that are sent. A field that is never sent keeps
         its place, so that the later fields keep their numbers.
         """
         properties = {}
@@ -106,7 +106,7 @@ class NumberedSchema(ResultSchema):
             if sent_as != read_as:
                 field_schema = field_schema | {READ_AS: read_as}
             properties[sent_as] = field_schema
-        for field in record.get("computed_fields", ()):
+        for field in struct.get("computed_fields", ()):
             name = field["property_name"]
             computed = self._computed(field) | {COMPUTED: True, READ_AS: name}
             properties[field.get("alias") or name] = computed

@@ -84,7 +84,7 @@ def test_an_argument_or_a_field_is_checked_although_its_hint_is_plain():
     assert flows.parallel([of_field] * 2)(Order(datetime.now(UTC), None, lines())) == [LINES] * 2
 
 
-def test_the_file_that_a_subclass_adds_to_a_plain_record_is_found():
+def test_the_file_that_a_subclass_adds_to_a_plain_struct_is_found():
     @dataclass
     class Note:
         text: str

@@ -437,12 +437,12 @@ class Basket:
     prices: list[int]
 
 
-def test_a_filter_does_not_look_into_records_whose_hints_rule_out_inputs(monkeypatch) -> None:
+def test_a_filter_does_not_look_into_structs_whose_hints_rule_out_inputs(monkeypatch) -> None:
     def is_filled(basket: Basket) -> bool:
         return bool(basket.prices)
 
     looked_into = []
-    monkeypatch.setattr(search, "attributes_of", lambda record: looked_into.append(record) or {})
+    monkeypatch.setattr(search, "attributes_of", lambda struct: looked_into.append(struct) or {})
 
     assert flows.filter(is_filled)([Basket([1]), Basket([])]) == [Basket([1])]
     assert looked_into == []

@@ -210,7 +210,7 @@ class Job:
 
 
 @pytest.mark.parametrize("make", [lines, lambda: io.StringIO("abc")])
-async def test_async_branches_lose_no_update_of_a_record_with_an_input(make):
+async def test_async_branches_lose_no_update_of_a_struct_with_an_input(make):
     async def write(job):
         for _ in range(3):
             await asyncio.sleep(0)
@@ -248,7 +248,7 @@ def test_a_branch_may_take_the_files_from_a_list_but_not_move_its_other_items():
         flows.parallel([lambda parts: parts.insert(0, "header"), len])([lines()])
 
 
-def test_a_generator_with_retries_changes_the_record_that_holds_its_input():
+def test_a_generator_with_retries_changes_the_struct_that_holds_its_input():
     def written(job):
         for line in job.source:
             job.written += 1

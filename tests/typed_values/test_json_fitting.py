@@ -101,7 +101,7 @@ def test_decimals_get_their_digits_and_bytes_their_content(
     assert repr(found) == repr(right)
 
 
-def test_other_fields_of_a_record_get_plain_values() -> None:
+def test_other_fields_of_a_struct_get_plain_values() -> None:
     text = r'{"price": 1.50, "rate": 1.50, "note": [1.50, "\u0061Gk="], "parts": [{"price": 2.50}]}'
     found, unknown = fitted(Part, text)
     assert found["price"] == Decimal("1.50")

@@ -9,7 +9,7 @@ from typing_extensions import TypedDict
 
 from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import _innermost
-from holon_actors.typed_values.json_structs import RecordSchema, record_of
+from holon_actors.typed_values.json_structs import StructSchema, struct_of
 
 
 @dataclass
@@ -36,10 +36,10 @@ class AliasOrName(Alias):
     model_config = ConfigDict(populate_by_name=True, extra="allow")
 
 
-def record(hint: Any) -> RecordSchema:
+def struct(hint: Any) -> StructSchema:
     adapter = adapter_of(hint)
     assert adapter is not None
-    return record_of(*_innermost(adapter.core_schema, {}))
+    return struct_of(*_innermost(adapter.core_schema, {}))
 
 
 @pytest.mark.parametrize(
@@ -52,8 +52,8 @@ def record(hint: Any) -> RecordSchema:
         (AliasOrName, {"name", "title", "count", "number", "counts"}, set()),
     ],
 )
-def test_the_keys_of_a_record(hint: Any, keys: set[str], required: set[str]) -> None:
-    found = record(hint)
+def test_the_keys_of_a_struct(hint: Any, keys: set[str], required: set[str]) -> None:
+    found = struct(hint)
     assert set(found.fields) == keys
     assert found.required == required
     assert found.positional is (hint is Pair)

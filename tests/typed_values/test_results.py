@@ -368,7 +368,7 @@ def test_a_table_parameter_takes_rows_or_columns() -> None:
         received(pandas.DataFrame, {"a": [1, 2], "b": [1]})
 
 
-def test_one_record_in_place_of_a_list_or_the_reverse_has_only_the_declared_fields() -> None:
+def test_one_struct_in_place_of_a_list_or_the_reverse_has_only_the_declared_fields() -> None:
     class Public(BaseModel):
         name: str
 

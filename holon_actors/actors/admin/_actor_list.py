@@ -1,6 +1,6 @@
 """Picks one page of actors from a walk over the tree, and describes each in a row.
 
-The module only reads the *cells*, the kernel's records of the actors. A walk over a million actors
+The module only reads the *cells*, the kernel's objects for the actors. A walk over a million actors
 is affordable: rows are made only for the picked actors, and the caller may pause the walk between
 any two actors.
 """

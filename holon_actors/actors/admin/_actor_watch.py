@@ -2,7 +2,7 @@
 
 Sending every actor each second would be too much. So each request walks over the actors and updates
 a `ChangeTable`, and the client gets only the rows that changed since its last request. One walk
-serves all clients that ask while it goes on. It reads the *cells*, the kernel's records of the
+serves all clients that ask while it goes on. It reads the *cells*, the kernel's objects for the
 actors, without involving the actors, and yields to the event loop now and then. The table is
 dropped when no client has asked for a while.
 

@@ -1,6 +1,6 @@
 """Describes one actor in full, for the admin request `Inspect`.
 
-Everything is read from the actor's *cell*, the kernel's record of it, so this also works for an
+Everything is read from the actor's *cell*, the kernel's object for it, so this also works for an
 actor that is stuck.
 """
 

@@ -4,7 +4,7 @@
 may disappear, so each pause has a timer that resumes the actor. Every request about the actor
 restarts that timer.
 
-A *step* lets a paused actor handle exactly one message. A *cell* is the kernel's record of one
+A *step* lets a paused actor handle exactly one message. A *cell* is the kernel's object for one
 actor.
 """
 

@@ -121,8 +121,8 @@ def _rich(value: Any, above: _Above, budget: Iterator[int], audience: Audience) 
 def _fields(value: Any, audience: Audience) -> dict[str, Any] | None:
     """Return the fields of a dataclass or pydantic model, or None for any other value."""
     kind = type(value)
-    is_record = is_dataclass(kind) or isinstance(getattr(kind, "model_fields", None), dict)
-    return shown_fields(value, audience) if is_record else None
+    is_struct = is_dataclass(kind) or isinstance(getattr(kind, "model_fields", None), dict)
+    return shown_fields(value, audience) if is_struct else None
 
 
 def _label(value: Any) -> str:
@@ -156,7 +156,7 @@ def _word(value: Any, depth: int) -> str:
 
 
 def _compound(value: Any, depth: int) -> str:
-    """Return the short text of an error, a record or a collection, or else the type's label."""
+    """Return the short text of an error, a struct or a collection, or else the type's label."""
     if isinstance(value, BaseException):
         return f"{type(value).__name__}({_word(str(value), depth)})"
     named = _fields(value, "operator")

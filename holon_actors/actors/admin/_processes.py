@@ -1,7 +1,7 @@
 """Extends admin requests to the actors that live in the process of a process actor.
 
 A *process actor* is an actor with `dispatcher="process"`. Its children live in its process, so this
-system has no *cells*, the kernel's records of actors, for them. Their process therefore starts an
+system has no *cells*, the kernel's objects for actors, for them. Their process therefore starts an
 `Admin` of its own at the first request, and this module passes requests on to it. For a list of
 actors, it merges the rows from each process into the local ones.
 """

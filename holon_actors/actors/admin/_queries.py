@@ -5,7 +5,7 @@ On the loop, `list_actors` and `inspect` give fuller answers, because they can a
 processes of process actors.
 
 A *process actor* is an actor with `dispatcher="process"`. Its children live in its process. A
-*cell* is the kernel's record of one actor in this process.
+*cell* is the kernel's object for one actor in this process.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Records the messages that some actors handle and send, for `holon trace`.
 
 Whenever an actor is built, the kernel calls the functions in `SystemBase._instruments` with the
-actor's *cell*, its record of that actor. `ActiveTraces` uses that hook to become the observer of
+actor's *cell*, its object for that actor. `ActiveTraces` uses that hook to become the observer of
 the actors that a trace covers, until the trace ends. An *observer* is called in place of the
 handler, and calls the handler itself: see `kernel.cells.behaviours`. The records wait in a
 `TraceBuffer` for the client.

@@ -1,4 +1,4 @@
-"""Chooses which changed member records the next gossip message carries."""
+"""Chooses which changed member states the next gossip message carries."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ class BroadcastQueue:
     """Addresses by number of transmissions, fewest first.
 
     A change is sent `spread` * log10 of the number of members times. Only addresses are queued: a
-    message carries the record as it is when the message is sent, so no change is out of date, and
-    the queue is never longer than the member table.
+    message carries the member state as it is when the message is sent, so no change is out of date,
+    and the queue is never longer than the member table.
     """
 
     def __init__(self, spread: int) -> None:

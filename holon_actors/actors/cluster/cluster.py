@@ -204,7 +204,7 @@ class Cluster:
                 Member(system.name, None, "alive", system.incarnation, holon_actors.__version__)
             ]
         return sorted(
-            (member_of(record) for record in self._core.members),
+            (member_of(member_state) for member_state in self._core.members),
             key=lambda member: (member.name, member.address or ""),
         )
 
@@ -221,14 +221,14 @@ class Cluster:
         if isinstance(name, Member):
             name = name.address or name.name
         matches = [
-            record
-            for record in self._listening("down").members
-            if name in (record.name, record.address, member_of(record).address)
+            member_state
+            for member_state in self._listening("down").members
+            if name in (member_state.name, member_state.address, member_of(member_state).address)
         ]
         # A member that is gone counts only if no present member has that name.
-        candidates = [record for record in matches if record.present] or matches
+        candidates = [member_state for member_state in matches if member_state.present] or matches
         if len(candidates) != 1:
-            addresses = tuple(str(member_of(record).address) for record in candidates)
+            addresses = tuple(str(member_of(member_state).address) for member_state in candidates)
             raise UnknownMember(name, addresses)
         return candidates[0].address
 
@@ -363,7 +363,7 @@ class Cluster:
         self._update_groups(effects)
         for change in effects.changes:
             if change.kind == "down":
-                self._close_link(change.record.address)
+                self._close_link(change.member.address)
             self._system.events.publish(event_of(change))
         for number in effects.welcomed:
             welcome = self._joins.get(number)

@@ -7,7 +7,7 @@ votes on its own evidence. (In SWIM, the accusation of a single node is enough.)
 
 The *view* is what this node knows of all members. An *incarnation* is a number that grows each time
 a node starts or rejoins. A member that is suspected of having failed *refutes* that by raising the
-refutation number in its record. A *nack* is the reply of a helper whose own ping got no reply.
+refutation number in its state. A *nack* is the reply of a helper whose own ping got no reply.
 """
 
 from __future__ import annotations
@@ -158,8 +158,8 @@ class Detector:
         # Members that this node accuses already are tried by `Swim._try_lost`.
         candidates = [
             address
-            for address, record in view.table.present().items()
-            if address != view.address and view.vote_against(record) is None
+            for address, member in view.table.present().items()
+            if address != view.address and view.vote_against(member) is None
         ]
         target = self._order.next(candidates, self._rng)
         if target is not None and target not in self._pending.targets():
@@ -171,26 +171,26 @@ class Detector:
         for entry in self._view.table:
             if len(self._pending.probes) >= self._settings.checks_max:
                 return
-            record = entry.record
-            accused_numbers = (record.incarnation, record.refutation)
+            member = entry.member
+            accused_numbers = (member.incarnation, member.refutation)
             if (
-                record.state != "suspect"
+                member.state != "suspect"
                 or entry.checked == accused_numbers
-                or record.address in probed
+                or member.address in probed
             ):
                 continue
             entry.checked = accused_numbers
-            if self._view.vote_against(record) is None:
-                self._probe(record.address, now)
+            if self._view.vote_against(member) is None:
+                self._probe(member.address, now)
 
     def _probe(self, target: str, now: float) -> None:
-        record = self._view.table[target].record
+        member = self._view.table[target].member
         slowdown = self.health.multiplier
         number = self._pending.next_number()
         self._pending.probes[number] = PendingProbe(
             target,
-            record.incarnation,
-            record.refutation,
+            member.incarnation,
+            member.refutation,
             now,
             now + self._settings.ping_timeout_s * slowdown,
             now + self._settings.probe_interval_s * slowdown,
@@ -210,11 +210,11 @@ class Detector:
     def _ask_for_help(self, number: int, probe: PendingProbe) -> None:
         view = self._view
         candidates = [
-            record.address
-            for record in view.table.present().values()
-            if record.state == "alive"
-            and record.address not in (view.address, probe.target)
-            and not self._is_busy(record.address)
+            member.address
+            for member in view.table.present().values()
+            if member.state == "alive"
+            and member.address not in (view.address, probe.target)
+            and not self._is_busy(member.address)
         ]
         helpers = self._rng.sample(candidates, min(self._settings.helpers, len(candidates)))
         probe.helpers = tuple(helpers)
@@ -244,7 +244,7 @@ class Detector:
     # --- messages ---
 
     def on_ping(self, source: str, ping: Ping) -> None:
-        """Acknowledge a ping, with the record of the sender, which can then refute a suspicion."""
+        """Acknowledge a ping, with the state of the sender, which can then refute a suspicion."""
         self._send(source, Ack(ping.number, self._view.news(source)))
 
     def on_request(self, source: str, request: PingRequest, now: float) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-from holon_actors.actors.cluster.member_state import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberState
 from holon_actors.actors.cluster.messages import Message
 
 ChangeKind: TypeAlias = Literal[
@@ -23,7 +23,7 @@ class Announcement:
     """A change of a member that the shell publishes as an event."""
 
     kind: ChangeKind
-    record: MemberRecord
+    member: MemberState
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from holon_actors.actors.cluster.effects import Announcement, ChangeKind
-from holon_actors.actors.cluster.member_state import MemberRecord, State
+from holon_actors.actors.cluster.member_state import MemberState, State
 from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.util.wire_names import wire_named
@@ -39,10 +39,16 @@ class Member:
         return f"{self.name} at {self.address} ({self.state})"
 
 
-def member_of(record: MemberRecord) -> Member:
-    """Return the public view of a record."""
-    address = endpoint_url(record.address)
-    return Member(record.name, address, record.state, record.incarnation, record.version)
+def member_of(member_state: MemberState) -> Member:
+    """Return the public view of a member state."""
+    address = endpoint_url(member_state.address)
+    return Member(
+        member_state.name,
+        address,
+        member_state.state,
+        member_state.incarnation,
+        member_state.version,
+    )
 
 
 @wire_named("holon_actors.actors.cluster.events.MemberEvent")
@@ -113,4 +119,4 @@ _EVENTS: dict[ChangeKind, type[MemberEvent]] = {
 
 def event_of(change: Announcement) -> MemberEvent:
     """Return the event for a change."""
-    return _EVENTS[change.kind](member_of(change.record))
+    return _EVENTS[change.kind](member_of(change.member))

@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.cluster import group_table
-from holon_actors.actors.cluster.member_state import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberState
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef
@@ -43,7 +43,7 @@ class GroupStreams:
         on_open: Callable[[str], None],
     ) -> None:
         self.table = group_table.GroupTable()
-        self.members: dict[str, MemberRecord] = {}  # the other members, by address
+        self.members: dict[str, MemberState] = {}  # the other members, by address
         self._system = system
         self._on_change = on_change
         self._on_open = on_open
@@ -61,18 +61,18 @@ class GroupStreams:
         if self._timer is None:
             self._connect()
 
-    def set_members(self, me: MemberRecord, records: Sequence[MemberRecord]) -> None:
+    def set_members(self, me: MemberState, member_states: Sequence[MemberState]) -> None:
         """Follow a change of the member table, and open the streams to new members."""
         self.members = {}
         own_incarnation = None
         if me.present:
             own_incarnation = me.incarnation
             self.members = {
-                record.address: record
-                for record in records
-                if record.present and record.address != me.address
+                member.address: member
+                for member in member_states
+                if member.present and member.address != me.address
             }
-        incarnations = {address: record.incarnation for address, record in self.members.items()}
+        incarnations = {address: member.incarnation for address, member in self.members.items()}
         self._apply(self.table.set_members(own_incarnation, incarnations))
         self._connect()
 
@@ -112,7 +112,7 @@ class GroupStreams:
         if unopened and self.table.unopened():
             self._retry_later()
 
-    def _dial(self, member: MemberRecord) -> None:
+    def _dial(self, member: MemberState) -> None:
         """Watch the agent of a member, which opens the link. Open the stream once the link
         works.
         """

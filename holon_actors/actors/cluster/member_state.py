@@ -1,13 +1,13 @@
-"""The gossiped record of a member, and the merge of two records of the same member.
+"""The gossiped state of a member, and the merge of two states of the same member.
 
-`merge` gives the same result in whatever order the records of an address arrive, and however often:
-the records form a lattice, and `merge` takes the least upper bound. The rules are:
+`merge` gives the same result in whatever order the states of an address arrive, and however often:
+the states form a lattice, and `merge` takes the least upper bound. The rules are:
 
 - A higher incarnation (a later start of the node) replaces a lower incarnation.
 - Within an incarnation, `left` and `down` are final.
 - A higher refutation number replaces a lower number. Only the member itself raises its number, to
   refute a suspicion. At the same number `suspect` wins over `alive`, and accusations add up.
-- Within an incarnation, a known version wins over None: nodes of 0.1.0 relay records without it.
+- Within an incarnation, a known version wins over None: nodes of 0.1.0 relay states without it.
 
 An accusation is the vote of one member, with the number of members that the accuser knew at the
 time. The majority is counted over the largest of these numbers. `quorum` has the rules for votes.
@@ -37,7 +37,7 @@ class Vote:
 
 
 @dataclass(frozen=True, slots=True)
-class MemberRecord:
+class MemberState:
     """The state of a member as far as the sender knows."""
 
     address: str
@@ -58,40 +58,40 @@ class MemberRecord:
         """True if the member has neither left nor is down."""
         return self.state not in FINAL
 
-    def ended(self, state: State) -> MemberRecord:
-        """Return the final record of this incarnation. Its form is the same on all nodes."""
-        return MemberRecord(
+    def ended(self, state: State) -> MemberState:
+        """Return the final state of this incarnation. Its form is the same on all nodes."""
+        return MemberState(
             self.address, self.name, self.incarnation, 0, state, version=self.version
         )
 
-    def again(self) -> MemberRecord:
-        """Return the record of the node's next incarnation."""
-        return MemberRecord(self.address, self.name, self.incarnation + 1, version=self.version)
+    def again(self) -> MemberState:
+        """Return the state of the node's next incarnation."""
+        return MemberState(self.address, self.name, self.incarnation + 1, version=self.version)
 
-    def accused(self, vote: Vote) -> MemberRecord:
-        """Return the record with one more accusation."""
+    def accused(self, vote: Vote) -> MemberState:
+        """Return the member state with one more accusation."""
         return replace(self, state="suspect", votes=_union(self.votes, (vote,)))
 
-    def witnessed(self, witness: str) -> MemberRecord:
-        """Return the record with one more witness."""
+    def witnessed(self, witness: str) -> MemberState:
+        """Return the member state with one more witness."""
         return replace(self, witnesses=tuple(sorted({*self.witnesses, witness})))
 
-    def as_voter(self) -> MemberRecord:
-        """Return the record of the member as a voter."""
+    def as_voter(self) -> MemberState:
+        """Return the state of the member as a voter."""
         return replace(self, voter=True, witnesses=())
 
 
-def merge(one: MemberRecord, other: MemberRecord) -> MemberRecord:
-    """Return the least upper bound of two records of the same address."""
+def merge(one: MemberState, other: MemberState) -> MemberState:
+    """Return the least upper bound of two states of the same address."""
     if one == other:
         return one
     if one.incarnation != other.incarnation:
-        return max(one, other, key=lambda record: record.incarnation)
+        return max(one, other, key=lambda member: member.incarnation)
     version = max(one.version, other.version, key=lambda text: text or "")
-    higher_ranked = max(one, other, key=lambda record: RANKS[record.state])
+    higher_ranked = max(one, other, key=lambda member: RANKS[member.state])
     if not higher_ranked.present:
         return replace(higher_ranked.ended(higher_ranked.state), version=version)
-    more_refuted = max(one, other, key=lambda record: record.refutation)
+    more_refuted = max(one, other, key=lambda member: member.refutation)
     state = more_refuted.state
     votes = more_refuted.votes
     if one.refutation == other.refutation:

@@ -1,9 +1,10 @@
-"""The member table of a node: a record per address, with local notes that are not gossiped.
+"""The member table of a node: a member state per address, with local notes that are not gossiped.
 
-The table merges records and counts members. `view` and `swim` decide what follows from a change.
+The table merges member states and counts members. `view` and `swim` decide what follows from a
+change.
 
-A *record* is what the nodes gossip about one member. A member is *gone* if it has left or is down.
-A *poll* asks the accusers of a suspect whether they still accuse it.
+A *member state* is what the nodes gossip about one member. A member is *gone* if it has left or is
+down. A *poll* asks the accusers of a suspect whether they still accuse it.
 """
 
 from __future__ import annotations
@@ -12,24 +13,24 @@ import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from holon_actors.actors.cluster.member_state import FINAL, RANKS, MemberRecord, merge
+from holon_actors.actors.cluster.member_state import FINAL, RANKS, MemberState, merge
 
 
 @dataclass(slots=True)
 class MemberEntry:
-    """A record with the notes of this node. Times are on the clock of this node."""
+    """A member state with the notes of this node. Times are on the clock of this node."""
 
-    record: MemberRecord
+    member: MemberState
     since: float  # when the member entered its state, as far as this node knows
     quorum_since: float | None = None  # when this node first saw a majority of accusers
     poll_at: float = 0.0  # no poll about the member before this time
     # The incarnation and refutation number at which this node last probed the suspect itself.
     checked: tuple[int, int] | None = None
-    fading: bool = False  # gone for so long that the record is no longer gossiped
+    fading: bool = False  # gone for so long that the member state is no longer gossiped
 
 
 class MemberTable:
-    """Records by address. Invariant: never more than `members_max`."""
+    """Member states by address. Invariant: never more than `members_max`."""
 
     def __init__(self, members_max: int) -> None:
         self._members_max = members_max
@@ -53,52 +54,52 @@ class MemberTable:
         """Return the entry for an address, or None."""
         return self._entries.get(address)
 
-    def records(self) -> tuple[MemberRecord, ...]:
-        """Return all records except fading ones, in the order in which they became known."""
-        return tuple(entry.record for entry in self._entries.values() if not entry.fading)
+    def member_states(self) -> tuple[MemberState, ...]:
+        """Return all member states except fading ones, in the order in which they became known."""
+        return tuple(entry.member for entry in self._entries.values() if not entry.fading)
 
-    def present(self) -> dict[str, MemberRecord]:
-        """Return the records of members that have neither left nor are down, by address."""
+    def present(self) -> dict[str, MemberState]:
+        """Return the states of members that have neither left nor are down, by address."""
         entries = self._entries.items()
-        return {address: entry.record for address, entry in entries if entry.record.present}
+        return {address: entry.member for address, entry in entries if entry.member.present}
 
-    def learn(self, record: MemberRecord, now: float) -> MemberRecord | None:
-        """Merge a record. Returns None if the table did not change.
+    def learn(self, member: MemberState, now: float) -> MemberState | None:
+        """Merge a member state. Returns None if the table did not change.
 
-        Otherwise returns the previous record, or `record` itself if the address is new. In a full
-        table a new member replaces the member that has been gone for longest. The new member is
-        rejected if no member is gone, or if it is gone itself.
+        Otherwise returns the previous member state, or `member` itself if the address is new. In a
+        full table a new member replaces the member that has been gone for longest. The new member
+        is rejected if no member is gone, or if it is gone itself.
         """
-        entry = self._entries.get(record.address)
+        entry = self._entries.get(member.address)
         if entry is None:
-            if len(self._entries) >= self._members_max and not self._free_slot(record):
+            if len(self._entries) >= self._members_max and not self._free_slot(member):
                 return None
-            self._entries[record.address] = MemberEntry(record, now)
+            self._entries[member.address] = MemberEntry(member, now)
             self._changed()
-            return record
-        before = entry.record
-        after = merge(before, record)
+            return member
+        before = entry.member
+        after = merge(before, member)
         if after is before or after == before:
             return None
         self.replace(after, now)
         return before
 
-    def _free_slot(self, record: MemberRecord) -> bool:
+    def _free_slot(self, member: MemberState) -> bool:
         """Make room for a new member by dropping the one that is gone for longest, if any is."""
         entries = self._entries.items()
-        gone = [(entry.since, address) for address, entry in entries if not entry.record.present]
-        if not gone or not record.present:
+        gone = [(entry.since, address) for address, entry in entries if not entry.member.present]
+        if not gone or not member.present:
             return False
         _, longest_gone = min(gone)
         del self._entries[longest_gone]
         return True
 
-    def replace(self, record: MemberRecord, now: float) -> None:
-        """Replace the record for an address."""
-        entry = self._entries[record.address]
-        before = entry.record
-        entry.record = record
-        if _phase(before) != _phase(record):
+    def replace(self, member: MemberState, now: float) -> None:
+        """Replace the member state for an address."""
+        entry = self._entries[member.address]
+        before = entry.member
+        entry.member = member
+        if _phase(before) != _phase(member):
             entry.since = now
             entry.quorum_since = None
             entry.fading = False
@@ -107,12 +108,12 @@ class MemberTable:
     def forget(self, now: float, after_s: float) -> list[str]:
         """Drop members that have been gone for `after_s` seconds. Returns their addresses.
 
-        A record fades after half the time, and is then no longer gossiped. Otherwise a node that
-        has dropped a member would learn of the member again from a node that drops it later.
+        A member state fades after half the time, and is then no longer gossiped. Otherwise a node
+        that has dropped a member would learn of the member again from a node that drops it later.
         """
         dropped: list[str] = []
         for address, entry in list(self._entries.items()):
-            if entry.record.state not in FINAL or now - entry.since < after_s / 2:
+            if entry.member.state not in FINAL or now - entry.since < after_s / 2:
                 continue
             if not entry.fading:
                 entry.fading = True
@@ -130,11 +131,11 @@ class MemberTable:
                 entry.quorum_since += seconds
 
     def digest(self) -> int:
-        """Return a checksum of the records. Equal tables have equal digests, and different tables
-        hardly ever do.
+        """Return a checksum of the member states. Equal tables have equal digests, and different
+        tables hardly ever do.
         """
         if self._digest is None:
-            lines = sorted(_line(record) for record in self.records())
+            lines = sorted(_line(member) for member in self.member_states())
             self._digest = zlib.crc32("\n".join(lines).encode())
         return self._digest
 
@@ -143,17 +144,17 @@ class MemberTable:
         self.version += 1
 
 
-def _phase(record: MemberRecord) -> tuple[int, int, int]:
+def _phase(member: MemberState) -> tuple[int, int, int]:
     """Return a value that changes whenever the time in a member's state is to start anew."""
     # A member that refuted a suspicion and is suspected again gets the full time again.
-    suspected = record.refutation if record.state == "suspect" else 0
-    return record.incarnation, RANKS[record.state], suspected
+    suspected = member.refutation if member.state == "suspect" else 0
+    return member.incarnation, RANKS[member.state], suspected
 
 
-def _line(record: MemberRecord) -> str:
-    """Return the text of a record from which the digest is computed."""
-    votes = ",".join(f"{vote.accuser}:{vote.stamp}:{vote.members}" for vote in record.votes)
+def _line(member: MemberState) -> str:
+    """Return the text of a member state from which the digest is computed."""
+    votes = ",".join(f"{vote.accuser}:{vote.stamp}:{vote.members}" for vote in member.votes)
     return (
-        f"{record.address} {record.incarnation} {record.refutation} {record.state} "
-        f"{record.voter:d} {','.join(record.witnesses)} {votes}"
+        f"{member.address} {member.incarnation} {member.refutation} {member.state} "
+        f"{member.voter:d} {','.join(member.witnesses)} {votes}"
     )

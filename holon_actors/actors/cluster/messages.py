@@ -1,10 +1,10 @@
 """The messages between the members of a cluster, as plain values. `wire` encodes them.
 
-The first of the `records` in a message is always the record of the sender.
+The first of the `member_states` in a message is always the state of the sender.
 
-A *record* is the gossiped state of one member. A *helper* pings a silent member on behalf of
-another node. An *accuser* has voted that a member has failed. A *seed* is a node that the user has
-named as a way into the cluster. A reply repeats the `number` of its request.
+A *member state* is what the nodes gossip about one member. A *helper* pings a silent member on
+behalf of another node. An *accuser* has voted that a member has failed. A *seed* is a node that the
+user has named as a way into the cluster. A reply repeats the `number` of its request.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from holon_actors.actors.cluster.member_state import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberState
 
-Records: TypeAlias = tuple[MemberRecord, ...]
+MemberStates: TypeAlias = tuple[MemberState, ...]
 
 
 class Addressee(NamedTuple):
@@ -35,7 +35,7 @@ class Ping(_Addressed):
     """A request for a sign of life."""
 
     number: int
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class Ack(_Addressed):
     """The reply to a ping. From a helper: the target has replied to the helper's ping."""
 
     number: int
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class PingRequest(_Addressed):
 
     number: int
     target: str
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class Nack(_Addressed):
     """
 
     number: int
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class Poll(_Addressed):
     target: str
     incarnation: int
     refutation: int
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,27 +82,27 @@ class Confirm(_Addressed):
     """The reply to a poll: the sender still accuses the target."""
 
     number: int
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Gossip(_Addressed):
-    """Changed records. No reply is expected."""
+    """Changed member states. No reply is expected."""
 
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Sync(_Addressed):
     """A comparison of member tables.
 
-    The first message has the record of the sender only. If the digests differ, the receiver replies
-    with all its records (`whole`). If they still differ, the first node replies with all of its own
-    (`final`).
+    The first message has the state of the sender only. If the digests differ, the receiver replies
+    with all its member states (`whole`). If they still differ, the first node replies with all of
+    its own (`final`).
     """
 
     digest: int
-    records: Records = ()
+    member_states: MemberStates = ()
     whole: bool = False
     final: bool = False
 
@@ -112,15 +112,15 @@ class Join(_Addressed):
     """A request to the seed to accept the sender, and all members that the sender knows."""
 
     number: int
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Welcome(_Addressed):
-    """The reply to a join, with the records of all members."""
+    """The reply to a join, with the states of all members."""
 
     number: int
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +128,7 @@ class Invite(_Addressed):
     """A request to a seed that is no member: join the sender if one of its `seeds` is yours."""
 
     seeds: tuple[str, ...]
-    records: Records = ()
+    member_states: MemberStates = ()
 
 
 Message: TypeAlias = (

@@ -21,7 +21,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Mapping
 
-from holon_actors.actors.cluster.member_state import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberState
 from holon_actors.actors.cluster.settings import SwimSettings
 
 
@@ -30,20 +30,20 @@ def majority(members: int) -> int:
     return members // 2 + 1
 
 
-def voters(present: Collection[MemberRecord]) -> set[str]:
+def voters(present: Collection[MemberState]) -> set[str]:
     """Return the addresses of the members that have a vote."""
-    voting = {record.address for record in present if record.voter}
-    return voting or {record.address for record in present}
+    voting = {member.address for member in present if member.voter}
+    return voting or {member.address for member in present}
 
 
-def admitted(record: MemberRecord, voting: set[str]) -> bool:
+def admitted(member: MemberState, voting: set[str]) -> bool:
     """Return True if enough voters have seen a new member."""
-    witnesses = sum(witness in voting for witness in record.witnesses)
+    witnesses = sum(witness in voting for witness in member.witnesses)
     return witnesses >= majority(len(voting))
 
 
 def tally(
-    record: MemberRecord, present: Mapping[str, MemberRecord], voting: set[str]
+    member: MemberState, present: Mapping[str, MemberState], voting: set[str]
 ) -> tuple[list[str], int]:
     """Return the accusers whose votes against a suspect are valid, and the number of votes needed.
 
@@ -52,9 +52,9 @@ def tally(
     """
     valid = [
         vote
-        for vote in record.votes
+        for vote in member.votes
         if vote.accuser in voting
-        and vote.accuser != record.address
+        and vote.accuser != member.address
         and vote.stamp >= present[vote.accuser].incarnation
     ]
     members = max([len(present), *(vote.members for vote in valid)])

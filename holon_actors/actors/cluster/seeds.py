@@ -116,7 +116,7 @@ class Seeds:
             del self._seeds[endpoint]
             return False
         entry = self._view.table.get(responder.address)
-        if entry is not None and entry.record.present and entry.record.name == responder.name:
+        if entry is not None and entry.member.present and entry.member.name == responder.name:
             seed.address = responder.address
             self._refresh(seed, now)
             return False
@@ -132,16 +132,16 @@ class Seeds:
     def _refresh(self, seed: _Seed, now: float) -> None:
         """Update a seed from the member table. It is contacted only while it is no member."""
         entry = self._view.table.get(seed.address)
-        if entry is not None and entry.record.present:
-            seed.name = entry.record.name
+        if entry is not None and entry.member.present:
+            seed.name = entry.member.name
             seed.contact_at = NEVER
             seed.responses = 0
             seed.is_reported = False
             return
         if entry is not None and seed.name is None:
-            seed.name = entry.record.name
-        if entry is not None and entry.record.state == "left":
-            seed.left_incarnation = entry.record.incarnation
+            seed.name = entry.member.name
+        if entry is not None and entry.member.state == "left":
+            seed.left_incarnation = entry.member.incarnation
         if seed.contact_at == NEVER:
             seed.contact_at = now + self._settings.seed_interval_s
 

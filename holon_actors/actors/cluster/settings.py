@@ -23,7 +23,8 @@ class SwimSettings:
     probe_interval_s: float = 1.0
     # The wait for a direct reply. It must exceed a round trip, and be less than the interval.
     ping_timeout_s: float = 0.4
-    # The interval of gossip while records change. A shorter one is faster, with more messages.
+    # The interval of gossip while member states change. A shorter one is faster, with more
+    # messages.
     gossip_interval_s: float = 0.2
     # The interval at which member tables are compared, which repairs lost gossip.
     sync_interval_s: float = 2.0
@@ -56,15 +57,15 @@ class SwimSettings:
     seeds_max: int = 64
     # How many other members also ping a silent member. More give fewer false accusations.
     helpers: int = 3
-    # How many members get the changed records in each gossip interval.
+    # How many members get the changed member states in each gossip interval.
     fanout: int = 3
     # How many suspects are probed at one time. More reach a majority sooner, but send bursts.
     checks_max: int = 8
-    # A changed record is sent this many times, multiplied by log10 of the number of members.
+    # A changed member state is sent this many times, multiplied by log10 of the number of members.
     spread: int = 6
-    # The most changed records in one message.
+    # The most changed member states in one message.
     broadcasts_max: int = 24
-    # Records beyond this number are rejected.
+    # Member states beyond this number are rejected.
     members_max: int = 1_000
     # The most pings on behalf of other members at one time. Further requests are ignored.
     relays_max: int = 64

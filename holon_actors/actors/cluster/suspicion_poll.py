@@ -59,10 +59,10 @@ class SuspicionPoll:
         entry = self._view.table[address]
         entry.poll_at = now + self._settings.poll_retry_s
         self._view.deadline = min(self._view.deadline, entry.poll_at)
-        record = entry.record
+        member = entry.member
         self._number += 1
         until = now + self._settings.poll_retry_s
-        open_poll = _OpenPoll(address, record.incarnation, record.refutation, until)
+        open_poll = _OpenPoll(address, member.incarnation, member.refutation, until)
         self._polls = {number: poll for number, poll in self._polls.items() if now < poll.until}
         self._polls[self._number] = open_poll
         accusers, _ = self._accusers(address)
@@ -71,8 +71,8 @@ class SuspicionPoll:
                 poll = messages.Poll(
                     self._number,
                     address,
-                    record.incarnation,
-                    record.refutation,
+                    member.incarnation,
+                    member.refutation,
                     self._view.news(address),
                 )
                 self._send(accuser, poll)
@@ -82,10 +82,10 @@ class SuspicionPoll:
     def on_poll(self, source: str, poll: messages.Poll, now: float) -> None:
         """Confirm if this node still accuses the target, and no earlier promise forbids it."""
         entry = self._view.table.get(poll.target)
-        if entry is None or entry.record.state != "suspect":
+        if entry is None or entry.member.state != "suspect":
             return
-        record = entry.record
-        if record.incarnation != poll.incarnation or record.refutation != poll.refutation:
+        member = entry.member
+        if member.incarnation != poll.incarnation or member.refutation != poll.refutation:
             return
         if self._may_confirm(poll.target, now):
             self._pledge(source, poll.target, now)
@@ -100,10 +100,10 @@ class SuspicionPoll:
     def _confirmed(self, open_poll: _OpenPoll, accuser: str, now: float) -> None:
         """Count the confirmation of an accuser. With a majority, declare the suspect down."""
         open_poll.confirmed[accuser] = None
-        record = self._view.table[open_poll.target].record
-        if record.state != "suspect":
+        member = self._view.table[open_poll.target].member
+        if member.state != "suspect":
             return
-        if (record.incarnation, record.refutation) != (open_poll.incarnation, open_poll.refutation):
+        if (member.incarnation, member.refutation) != (open_poll.incarnation, open_poll.refutation):
             return
         accusers, needed = self._accusers(open_poll.target)
         confirmations = sum(address in open_poll.confirmed for address in accusers)
@@ -121,14 +121,14 @@ class SuspicionPoll:
         """Return whether this node accuses `target`, which is not just busy and has no promise from
         it.
         """
-        record = self._view.table[target].record
-        accuses = self._view.vote_against(record) is not None and not self._is_busy(target)
+        member = self._view.table[target].member
+        accuses = self._view.vote_against(member) is not None and not self._is_busy(target)
         return accuses and now >= self._pledges.get(target, 0.0)
 
     def _pledge(self, asker: str, target: str, now: float) -> None:
         """Promise not to confirm a suspicion against `asker`, or any accuser of `target`."""
         until = now + self._settings.pledge_s
         self._pledges = {address: end for address, end in self._pledges.items() if now < end}
-        votes = self._view.table[target].record.votes
+        votes = self._view.table[target].member.votes
         for address in (asker, *(vote.accuser for vote in votes)):
             self._pledges[address] = until

@@ -7,7 +7,7 @@ Phillips, Currey 2018). In the papers a single node can declare a member down. H
 - A suspect is declared down only by a majority (`quorum`). Each node of the majority has probed the
   suspect itself, and the suspect has had time to refute. In a minority it stays suspect for ever.
 - A node that notices a pause of its own (its tick is late) drops its probes, asks for changed
-  records first, and accuses no member in the meantime.
+  member states first, and accuses no member in the meantime.
 - A member that is busy, as the link to it shows, is not accused.
 - Members that are suspect or down are still contacted now and then, so that partitions heal.
 - A process that has got the address of a member stays out of that member's cluster, and reports
@@ -16,10 +16,10 @@ Phillips, Currey 2018). In the papers a single node can declare a member down. H
 - A node that learns that it was declared down announces `SelfDown` and returns as a new
   incarnation.
 
-A *record* is the gossiped state of one member, and the *view* holds the records that this node
-knows. An *incarnation* is a number that grows each time a node starts or rejoins. A member that is
-suspected of having failed *refutes* that by raising the refutation number in its record. A *seed*
-is a node that the user has named as a way into the cluster.
+A *member state* is what the nodes gossip about one member, and the *view* holds the member states
+that this node knows. An *incarnation* is a number that grows each time a node starts or rejoins. A
+member that is suspected of having failed *refutes* that by raising the refutation number in its
+state. A *seed* is a node that the user has named as a way into the cluster.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from dataclasses import replace
 from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.detector import Detector
 from holon_actors.actors.cluster.effects import MembershipEffects
-from holon_actors.actors.cluster.member_state import MemberRecord
+from holon_actors.actors.cluster.member_state import MemberState
 from holon_actors.actors.cluster.seeds import SeedIdentity, Seeds
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.suspicion_poll import SuspicionPoll
@@ -64,7 +64,7 @@ class Swim:
         # The messages and the numbers of welcomed joins that the next `MembershipEffects` has.
         self._send: list[tuple[str, messages.Message]] = []
         self._welcomed: list[int] = []
-        self._view = View(MemberRecord(address, name, incarnation, version=version), settings, now)
+        self._view = View(MemberState(address, name, incarnation, version=version), settings, now)
         self._detector = Detector(self._view, settings, rng, self._post, heard_at, now, is_busy)
         self._suspicion_poll = SuspicionPoll(self._view, settings, self._post, is_busy)
         self._seeds = Seeds(self._view, settings)
@@ -85,19 +85,19 @@ class Swim:
     # --- state ---
 
     @property
-    def me(self) -> MemberRecord:
-        """This node's record of itself."""
+    def me(self) -> MemberState:
+        """This node's own member state."""
         return self._view.me
 
     @property
-    def members(self) -> tuple[MemberRecord, ...]:
+    def members(self) -> tuple[MemberState, ...]:
         """All members, this node first, including members that have left or are down."""
         return self._view.whole()
 
     def name_of(self, address: str) -> str | None:
         """Return the name of the member at an address, or None."""
         entry = self._view.table.get(address)
-        return None if entry is None else entry.record.name
+        return None if entry is None else entry.member.name
 
     @property
     def digest(self) -> int:
@@ -199,7 +199,7 @@ class Swim:
     def down(self, address: str, now: float) -> MembershipEffects:
         """Declare a member down at once, without a probe and without a majority."""
         entry = self._view.table.get(address)
-        if entry is not None and entry.record.present and address != self.me.address:
+        if entry is not None and entry.member.present and address != self.me.address:
             self._view.end(address, "down", now)
         return self._effects(now)
 
@@ -232,8 +232,8 @@ class Swim:
             if not self._seeds.has_any(message.seeds):
                 return self._effects(now)
             self._view.give_up_vote(now)
-        for record in message.records:
-            self._view.learn(record, now)
+        for member in message.member_states:
+            self._view.learn(member, now)
         self._react(source, message, now)
         return self._effects(now)
 
@@ -241,9 +241,9 @@ class Swim:
         """Return whether a stranger has sent a message to an earlier process at this address."""
         if self._first_incarnation <= to.incarnation <= self.me.incarnation:
             return False
-        sender = message.records[0]
+        sender = message.member_states[0]
         entry = self._view.table.get(sender.address)
-        if entry is not None and entry.record.incarnation == sender.incarnation:
+        if entry is not None and entry.member.incarnation == sender.incarnation:
             return False  # This node has joined the sender's cluster.
         # A seed need not call `join`. So a message to a seed is accepted, unless this node has
         # joined a cluster by itself.
@@ -259,10 +259,10 @@ class Swim:
         if self._view.joining:
             return
         # The message is such a report itself. Two new processes would reply to each other for ever.
-        sender = message.records[0]
+        sender = message.member_states[0]
         if not sender.present:
             return
-        gone = MemberRecord(self.me.address, self.me.name, to.incarnation).ended("down")
+        gone = MemberState(self.me.address, self.me.name, to.incarnation).ended("down")
         reply = messages.Gossip((gone,), to=messages.Addressee(sender.incarnation))
         self._send.append((source, reply))
 
@@ -339,7 +339,7 @@ class Swim:
         self._attempts += 1
         down_too = self._attempts % self._settings.down_tries == 0
         states = {"suspect", "down"} if down_too else {"suspect"}
-        lost = [entry.record.address for entry in self._view.table if entry.record.state in states]
+        lost = [entry.member.address for entry in self._view.table if entry.member.state in states]
         if lost:
             self._post(self._rng.choice(lost), self._digest_only())
 
@@ -352,9 +352,9 @@ class Swim:
             return
         self._gossip_at = now + self._settings.gossip_interval_s
         uninformed = [
-            record.address
-            for record in self._view.table.present().values()
-            if record.address not in self._leave_acks
+            member.address
+            for member in self._view.table.present().values()
+            if member.address not in self._leave_acks
         ]
         for address in self._rng.sample(uninformed, min(self._settings.fanout, len(uninformed))):
             self._post(address, messages.Ping(0, (self.me,)))
@@ -368,7 +368,7 @@ class Swim:
             self._post(source, messages.Ack(message.number, (self.me,)))
 
     def _on_sync(self, source: str, sync: messages.Sync, now: float) -> None:
-        """Reply with all records if the tables differ, unless this is the last message of the
+        """Reply with all member states if the tables differ, unless this is the last message of the
         sync.
         """
         self._view.settle(now)
@@ -382,10 +382,10 @@ class Swim:
     def _on_welcome(self, welcome: messages.Welcome) -> None:
         if welcome.number in self._joins:
             self._welcomed.append(welcome.number)
-            # Voters get the record of this node at once, as they can give it a vote.
-            for record in self._view.table.present().values():
-                if record.voter and record.address != self.me.address:
-                    self._post(record.address, messages.Gossip((self.me,)))
+            # Voters get the state of this node at once, as they can give it a vote.
+            for member in self._view.table.present().values():
+                if member.voter and member.address != self.me.address:
+                    self._post(member.address, messages.Gossip((self.me,)))
 
     # --- output ---
 
@@ -408,7 +408,7 @@ class Swim:
         entry = self._view.table.get(address)
         is_for_any_node = isinstance(message, messages.Join | messages.Invite)
         if entry is not None and not is_for_any_node:
-            to = messages.Addressee(entry.record.incarnation, self._seeds.has_address(address))
+            to = messages.Addressee(entry.member.incarnation, self._seeds.has_address(address))
             message = replace(message, to=to)
         self._send.append((address, message))
 

@@ -1,13 +1,13 @@
 """A node's view of the cluster, and the conclusions that the node draws from it.
 
 The node refutes suspicions against itself, gives votes to new members, and decides when the
-accusers of a suspect are polled. The view sends nothing: it puts changed records in `broadcasts`
-and announcements in `changes`.
+accusers of a suspect are polled. The view sends nothing: it puts changed member states in
+`broadcasts` and announcements in `changes`.
 
-A *record* is the gossiped state of one member. A *suspect* has failed to reply, and its *accusers*
-have voted against it. A member that is suspected of having failed *refutes* that by raising the
-refutation number in its record. A *poll* asks the accusers to confirm their votes before the
-suspect is declared down. An *incarnation* is a number that grows each time a node starts or
+A *member state* is what the nodes gossip about one member. A *suspect* has failed to reply, and its
+*accusers* have voted against it. A member that is suspected of having failed *refutes* that by
+raising the refutation number in its state. A *poll* asks the accusers to confirm their votes before
+the suspect is declared down. An *incarnation* is a number that grows each time a node starts or
 rejoins.
 """
 
@@ -18,7 +18,7 @@ from typing import Literal
 
 from holon_actors.actors.cluster.broadcasts import BroadcastQueue
 from holon_actors.actors.cluster.effects import Announcement, ChangeKind
-from holon_actors.actors.cluster.member_state import NUMBER_MAX, MemberRecord, State, Vote, merge
+from holon_actors.actors.cluster.member_state import NUMBER_MAX, MemberState, State, Vote, merge
 from holon_actors.actors.cluster.member_table import MemberEntry, MemberTable
 from holon_actors.actors.cluster.quorum import admitted, suspicion_time, tally, voters
 from holon_actors.actors.cluster.settings import SwimSettings
@@ -39,7 +39,7 @@ _BECAME: dict[State, ChangeKind] = {
 class View:
     """The member table of a node, with conclusions. Invariant: `me` is alive or has left."""
 
-    def __init__(self, me: MemberRecord, settings: SwimSettings, now: float) -> None:
+    def __init__(self, me: MemberState, settings: SwimSettings, now: float) -> None:
         self.address = me.address
         self.table = MemberTable(settings.members_max)
         self.broadcasts = BroadcastQueue(settings.spread)
@@ -54,40 +54,40 @@ class View:
         self.table.learn(me, now)
 
     @property
-    def me(self) -> MemberRecord:
-        """This node's record of itself."""
-        return self.table[self.address].record
+    def me(self) -> MemberState:
+        """This node's own member state."""
+        return self.table[self.address].member
 
     # --- news ---
 
-    def learn(self, record: MemberRecord, now: float) -> None:
-        """Merge a received record, and announce what has changed."""
-        if record.address == self.address:
-            self._learn_about_self(record, now)
+    def learn(self, member: MemberState, now: float) -> None:
+        """Merge a received member state, and announce what has changed."""
+        if member.address == self.address:
+            self._learn_about_self(member, now)
             return
-        is_new = record.address not in self.table
-        before = self.table.learn(record, now)
+        is_new = member.address not in self.table
+        before = self.table.learn(member, now)
         if before is None:
             return
-        after = self.table[record.address].record
-        self.broadcasts.add(record.address)
+        after = self.table[member.address].member
+        self.broadcasts.add(member.address)
         previous = None if is_new else before
         self._announce(previous, after)
 
-    def _learn_about_self(self, record: MemberRecord, now: float) -> None:
+    def _learn_about_self(self, member: MemberState, now: float) -> None:
         """React to what others say about this node: refute a suspicion, or rejoin if it is down."""
         me = self.me
-        if record.incarnation < me.incarnation or not me.present:
+        if member.incarnation < me.incarnation or not me.present:
             return
-        if record.incarnation > me.incarnation:
-            if record.incarnation >= NUMBER_MAX:
+        if member.incarnation > me.incarnation:
+            if member.incarnation >= NUMBER_MAX:
                 return  # This node never had that number, and peers accept no higher one.
             # At an earlier start of this node the clock was ahead: use a higher incarnation.
-            self._put(replace(me, incarnation=record.incarnation).again(), now)
-        elif not record.present:
+            self._put(replace(me, incarnation=member.incarnation).again(), now)
+        elif not member.present:
             self._return_as_new(now)
         else:
-            merged = merge(me, replace(record, version=me.version))
+            merged = merge(me, replace(member, version=me.version))
             if merged.state == "suspect":
                 self.refutations += 1
                 merged = replace(merged, state="alive", votes=(), refutation=merged.refutation + 1)
@@ -98,12 +98,12 @@ class View:
         self.changes.append(Announcement("self-down", self.me.ended("down")))
         self._put(self.me.again(), now)
 
-    def _put(self, record: MemberRecord, now: float) -> None:
-        self.table.replace(record, now)
-        self.broadcasts.add(record.address)
+    def _put(self, member: MemberState, now: float) -> None:
+        self.table.replace(member, now)
+        self.broadcasts.add(member.address)
 
-    def _announce(self, before: MemberRecord | None, after: MemberRecord) -> None:
-        """Add the announcements for a change of a record. `before` is None for a new member."""
+    def _announce(self, before: MemberState | None, after: MemberState) -> None:
+        """Add the announcements for a changed member state. `before` is None for a new member."""
         if before is not None and before.incarnation != after.incarnation:
             if before.present:
                 self.changes.append(Announcement("superseded", before.ended("down")))
@@ -121,40 +121,40 @@ class View:
     def accuse(self, address: str, incarnation: int, refutation: int, now: float) -> None:
         """Vote against a member that did not reply, unless it has refuted or restarted since."""
         entry = self.table.get(address)
-        if entry is None or not entry.record.present or address == self.address:
+        if entry is None or not entry.member.present or address == self.address:
             return
-        if (entry.record.incarnation, entry.record.refutation) == (incarnation, refutation):
+        if (entry.member.incarnation, entry.member.refutation) == (incarnation, refutation):
             self._vote(entry, now)
 
     def renew_votes(self, now: float) -> None:
         """Renew own votes if the number of members or the incarnation of this node has changed."""
         members = len(self.table.present())
         for entry in self.table:
-            vote = self.vote_against(entry.record)
+            vote = self.vote_against(entry.member)
             if vote is None:
                 continue
             if vote.members != members or vote.stamp < self.me.incarnation:
                 self._vote(entry, now)
 
     def _vote(self, entry: MemberEntry, now: float) -> None:
-        before = entry.record
+        before = entry.member
         earlier_vote = self.vote_against(before)
         earlier_stamp = earlier_vote.stamp if earlier_vote else 0
         self._stamp = max(self._stamp, self.me.incarnation, earlier_stamp) + 1
         vote = Vote(self.address, self._stamp, len(self.table.present()))
         self._put(before.accused(vote), now)
-        self._announce(before, entry.record)
+        self._announce(before, entry.member)
 
-    def vote_against(self, record: MemberRecord) -> Vote | None:
+    def vote_against(self, member: MemberState) -> Vote | None:
         """Return the vote of this node against a member, or None."""
-        return next((vote for vote in record.votes if vote.accuser == self.address), None)
+        return next((vote for vote in member.votes if vote.accuser == self.address), None)
 
     def end(self, address: str, state: Literal["down", "left"], now: float) -> None:
         """Record that the present incarnation of a member is down or has left."""
-        before = self.table[address].record
+        before = self.table[address].member
         self._put(before.ended(state), now)
         if address != self.address:
-            self._announce(before, self.table[address].record)
+            self._announce(before, self.table[address].member)
 
     def start_anew(self, now: float) -> None:
         """Become a member again after leaving, as a new incarnation."""
@@ -171,7 +171,7 @@ class View:
     # --- conclusions ---
 
     def reconsider(self) -> None:
-        """Have `settle` run again although no record has changed."""
+        """Have `settle` run again although no member state has changed."""
         self._settled = -1
 
     def settle(self, now: float) -> None:
@@ -187,21 +187,21 @@ class View:
                 self._admit(present, voting, now)
             self._check_suspects(present, voting, now)
 
-    def _admit(self, present: dict[str, MemberRecord], voting: set[str], now: float) -> None:
+    def _admit(self, present: dict[str, MemberState], voting: set[str], now: float) -> None:
         """Witness each new member, and make it a voter once a majority of the voters has."""
-        for record in present.values():
-            if record.voter:
+        for member in present.values():
+            if member.voter:
                 continue
-            after = record
-            if self.address not in record.witnesses:
-                after = record.witnessed(self.address)
+            after = member
+            if self.address not in member.witnesses:
+                after = member.witnessed(self.address)
             if admitted(after, voting):
                 after = after.as_voter()
-            if after is not record:
+            if after is not member:
                 self._put(after, now)
 
     def _check_suspects(
-        self, present: dict[str, MemberRecord], voting: set[str], now: float
+        self, present: dict[str, MemberState], voting: set[str], now: float
     ) -> None:
         """Fill `to_poll` with the suspects that are due for a poll, and set `deadline` for the
         rest.
@@ -209,18 +209,18 @@ class View:
         self.deadline = NEVER
         self.to_poll.clear()
         alive_voters = [address for address in voting if present[address].state == "alive"]
-        for record in present.values():
-            if record.state != "suspect":
+        for member in present.values():
+            if member.state != "suspect":
                 continue
-            entry = self.table[record.address]
-            valid_accusers, needed = tally(record, present, voting)
+            entry = self.table[member.address]
+            valid_accusers, needed = tally(member, present, voting)
             accusers = len(valid_accusers)
             if accusers < needed:
                 entry.quorum_since = None
                 continue
             due = self._poll_due(entry, accusers, needed, len(alive_voters), now)
             if now >= due:
-                self.to_poll.append(record.address)
+                self.to_poll.append(member.address)
             else:
                 self.deadline = min(self.deadline, due)
 
@@ -234,21 +234,21 @@ class View:
         due = max(entry.since + timeout, entry.quorum_since + self._settings.quorum_grace_s)
         # All accusers get here at about the same time. They take turns, so that mostly only the
         # first has to poll.
-        turn = sum(vote.accuser < self.address for vote in entry.record.votes)
+        turn = sum(vote.accuser < self.address for vote in entry.member.votes)
         return max(due + min(turn, _TURNS_MAX) * self._settings.poll_stagger_s, entry.poll_at)
 
-    # --- records to send ---
+    # --- member states to send ---
 
-    def news(self, *about: str) -> tuple[MemberRecord, ...]:
-        """Return the records for a message: the record of this node, the records of the addresses
-        in `about`, and the changed records that were sent least often.
+    def news(self, *about: str) -> tuple[MemberState, ...]:
+        """Return the member states for a message: the state of this node, the states of the
+        addresses in `about`, and the changed member states that were sent least often.
         """
         picked = self.broadcasts.take(self._settings.broadcasts_max, len(self.table))
         addresses = dict.fromkeys((self.address, *about, *picked))
         entries = (self.table.get(address) for address in addresses)
-        return tuple(entry.record for entry in entries if entry is not None)
+        return tuple(entry.member for entry in entries if entry is not None)
 
-    def whole(self) -> tuple[MemberRecord, ...]:
-        """Return all records, the record of this node first."""
-        records = self.table.records()
-        return (self.me, *(record for record in records if record.address != self.address))
+    def whole(self) -> tuple[MemberState, ...]:
+        """Return all member states, the state of this node first."""
+        member_states = self.table.member_states()
+        return (self.me, *(member for member in member_states if member.address != self.address))

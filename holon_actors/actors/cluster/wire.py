@@ -3,8 +3,8 @@
 Data from a peer is checked for types, ranges, sizes and normal form before any part is used, and
 the core relies on these checks. `unpack` is the reverse of `pack` and `pack_versions`.
 
-The members' versions are sent beside the body, not in its records: 0.1.0 rejects a record with a
-ninth item, but ignores a message field that has a default. The addressee, `Message.to`, is sent
+The members' versions are sent beside the body, not in its member states: 0.1.0 rejects a state with
+a ninth item, but ignores a message field that has a default. The addressee, `Message.to`, is sent
 beside the body for the same reason.
 """
 
@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 
 from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.errors import InvalidGossip
-from holon_actors.actors.cluster.member_state import NUMBER_MAX, RANKS, MemberRecord, State, Vote
+from holon_actors.actors.cluster.member_state import NUMBER_MAX, RANKS, MemberState, State, Vote
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import check_name
 
@@ -52,26 +52,26 @@ def pack(message: messages.Message) -> Plain:
     names = [field.name for field in fields(message) if field.name in _FIELDS]
     return [
         _CODES[type(message)],
-        [_pack_record(record) for record in message.records],
+        [_pack_member_state(member) for member in message.member_states],
         *(getattr(message, name) for name in names),
     ]
 
 
 def pack_versions(message: messages.Message) -> Plain:
-    """Return the version in each record of the message, in the order of the records."""
-    return [record.version for record in message.records]
+    """Return the version of each member state in the message, in their order."""
+    return [member.version for member in message.member_states]
 
 
-def _pack_record(record: MemberRecord) -> Plain:
+def _pack_member_state(member: MemberState) -> Plain:
     return [
-        record.address,
-        record.name,
-        record.incarnation,
-        record.refutation,
-        _STATES.index(record.state),
-        record.voter,
-        list(record.witnesses),
-        [[vote.accuser, vote.stamp, vote.members] for vote in record.votes],
+        member.address,
+        member.name,
+        member.incarnation,
+        member.refutation,
+        _STATES.index(member.state),
+        member.voter,
+        list(member.witnesses),
+        [[vote.accuser, vote.stamp, vote.members] for vote in member.votes],
     ]
 
 
@@ -100,17 +100,17 @@ class _Unfit(Exception):
 def _unpack(
     source: str, plain: object, members_max: int, versions: Sequence[object], to: Sequence[object]
 ) -> messages.Message:
-    code, records, *rest = _list(plain, 2, 8)
+    code, packed_states, *rest = _list(plain, 2, 8)
     kind = _KINDS[_number(code, len(_KINDS) - 1)]
-    member_records = tuple(
-        _unpack_record(item, members_max) for item in _list(records, 1, members_max)
+    member_states = tuple(
+        _unpack_member_state(item, members_max) for item in _list(packed_states, 1, members_max)
     )
-    _check(member_records[0].address == source, "the first record is not the sender's")
+    _check(member_states[0].address == source, "the first record is not the sender's")
 
     names = [field.name for field in fields(kind) if field.name in _FIELDS]
     _check(len(rest) == len(names), f"{kind.__name__} must have {len(names)} fields")
     values = {name: _FIELDS[name](value) for name, value in zip(names, rest, strict=True)}
-    return kind(**values, records=_with_versions(member_records, versions), to=_addressee(to))
+    return kind(**values, member_states=_with_versions(member_states, versions), to=_addressee(to))
 
 
 def _addressee(plain: Sequence[object]) -> messages.Addressee | None:
@@ -121,20 +121,20 @@ def _addressee(plain: Sequence[object]) -> messages.Addressee | None:
 
 
 def _with_versions(
-    records: tuple[MemberRecord, ...], versions: Sequence[object]
-) -> tuple[MemberRecord, ...]:
+    member_states: tuple[MemberState, ...], versions: Sequence[object]
+) -> tuple[MemberState, ...]:
     if not versions:
-        return records
-    _check(len(versions) == len(records), "expected one version for each record")
+        return member_states
+    _check(len(versions) == len(member_states), "expected one version for each record")
     return tuple(
-        replace(record, version=_version(version))
-        for record, version in zip(records, versions, strict=True)
+        replace(member, version=_version(version))
+        for member, version in zip(member_states, versions, strict=True)
     )
 
 
-def _unpack_record(plain: object, members_max: int) -> MemberRecord:
+def _unpack_member_state(plain: object, members_max: int) -> MemberState:
     address, name, incarnation, refutation, state, voter, witnesses, votes = _list(plain, 8, 8)
-    record = MemberRecord(
+    member = MemberState(
         _text(address),
         _name(name),
         _number(incarnation),
@@ -144,8 +144,8 @@ def _unpack_record(plain: object, members_max: int) -> MemberRecord:
         tuple(_text(item) for item in _list(witnesses, 0, members_max)),
         tuple(_unpack_vote(item) for item in _list(votes, 0, members_max)),
     )
-    _check_form(record)
-    return record
+    _check_form(member)
+    return member
 
 
 def _unpack_vote(plain: object) -> Vote:
@@ -153,19 +153,19 @@ def _unpack_vote(plain: object) -> Vote:
     return Vote(_text(accuser), _number(stamp), _number(members))
 
 
-def _check_form(record: MemberRecord) -> None:
-    """Check that a record is in normal form, the only form that a node itself produces."""
-    accusers = [vote.accuser for vote in record.votes]
+def _check_form(member: MemberState) -> None:
+    """Check that a member state is in normal form, the only form that a node itself produces."""
+    accusers = [vote.accuser for vote in member.votes]
     _check(
-        _ascending(record.witnesses) and _ascending(accusers),
+        _ascending(member.witnesses) and _ascending(accusers),
         "witnesses or votes are unsorted or repeated",
     )
     _check(
-        bool(accusers) == (record.state == "suspect"), "a suspect must have votes, and others none"
+        bool(accusers) == (member.state == "suspect"), "a suspect must have votes, and others none"
     )
-    _check(not (record.voter and record.witnesses), "a voter must not have witnesses")
-    if not record.present:
-        _check(record == record.ended(record.state), "a final record has extra data")
+    _check(not (member.voter and member.witnesses), "a voter must not have witnesses")
+    if not member.present:
+        _check(member == member.ended(member.state), "a final record has extra data")
 
 
 def _ascending(items: Sequence[str]) -> bool:
@@ -221,7 +221,7 @@ def _flag(value: object) -> bool:
     return value
 
 
-# For each field that a message may have beside its records: the function that checks its value.
+# For each field that a message may have beside `member_states`: the function that checks it.
 _FIELDS: dict[str, Callable[[object], Any]] = {
     "number": _number,
     "target": _text,

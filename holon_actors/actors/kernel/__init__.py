@@ -6,7 +6,7 @@ actors in processes and administration are built around the kernel, which import
 
 Terms that all modules here use:
 
-- A *cell* is the kernel's record of one actor: its mailbox, its state and its place in the tree.
+- A *cell* is the kernel's object for one actor: its mailbox, its state and its place in the tree.
   It is also the actor's `ActorRef`. See `cells/`.
 - The *instance* is the object of the user's `Actor` class. A restart replaces the instance and
   keeps the cell. The *generation* counts those replacements.

@@ -14,10 +14,10 @@ instead of the clock. That is the time of the last clock reading, at most one tu
 
 `LoopWatchdog` reports a handler that is blocking the loop, and `MeteredDispatcher` times handlers.
 
-A *cell* is the kernel's record of one actor. Its `_flags` are the reasons why it cannot just handle
-the next message, such as BUSY for a handler that is waiting. An *item* is an entry of a mailbox,
-and an *envelope* is the item `(message, sender, reply)`. A *step* of an async handler is the code
-between two of its waits.
+A *cell* is the kernel's object for one actor. Its `_flags` are the reasons why it cannot just
+handle the next message, such as BUSY for a handler that is waiting. An *item* is an entry of a
+mailbox, and an *envelope* is the item `(message, sender, reply)`. A *step* of an async handler is
+the code between two of its waits.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@ actor, subscribes to event classes, and also gets their subclasses. A subscripti
 actor ends with that actor, so that it cannot leak. While there are no subscriptions, publishing
 costs one look at an empty dictionary.
 
-A *cell* is the kernel's record of one actor. A restart keeps the cell, and replaces the *instance*,
-which is the user's object. The cell's *generation* counts those replacements.
+A *cell* is the kernel's object for one actor. A restart keeps the cell, and replaces the
+*instance*, which is the user's object. The cell's *generation* counts those replacements.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Named groups, through which actors find each other without passing references around.
 
 Actors can join and leave a group, list its members, and subscribe to changes. An actor that ends
-leaves its groups. For that, a local actor has its groups listed in its *cell*, the kernel's record
-of the actor. An actor in another process or on another node is watched instead. All changes are
+leaves its groups. For that, a local actor has its groups listed in its *cell*, the kernel's object
+for the actor. An actor in another process or on another node is watched instead. All changes are
 made on the event loop's thread.
 """
 

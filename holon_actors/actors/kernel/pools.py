@@ -15,7 +15,7 @@ while it keeps failing to start, and gets no messages then, unless all members a
 
 `cells.node_pool` extends this for `size=PerNode(n)`, where messages do move.
 
-A *cell* is the kernel's record of one actor, and is also its reference. A failure *escalates* when
+A *cell* is the kernel's object for one actor, and is also its reference. A failure *escalates* when
 the worker passes it on, so that the pool itself fails.
 """
 

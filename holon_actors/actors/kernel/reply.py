@@ -2,9 +2,9 @@
 
 Normally the handler's result is the reply. `Actor.defer_reply` takes the reply over in a
 `DeferredReply`, so the actor can handle other messages meanwhile. The actor's *cell*, the kernel's
-record of it, keeps each open handle, in order to fail its ask if the actor stops or restarts first.
-An *envelope* is the mailbox entry `(message, sender, reply)`, where `reply` is the future of an
-ask, or None.
+object for it, keeps each open handle, in order to fail its ask if the actor stops or restarts
+first. An *envelope* is the mailbox entry `(message, sender, reply)`, where `reply` is the future of
+an ask, or None.
 """
 
 from __future__ import annotations

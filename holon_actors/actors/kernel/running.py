@@ -4,7 +4,7 @@ The kernel needs the calling actor, for example to tie a subscription to it, or 
 deadlock. On the event loop the dispatcher knows it. Constructors, and code in an actor's thread,
 run outside of the dispatcher, so `call_as` records their actor in a thread-local variable.
 
-The actor is returned as its *cell*, the kernel's record of it.
+The actor is returned as its *cell*, the kernel's object for it.
 
 A move must also know which work a message belongs to, even if another task or thread sends it. The
 context variable `current_cause` reaches those. A *pipe*, a task of `Actor.pipe_to_self`, always

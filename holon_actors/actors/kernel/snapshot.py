@@ -1,6 +1,6 @@
 """Describes the living actors at one moment, for people and tools.
 
-A snapshot is read from the *cells*, which are the kernel's records of the actors. It sends no
+A snapshot is read from the *cells*, which are the kernel's objects for the actors. It sends no
 message, so it also shows actors that are stuck, and it costs the actors nothing.
 """
 

@@ -146,7 +146,7 @@ class Supervisor(Actor):
         self._cell._policy = self._strategy
         set_start_timeout(self._cell, start_timeout)
         self._specs = tuple(children)
-        # For the reference of each child: its cell (the kernel's record of it) and its index in
+        # For the reference of each child: its cell (the kernel's object for it) and its index in
         # `_specs`. The key cannot serve as the cell: if this supervisor runs in a process of its
         # own, the reference in a `Terminated` is equal to the cell, but is another object.
         self._running: dict[ActorRef[Any], tuple[Cell, int]] = {}

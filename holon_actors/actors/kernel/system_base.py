@@ -6,7 +6,7 @@ has a result, and `_across` awaits it from another event loop.
 
 `actors.system.ActorSystem` derives from this class, and adds the tree of actors and other nodes.
 
-A *cell* is the kernel's record of one actor. A *scrape* is one reading of the system's metrics.
+A *cell* is the kernel's object for one actor. A *scrape* is one reading of the system's metrics.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Lets code that is not an actor watch an actor, and be told when it ends.
 
-The kernel expects each watcher to be a *cell*, its record of an actor, but calls only four of a
+The kernel expects each watcher to be a *cell*, its object for an actor, but calls only four of a
 cell's members on it. `Watcher` has those four, so that its subclasses can be passed to
 `ActorRef._add_watcher`.
 """

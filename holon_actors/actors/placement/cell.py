@@ -5,7 +5,7 @@ its code. The kernel treats the actor like any other, with a `_Proxy` as its ins
 hooks choose a host, and start or end the real instance there. They do that through a `Stay`, which
 represents the actor's time on one host: see `home_side.py`.
 
-A *cell* is the kernel's record of one actor, and a *remote child* is an actor with
+A *cell* is the kernel's object for one actor, and a *remote child* is an actor with
 `dispatcher=Remote(...)`. A message is *in flight* from when it is sent to the host until the host
 reports it as handled. The stay keeps those messages in its *window*. An *envelope* is the mailbox
 entry `(message, sender, reply)`, where `reply` is the future of an ask, or None.

@@ -12,7 +12,7 @@ reports it as handled. What happens to the rest depends on how the stay ends:
 - If the link is lost, or home releases the stay, they may have been handled. The asks fail, and the
   other messages become dead letters.
 
-The actor's *cell* is the kernel's record of it at home. The *instance* is the user's object on the
+The actor's *cell* is the kernel's object for it at home. The *instance* is the user's object on the
 host. To *retire* the instance is to end it for a restart.
 """
 

@@ -7,7 +7,7 @@ one stay, and `home_side.Stay` is the other side. It carries out the *orders* of
 Home numbers each message, and keeps it until the host reports it as handled. Tells are reported in
 batches. The reply to an ask also counts as its report, unless the handler has deferred the reply.
 
-The `GuestCell` is the kernel's record of the actor, and the *instance* is the user's object. To
+The `GuestCell` is the kernel's object for the actor, and the *instance* is the user's object. To
 *retire* the instance is to end it for a restart. Each order to start or retire has a *serial*,
 which the report repeats, so that home can ignore a report about an earlier order.
 """

@@ -11,7 +11,7 @@ their turns do not add up beyond it, all that are left after a third of it finis
 A move is *forced* if the host shuts down, and that host then limits the time. A move for the
 balance is optional, so it is called off if the work takes too long.
 
-A *stay* is an actor's time on one host, and a *cell* is the kernel's record of one actor.
+A *stay* is an actor's time on one host, and a *cell* is the kernel's object for one actor.
 """
 
 from __future__ import annotations

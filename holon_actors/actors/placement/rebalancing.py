@@ -4,7 +4,7 @@ A new host starts a task, which moves one actor at a time from a fuller host to 
 The task ends when the numbers of actors of the class differ by at most one. So actors that stop
 later cause no moves. `decisions.Probation` says when a new host may get its first actor.
 
-A *cell* is the kernel's record of one actor, and a *stay* is an actor's time on one host.
+A *cell* is the kernel's object for one actor, and a *stay* is an actor's time on one host.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ envelope to the right one. `Placement` holds the exchanges and the lists of elig
 creates the classes of cells for remote children, their pools and guests.
 
 A *remote child* is an actor that runs on another node than the one that spawned it, and a *stay* is
-its time on one host. A *cell* is the kernel's record of one actor. A `Conversation` is the traffic
+its time on one host. A *cell* is the kernel's object for one actor. A `Conversation` is the traffic
 over one link, and an *envelope* is one entry of that traffic: see `wire.py`.
 """
 

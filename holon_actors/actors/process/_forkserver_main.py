@@ -8,10 +8,10 @@ Its *clients* are the actor systems in the process that started it, and in the p
 forked. A new client sends its descriptors to the *connector* socket, and they arrive at the
 *listener*. The fork server exits when the *lifeline*, a socket to its parent, closes.
 
-Each client has a control socket, which carries *records* in both directions: a kind, the *token*
-by which the client names a process, and a number. The fork server starts processes, reports their
-end, and kills them: one on request, or all of a client when that client is gone. Whatever a process
-has started itself ends with the process.
+Each client has a control socket, which carries *control messages* in both directions: a kind, the
+*token* by which the client names a process, and a number. The fork server starts processes, reports
+their end, and kills them: one on request, or all of a client when that client is gone. Whatever a
+process has started itself ends with the process.
 
 A *link* is the socket over which an actor's process talks to the system that spawned the actor. The
 fork server only passes it on to the new process.
@@ -36,7 +36,7 @@ from holon_actors.actors.process import forkserver_process
 from holon_actors.actors.process.forkserver_process import CONNECT
 from holon_actors.interprocess.processes import end_with_parent, flush_output
 
-RECORD: Final = struct.Struct("<BQi")  # The kind, the token and the number.
+CONTROL_MESSAGE: Final = struct.Struct("<BQi")  # The kind, the token and the number.
 # Requests to the fork server.
 # START comes with the descriptor of the process's link. Those for its standard output and error
 # follow, unless the process is to use the fork server's.
@@ -161,7 +161,7 @@ class _ForkServer:
         else:
             client = self._clients.get(descriptor)
             if client is not None and not client.is_leaving:
-                self._process_record(client)
+                self._process_message(client)
 
     def _drain_wakes(self) -> None:
         try:
@@ -232,20 +232,21 @@ class _ForkServer:
 
     # --- requests ---
 
-    def _process_record(self, client: _Client) -> None:
+    def _process_message(self, client: _Client) -> None:
         try:
-            record, descriptors, _, _ = socket.recv_fds(
-                client.control, RECORD.size, 3, socket.MSG_DONTWAIT
+            message, descriptors, _, _ = socket.recv_fds(
+                client.control, CONTROL_MESSAGE.size, 3, socket.MSG_DONTWAIT
             )
         except BlockingIOError:  # The poll was about an earlier client with the same descriptor.
             return
         except OSError:
-            record = b""
+            message = b""
             descriptors = []
-        if len(record) < RECORD.size:  # The system has closed the socket, or its process has died.
+        if len(message) < CONTROL_MESSAGE.size:
+            # The system has closed the socket, or its process has died.
             self._end(client)
             return
-        kind, token, number = RECORD.unpack(record)
+        kind, token, number = CONTROL_MESSAGE.unpack(message)
         if kind == START:
             self._start(client, token, descriptors)
             return
@@ -353,7 +354,7 @@ class _ForkServer:
         if client.is_leaving:
             return
         try:
-            client.control.sendall(RECORD.pack(kind, token, number))
+            client.control.sendall(CONTROL_MESSAGE.pack(kind, token, number))
         except OSError:
             self._end(client)
 

@@ -7,7 +7,7 @@ the items that the process sends, which `_protocol.py` lists, into changes of th
 A process either ends in an orderly way, after it has sent GONE, or it dies. The fork server reports
 a death at once. Whatever is awaited from the process then fails: a start, a message or a hook.
 
-A *process actor* is an actor with `dispatcher="process"`. Its *cell* is the kernel's record of it
+A *process actor* is an actor with `dispatcher="process"`. Its *cell* is the kernel's object for it
 in this system. The *fork server* is the helper process that forks the processes of actors. An
 *item* is a list `[kind, *fields, class id, payload]`, and names in capitals, such as GONE, are
 kinds of items.

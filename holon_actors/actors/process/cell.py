@@ -8,7 +8,7 @@ the proxy is removed as the cell's instance, because nothing is left to resume.
 Two things differ from other cells. Items from the process can change the cell, and the actor's
 children live in the process, where this system has no cells for them.
 
-A *process actor* is an actor with `dispatcher="process"`. A *cell* is the kernel's record of one
+A *process actor* is an actor with `dispatcher="process"`. A *cell* is the kernel's object for one
 actor, and the *instance* is the object whose handler and hooks the cell calls. *Items* are what the
 two processes send each other: see `_protocol.py`. An *envelope* is the mailbox entry `(message,
 sender, reply)`, where `reply` is the future of an ask, or None.

@@ -1,8 +1,9 @@
 """The client of the fork server, through which one system starts and ends its actors' processes.
 
 The fork server is a small process that forks on request: see `_forkserver_main`. This module
-exchanges fixed-size *records* with it over a control socket, and tells each process's *owner* about
-its start and end. A process is named by a *token*, because its id is known only after the fork.
+exchanges fixed-size *control messages* with it over a control socket, and tells each process's
+*owner* about its start and end. A process is named by a *token*, because its id is known only after
+the fork.
 
 If the fork server dies, its processes die too, and the next start of an actor starts another one.
 
@@ -21,10 +22,10 @@ from typing import Protocol
 
 from holon_actors.actors.process._forkserver_main import (
     BEGUN,
+    CONTROL_MESSAGE,
     DUMP,
     END,
     EXITED,
-    RECORD,
     START,
     UNSTARTED,
 )
@@ -32,7 +33,7 @@ from holon_actors.actors.process.forkserver_process import connect, disconnect
 from holon_actors.actors.process.stack_dumps import StackDumps
 from holon_actors.interprocess.log_records import LogReceiver
 
-_READ_RECORDS = 64
+_READ_MESSAGES = 64
 # The most starts that may await their reply. Each sends descriptors, and the operating system
 # limits how many of those one user may have in flight.
 _STARTING_MAX = 16
@@ -60,7 +61,7 @@ class ForkServer:
         self._loop = loop
         self._lost = lost
         self._control = ours
-        self._unread = b""  # The start of a record that has not arrived completely.
+        self._unread = b""  # The start of a control message that has not arrived completely.
         self._tokens = 0  # The last token that was given out.
         # The token and the link of each start that has not been sent yet.
         self._queued_starts: deque[tuple[int, socket.socket]] = deque()
@@ -110,7 +111,7 @@ class ForkServer:
     def _send(self, kind: int, token: int, number: int) -> None:
         if token in self._owners and self._control.fileno() >= 0:
             try:
-                self._control.sendall(RECORD.pack(kind, token, number))
+                self._control.sendall(CONTROL_MESSAGE.pack(kind, token, number))
             except OSError:
                 pass  # The fork server is gone, and so is the process.
 
@@ -130,8 +131,8 @@ class ForkServer:
             token, link = self._queued_starts.popleft()
             with link:
                 try:
-                    record = RECORD.pack(START, token, 0)
-                    socket.send_fds(self._control, [record], [link.fileno(), *_outputs()])
+                    message = CONTROL_MESSAGE.pack(START, token, 0)
+                    socket.send_fds(self._control, [message], [link.fileno(), *_outputs()])
                 except OSError as error:
                     self._owners.pop(token).process_unstarted(str(error))
                 else:
@@ -139,7 +140,7 @@ class ForkServer:
 
     def _readable(self) -> None:
         try:
-            data = self._control.recv(RECORD.size * _READ_RECORDS)
+            data = self._control.recv(CONTROL_MESSAGE.size * _READ_MESSAGES)
         except BlockingIOError:
             return
         except OSError:
@@ -148,13 +149,13 @@ class ForkServer:
             self._over()
             return
         self._unread += data
-        complete_bytes = len(self._unread) // RECORD.size * RECORD.size
-        records = self._unread[:complete_bytes]
+        complete_bytes = len(self._unread) // CONTROL_MESSAGE.size * CONTROL_MESSAGE.size
+        messages = self._unread[:complete_bytes]
         self._unread = self._unread[complete_bytes:]
-        for kind, token, number in RECORD.iter_unpack(records):
-            self._process_record(kind, token, number)
+        for kind, token, number in CONTROL_MESSAGE.iter_unpack(messages):
+            self._process_message(kind, token, number)
 
-    def _process_record(self, kind: int, token: int, number: int) -> None:
+    def _process_message(self, kind: int, token: int, number: int) -> None:
         if kind == EXITED:
             self._owners.pop(token).process_ended(number)
             return

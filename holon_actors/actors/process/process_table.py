@@ -5,7 +5,7 @@ live inside those processes, for which the system has no cells. It also makes th
 `self.system` that a process passes up.
 
 A *process actor* is an actor with `dispatcher="process"`. The *fork server* is the helper process
-that forks the processes of such actors. A *cell* is the kernel's record of one actor in this
+that forks the processes of such actors. A *cell* is the kernel's object for one actor in this
 process.
 """
 

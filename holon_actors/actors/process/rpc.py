@@ -12,7 +12,7 @@ hold:
   error is known to both, and no third party can send data.
 
 The *process actor* is the actor for which one of the two processes was started. The other process,
-the *parent*, has spawned it. A *cell* is the kernel's record of one actor. A request is *in vain*
+the *parent*, has spawned it. A *cell* is the kernel's object for one actor. A request is *in vain*
 if its target is waiting for a restart that can go on only after the requesting process has ended.
 """
 

@@ -10,7 +10,7 @@ so does the operating system (see `process/_forkserver_main.py`).
 The *parent process* is that of the system that spawned the actor, and not the fork server. The
 *pipe* is the socket pair to it. An *item* on the pipe is a list `[kind, *fields, class id,
 payload]`, and names in capitals, such as DONE, are kinds of items. The *cell* is the kernel's
-record of the actor in this process. An *envelope* is the mailbox entry `(message, sender, reply)`,
+object for the actor in this process. An *envelope* is the mailbox entry `(message, sender, reply)`,
 where `reply` is the future of an ask, or None.
 """
 

@@ -6,7 +6,7 @@ reference go to the mailbox in the parent process, and the supervisor in the par
 its failures.
 
 A *process actor* is an actor with `dispatcher="process"`. The *parent process* is that of the
-system that spawned it. A *cell* is the kernel's record of one actor, and is also the actor's
+system that spawned it. A *cell* is the kernel's object for one actor, and is also the actor's
 reference.
 """
 

@@ -8,7 +8,7 @@ exception to run, or a module to be imported.
 
 An exception is sent in two forms at once. The *summary* has its class, its plain arguments, and its
 plain attributes, which are called *facts* here. Releases up to 0.3 read and send only that. The
-*record*, see `error_details`, has all details, and travels as one of the facts.
+*details*, see `error_details`, have everything, and are sent as one of the facts.
 
 The *wire name* of a class is the name by which all nodes know it. A *stand-in* is a subclass that
 `error_details` makes when it cannot restore an exception with its own class.
@@ -27,7 +27,7 @@ from holon_transports.codec import dumps, loads
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.remote.error_classes import STAND_IN, has_lineage, identity_of
-from holon_actors.actors.remote.error_details import RECORD, ErrorRecord, Reader, Writer
+from holon_actors.actors.remote.error_details import DETAILS, ErrorDetails, Reader, Writer
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.tracebacks import application_frames
 from holon_actors.util.user_errors import add_note, traceback_entries
@@ -44,10 +44,10 @@ _FACTS_MAX = 32
 _PLAIN = (str, int, float, bool, bytes, type(None))
 # This fact names the built-in `Rejected` class to use on a node that lacks the user's subclass.
 _REJECTION = "_rejection"
-# This fact has the record. A record of another format needs another key.
-_RECORD_KEY = "_record/1"
+# This fact has the details. Its key is on the wire, and another format needs another key.
+_DETAILS_KEY = "_record/1"
 # The limit is low because a coordinator keeps errors, and one result may have many.
-_RECORD_BYTES_MAX = 64 * 1024
+_DETAILS_BYTES_MAX = 64 * 1024
 
 _ALL_BUILTINS = frozenset(
     name
@@ -85,9 +85,9 @@ def describe(error: BaseException) -> list[Any]:
     if isinstance(error, Rejected):
         facts = {_REJECTION: stable_name(rejection_class(error)), **facts}
     facts = dict(list(facts.items())[:_FACTS_MAX])
-    # If the record cannot be encoded, as with a name that is invalid UTF-8, the summary is enough.
+    # If the details cannot be encoded, as with a name that is invalid UTF-8, the summary is enough.
     with suppress(CodecError):
-        facts[_RECORD_KEY] = dumps(_Writer(_RECORD_BYTES_MAX).record(error, 0))
+        facts[_DETAILS_KEY] = dumps(_Writer(_DETAILS_BYTES_MAX).details(error, 0))
     return [name, stable_name(cls), _text(error), args, facts, _traceback_of(error)]
 
 
@@ -101,21 +101,23 @@ def _sent_class(error: BaseException) -> type[BaseException]:
 
 
 class _Writer(Writer):
-    """Adds the wire names to a record. Of a class that has none, it sends no arguments and no
+    """Adds the wire names to the details. Of a class that has none, it sends no arguments and no
     attributes. The summary has the traceback.
     """
 
-    def _details(self, error: BaseException) -> list[Callable[[Any, ErrorRecord], ErrorRecord]]:
+    def _detail_writers(
+        self, error: BaseException
+    ) -> list[Callable[[Any, ErrorDetails], ErrorDetails]]:
         if _wire_name(_sent_class(error)) is not None:
             return [self._names, self._notes, self._arguments, self._attributes]
         return [self._names, self._notes]
 
-    def _names(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
+    def _names(self, error: BaseException, before: ErrorDetails) -> ErrorDetails:
         cls = _sent_class(error)
         rejection = stable_name(rejection_class(error)) if isinstance(error, Rejected) else None
         return {"name": _wire_name(cls), "type": stable_name(cls), "rejection": rejection}
 
-    def _notes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
+    def _notes(self, error: BaseException, before: ErrorDetails) -> ErrorDetails:
         notes = map(str, getattr(error, "__notes__", ()))
         plain_notes = [note for note in notes if not _is_traceback(note)]
         return {"notes": [self._text(note) for note in self._within_limits(plain_notes)]}
@@ -141,11 +143,11 @@ def _is_traceback(note: str) -> bool:
 class _Reader(Reader):
     """Makes only exceptions of the classes that have a wire name."""
 
-    def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
-        text = str(record["text"])
-        error = self._of_named_class(record, members)
+    def _of_best_class(self, details: ErrorDetails, members: list[Exception]) -> Exception:
+        text = str(details["text"])
+        error = self._of_named_class(details, members)
         if error is None:
-            return RemoteError(str(record["type"]), text, "")
+            return RemoteError(str(details["type"]), text, "")
 
         facts = vars(error)
         internal_keys = [key for key in facts if key.startswith(("_holon", "__"))]
@@ -153,21 +155,21 @@ class _Reader(Reader):
             del facts[key]
         if STAND_IN in vars(type(error)):
             _, replaced_class, *_ = type(error).__mro__
-            facts[RECORD] = {"classes": identity_of(replaced_class), "text": text}
+            facts[DETAILS] = {"classes": identity_of(replaced_class), "text": text}
         if "address" in facts:
             facts["address"] = _address(facts["address"])
         return error
 
-    def _of_named_class(self, record: ErrorRecord, members: list[Exception]) -> Exception | None:
-        """Return an exception of the record's own class, or else of its built-in `Rejected`."""
-        cls = _find(record.get("name", ""), record.get("classes"))
+    def _of_named_class(self, details: ErrorDetails, members: list[Exception]) -> Exception | None:
+        """Return an exception of the class in `details`, or else of its built-in `Rejected`."""
+        cls = _find(details.get("name", ""), details.get("classes"))
         if cls is not None:
-            return self._of_class(cls, record, members, is_own=True)
-        rejection = _find(record.get("rejection", ""))
+            return self._of_class(cls, details, members, is_own=True)
+        rejection = _find(details.get("rejection", ""))
         if rejection is None:
             return None
-        error = self._instantiate(rejection, record, [])
-        error.args = (str(record["text"]),)
+        error = self._instantiate(rejection, details, [])
+        error.args = (str(details["text"]),)
         return error
 
 
@@ -213,7 +215,7 @@ def rebuild(value: Any) -> BaseException:
         name, type_name, text, args, facts, trace = value
     except (TypeError, ValueError):
         return RemoteError("unknown", f"an error that cannot be decoded: {value!r:.200}", "")
-    error = _of_record(name, facts, str(trace))
+    error = _of_details(name, facts, str(trace))
     if error is None:
         error = _of_summary(name, args, facts)
     if error is None and isinstance(facts, dict) and _REJECTION in facts:
@@ -225,10 +227,10 @@ def rebuild(value: Any) -> BaseException:
     return error
 
 
-def _of_record(name: Any, facts: Any, trace: str) -> BaseException | None:
-    """Return the exception of the record in a summary, or None if it has none that can be read."""
+def _of_details(name: Any, facts: Any, trace: str) -> BaseException | None:
+    """Return the exception for the details in a summary, or None if none can be read."""
     try:
-        error = _READER.restored(loads(facts[_RECORD_KEY]) | {"name": name or ""})
+        error = _READER.restored(loads(facts[_DETAILS_KEY]) | {"name": name or ""})
     except Exception:  # noqa: BLE001  # a peer may send anything
         return None
     if type(error) is RemoteError and name != _wire_name(RemoteError):

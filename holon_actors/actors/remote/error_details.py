@@ -1,11 +1,11 @@
-"""Converts exceptions to *records*, dicts of plain values, and back: for stores and nodes.
+"""Converts exceptions to their *details*, a dict of plain values, and back: for stores and nodes.
 
-Each argument and attribute in a record is encoded by itself, so one that cannot be serialized or
-read does not affect the others. An exception is restored without a call of its constructor, and
-never causes an import. `error_codec` limits the classes that another node can name.
+Each argument and attribute is encoded by itself, so one that cannot be serialized or read does not
+affect the others. An exception is restored without a call of its constructor, and never causes an
+import. `error_codec` limits the classes that another node can name.
 
-If the class of a record is not loaded, or no longer gives the same message, the exception gets a
-*stand-in*: a new subclass of the nearest loaded class, with the stored name and message.
+If the class of an exception is not loaded, or no longer gives the same message, the exception gets
+a *stand-in*: a new subclass of the nearest loaded class, with the stored name and message.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from holon_actors.errors import builtin_base
 from holon_actors.util.user_errors import error_text
 from holon_actors.util.values.secret_errors import without_secrets
 
-ErrorRecord = dict[str, Any]
+ErrorDetails = dict[str, Any]
 
 _DETAILS_BYTES_MAX = 1024 * 1024  # for an exception and all that it contains
 # For one argument or attribute.
@@ -38,68 +38,70 @@ _TEXT_CHARS_MAX = 100_000
 _TEXT_CHARS_MIN = 200  # of a message, when the size limit is used up
 _FRAMES_CHARS_MAX = 16_000
 _ITEMS_MAX = 256  # arguments, attributes, notes or validation errors of one exception
-_ERRORS_MAX = 1000  # exceptions in one record, with all causes and members
+_ERRORS_MAX = 1000  # exceptions that are written together, with all causes and members
 _DEPTH_MAX = 8  # of exceptions within one another
 
-# A restored exception keeps the record that it was made from in this attribute.
-RECORD = "_holon_stored"
-# This key marks a record within an attribute that refers back to the exception itself.
+# A restored exception keeps the details that it was made from in this attribute.
+DETAILS = "_holon_stored"
+# This key marks a reference from within an attribute back to the exception itself.
 _SELF = "is_self"
 _HOLON_DIRECTORY = str(Path(__file__).parent.parent.parent) + os.sep
 _TRACE_NOTE = "Original traceback (most recent call last):\n"
-_NOT_ATTRIBUTES = frozenset({RECORD, "__notes__", "__suppress_context__", "__weakref__"})
+_NOT_ATTRIBUTES = frozenset({DETAILS, "__notes__", "__suppress_context__", "__weakref__"})
 _BUILT_IN_SKIPPED = frozenset({"obj", "message", "exceptions"})
 # The descriptors of `BaseException` can also set the attributes of a frozen exception.
 _BASE: Any = BaseException
 
 
-def record_of(error: BaseException) -> ErrorRecord:
-    """Return the record of any exception. Details beyond about 1 MB are left out."""
-    return Writer().record(without_secrets(error), 0)
+def details_of(error: BaseException) -> ErrorDetails:
+    """Return the details of any exception, up to about 1 MB."""
+    return Writer().details(without_secrets(error), 0)
 
 
-def restored(record: ErrorRecord) -> Exception:
-    """Return the exception of a stored record, with its traceback as a note."""
-    return _READER.restored(record)
+def restored(details: ErrorDetails) -> Exception:
+    """Return the exception for stored details, with its traceback as a note."""
+    return _READER.restored(details)
 
 
 # --- writing ---
 
 
 class Writer:
-    """Makes the records of one exception and of those within it, within the limits on size.
+    """Makes the details of one exception and of those within it, within the limits on size.
 
-    In its methods, `before` is the record that the exception was restored from, or empty. Details
+    In its methods, `before` has the details that the exception was restored from, if any. Details
     that could not be restored are copied from there, so that storing it again loses nothing.
     """
 
     def __init__(self, bytes_max: int = _DETAILS_BYTES_MAX) -> None:
         self._bytes_left = bytes_max
-        self._count = 0  # how many records were made
-        # The exceptions whose records are being written, from the outermost to the current one.
+        self._count = 0  # how many exceptions were written
+        # The exceptions whose details are being written, from the outermost to the current one.
         self._open: list[BaseException] = []
         self._extensions = Extensions(extension(BaseException, "error", self._inner, restored))
 
-    def record(self, error: BaseException, depth: int) -> ErrorRecord:
-        """Return the record of an exception. A detail that raises an error is left out."""
+    def details(self, error: BaseException, depth: int) -> ErrorDetails:
+        """Return the details of an exception. A detail that raises an error is left out."""
         self._count += 1
         self._open.append(error)
-        before: ErrorRecord = vars(error).get(RECORD, {})
+        before: ErrorDetails = vars(error).get(DETAILS, {})
         if before and error_classes.STAND_IN in vars(type(error)):
             classes = before["classes"]
         else:
             classes = error_classes.identity_of(type(error))
-        record: ErrorRecord = {"classes": classes, "text": self._text(error_text(error))}
-        for detail_of in self._details(error):
+        details: ErrorDetails = {"classes": classes, "text": self._text(error_text(error))}
+        for detail_of in self._detail_writers(error):
             with suppress(Exception):  # properties and `__repr__` may raise anything
-                record |= detail_of(error, before)
+                details |= detail_of(error, before)
         with suppress(Exception):
-            record |= self._related_errors(error, depth)
+            details |= self._related_errors(error, depth)
         self._open.pop()
-        return {key: value for key, value in record.items() if value or key == "text"}
+        return {key: value for key, value in details.items() if value or key == "text"}
 
-    def _details(self, error: BaseException) -> list[Callable[[Any, ErrorRecord], ErrorRecord]]:
-        """Return the methods that each add some keys to the record of `error`."""
+    def _detail_writers(
+        self, error: BaseException
+    ) -> list[Callable[[Any, ErrorDetails], ErrorDetails]]:
+        """Return the methods that each add some keys to the details of `error`."""
         return [self._arguments, self._attributes, self._notes, self._problems]
 
     def _text(self, text: str, max_chars: int = _TEXT_CHARS_MAX) -> str:
@@ -142,21 +144,21 @@ class Writer:
                 return
             yield item
 
-    def _inner(self, error: BaseException) -> ErrorRecord:
-        """Return the record of an exception that is within an argument or an attribute."""
+    def _inner(self, error: BaseException) -> ErrorDetails:
+        """Return the details of an exception that is within an argument or an attribute."""
         # Django's `ValidationError` contains itself, in its `error_list`.
         if error is self._open[-1]:
             return {"classes": error_classes.identity_of(type(error)), "text": "", _SELF: True}
         if not self._may_add(error, len(self._open)):
             raise CodecError("too many exceptions within one another")
-        return self.record(error, len(self._open))
+        return self.details(error, len(self._open))
 
     def _may_add(self, error: BaseException, depth: int) -> bool:
         """Return whether a nested exception is within the limits, and does not form a cycle."""
         is_open = any(error is outer_error for outer_error in self._open)
         return not is_open and depth < _DEPTH_MAX and self._count < _ERRORS_MAX
 
-    def _arguments(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
+    def _arguments(self, error: BaseException, before: ErrorDetails) -> ErrorDetails:
         error_classes.allow_attribute_types(type(error))
         if isinstance(error, BaseExceptionGroup):
             return {"title": self._text(error.message)}
@@ -170,7 +172,7 @@ class Writer:
                 parts.append(self._part(arg))
         return {"args": parts}
 
-    def _attributes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
+    def _attributes(self, error: BaseException, before: ErrorDetails) -> ErrorDetails:
         values = dict(vars(error))
         cls: type = type(error)
         for name, slot in _slots_of(cls).items():
@@ -215,7 +217,7 @@ class Writer:
     def _or_text(self, value: Any) -> Any:
         return value if self._encoded(value) else self._text(error_text(value))
 
-    def _notes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
+    def _notes(self, error: BaseException, before: ErrorDetails) -> ErrorDetails:
         notes = [str(note) for note in getattr(error, "__notes__", ())]
         plain_notes = [note for note in notes if not note.startswith(_TRACE_NOTE)]
         frames = ""
@@ -226,7 +228,7 @@ class Writer:
             "notes": [self._text(note) for note in self._within_limits(plain_notes)],
         }
 
-    def _problems(self, error: Any, before: ErrorRecord) -> ErrorRecord:
+    def _problems(self, error: Any, before: ErrorDetails) -> ErrorDetails:
         """Return the content of pydantic's `ValidationError`, which has no attributes."""
         if "problems" in before:
             return {"title": before.get("title"), "problems": before["problems"]}
@@ -247,12 +249,12 @@ class Writer:
         context = {key: self._part(value) for key, value in problem.get("ctx", {}).items()}
         return [kind, location, message, input_part, context]
 
-    def _related_errors(self, error: BaseException, depth: int) -> ErrorRecord:
-        """Return the records of the members of a group, and of the cause or context."""
-        related: ErrorRecord = {}
+    def _related_errors(self, error: BaseException, depth: int) -> ErrorDetails:
+        """Return the details of the members of a group, and of the cause or context."""
+        related: ErrorDetails = {}
         if isinstance(error, BaseExceptionGroup):
             related["members"] = [
-                self.record(member, depth + 1)
+                self.details(member, depth + 1)
                 for member in _distinct_first(error.exceptions)
                 if self._may_add(member, depth // 2)
             ]
@@ -262,7 +264,7 @@ class Writer:
             link = "context"
             linked_error = error.__context__
         if linked_error is not None and self._may_add(linked_error, depth + 1):
-            related[link] = self.record(linked_error, depth + 1)
+            related[link] = self.details(linked_error, depth + 1)
         return related
 
 
@@ -333,59 +335,59 @@ def _described(part: list[str]) -> _Described:
 
 
 class Reader:
-    """Makes exceptions from records. `classes` are those that arguments and attributes may have."""
+    """Makes exceptions from details. `classes` are those that arguments and attributes may have."""
 
     def __init__(self, classes: Classes = "all") -> None:
         self._classes = classes
-        self._extensions = Extensions(extension(BaseException, "error", record_of, self.restored))
+        self._extensions = Extensions(extension(BaseException, "error", details_of, self.restored))
 
-    def restored(self, record: ErrorRecord) -> Exception:
-        """Return the exception of a record, with its notes, members and causes."""
-        members = [self.restored(member) for member in record.get("members", ())]
-        error = self._of_best_class(record, members)
-        notes = list(record.get("notes", ()))
-        if "frames" in record:
-            notes.append(_TRACE_NOTE + record["frames"].rstrip("\n"))
+    def restored(self, details: ErrorDetails) -> Exception:
+        """Return the exception for `details`, with its notes, members and causes."""
+        members = [self.restored(member) for member in details.get("members", ())]
+        error = self._of_best_class(details, members)
+        notes = list(details.get("notes", ()))
+        if "frames" in details:
+            notes.append(_TRACE_NOTE + details["frames"].rstrip("\n"))
         if notes:
             vars(error)["__notes__"] = notes
-        for link in record.keys() & {"cause", "context"}:
-            getattr(_BASE, f"__{link}__").__set__(error, self.restored(record[link]))
+        for link in details.keys() & {"cause", "context"}:
+            getattr(_BASE, f"__{link}__").__set__(error, self.restored(details[link]))
         return error
 
-    def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
+    def _of_best_class(self, details: ErrorDetails, members: list[Exception]) -> Exception:
         """Return the exception as one of its own class, or of the nearest base that is loaded."""
-        identity = record["classes"]
+        identity = details["classes"]
         for index in range(len(identity)):
             base = error_classes.find_class(identity[index:])
             if base is not None and Exception in base.__mro__:
-                error = self._of_class(base, record, members, is_own=index == 0)
+                error = self._of_class(base, details, members, is_own=index == 0)
                 if error is not None:
                     return error
         fallback_base = ExceptionGroup if members else Exception
-        return self._instantiate(_stand_in_for(record, fallback_base), record, members)
+        return self._instantiate(_stand_in_for(details, fallback_base), details, members)
 
     def _of_class(
-        self, cls: type, record: ErrorRecord, members: list[Exception], *, is_own: bool
+        self, cls: type, details: ErrorDetails, members: list[Exception], *, is_own: bool
     ) -> Exception | None:
         """Return an exception of its own class if that keeps its message, or else a stand-in."""
         error = None
         if is_own:
             with suppress(Exception):  # The user's class may raise anything.
-                error = self._instantiate(cls, record, members)
-        if error is None or not _is_intact(error, record):
+                error = self._instantiate(cls, details, members)
+        if error is None or not _is_intact(error, details):
             with suppress(Exception):  # The class may allow no subclasses.
-                error = self._instantiate(_stand_in_for(record, cls), record, members)
+                error = self._instantiate(_stand_in_for(details, cls), details, members)
         return error
 
-    def _instantiate(self, cls: Any, record: ErrorRecord, members: list[Exception]) -> Exception:
+    def _instantiate(self, cls: Any, details: ErrorDetails, members: list[Exception]) -> Exception:
         """Make an exception of `cls` without its constructor, and set the stored attributes. Those
-        that cannot be decoded stay in its record as "unread".
+        that cannot be decoded stay in its details as "unread".
         """
         error_classes.allow_attribute_types(cls)
-        error = self._with_arguments(cls, record, members)
+        error = self._with_arguments(cls, details, members)
         slots = _slots_of(cls)
         unread = {}
-        for name, data in record.get("attributes", {}).items():
+        for name, data in details.get("attributes", {}).items():
             extensions = self._within(error) if _SELF.encode() in data else self._extensions
             try:
                 value = decode(data, extensions, self._classes)
@@ -395,23 +397,25 @@ class Reader:
                     vars(error)[name] = value
             except (CodecError, AttributeError, TypeError):
                 unread[name] = data
-        vars(error)[RECORD] = {**record, "unread": unread}
+        vars(error)[DETAILS] = {**details, "unread": unread}
         return error
 
-    def _with_arguments(self, cls: Any, record: ErrorRecord, members: list[Exception]) -> Exception:
+    def _with_arguments(
+        self, cls: Any, details: ErrorDetails, members: list[Exception]
+    ) -> Exception:
         error: Exception
         if issubclass(cls, BaseExceptionGroup):
-            error = BaseExceptionGroup.__new__(cls, record.get("title", ""), members)
-            _BASE.args.__set__(error, (record.get("title", ""), members))
+            error = BaseExceptionGroup.__new__(cls, details.get("title", ""), members)
+            _BASE.args.__set__(error, (details.get("title", ""), members))
         elif _is_validation_error(cls):
-            error = self._validation_error(cls, record)
+            error = self._validation_error(cls, details)
             _BASE.args.__set__(error, ())
         else:
             try:
                 error = builtin_base(cls).__new__(cls)
             except TypeError:  # A class of an extension module needs its own `__new__`.
                 error = cls.__new__(cls)
-            _BASE.args.__set__(error, tuple(map(self._value_of, record.get("args", ()))))
+            _BASE.args.__set__(error, tuple(map(self._value_of, details.get("args", ()))))
         return error
 
     def _value_of(self, part: bytes | list[str]) -> Any:
@@ -425,17 +429,17 @@ class Reader:
     def _within(self, error: Exception) -> Extensions:
         """Return the extensions for an attribute that refers back to its own exception."""
 
-        def inner(record: ErrorRecord) -> Exception:
-            return error if _SELF in record else self.restored(record)
+        def inner(details: ErrorDetails) -> Exception:
+            return error if _SELF in details else self.restored(details)
 
-        return Extensions(extension(BaseException, "error", record_of, inner))
+        return Extensions(extension(BaseException, "error", details_of, inner))
 
-    def _validation_error(self, cls: Any, record: ErrorRecord) -> Exception:
-        problems = record.get("problems", ())
+    def _validation_error(self, cls: Any, details: ErrorDetails) -> Exception:
+        problems = details.get("problems", ())
         hide_input = any(input_part is None for _, _, _, input_part, _ in problems)
         lines = [self._line(cls, problem) for problem in problems]
         error: Exception = cls.from_exception_data(
-            record.get("title", ""), lines, hide_input=hide_input
+            details.get("title", ""), lines, hide_input=hide_input
         )
         return error
 
@@ -455,19 +459,19 @@ class Reader:
 _READER = Reader()
 
 
-def _stand_in_for(record: ErrorRecord, base: type) -> type:
-    name, qualified, _ = record["classes"][0]
+def _stand_in_for(details: ErrorDetails, base: type) -> type:
+    name, qualified, _ = details["classes"][0]
     # The stored module of a script has the file in parentheses, as in `__main__(app)`.
     module, _, _ = name.removesuffix(f".{qualified}").partition("(")
     return _stand_in(base, module, qualified)
 
 
-def _is_intact(error: Exception, record: ErrorRecord) -> bool:
+def _is_intact(error: Exception, details: ErrorDetails) -> bool:
     """Return whether an exception works without the attributes that it has lost."""
     try:
         # This raises for urllib's `HTTPError`, which looks up attributes in its lost response.
         hasattr(error, "__notes__")
-        return bool(str(error) == record["text"])
+        return bool(str(error) == details["text"])
     except Exception:  # noqa: BLE001  # The user's class may raise anything.
         return False
 
@@ -484,9 +488,9 @@ def _stand_in(base: type, module: str, qualified: str) -> type:
         "__module__": module,
         "__qualname__": qualified,
         "__getattr__": _no_attribute,
-        "__str__": lambda self: vars(self).get(RECORD, {}).get("text", ""),
+        "__str__": lambda self: vars(self).get(DETAILS, {}).get("text", ""),
         "__repr__": lambda self: f"{type(self).__name__}({str(self)!r})",
-        "__reduce__": lambda self: (restored, (record_of(self),)),
+        "__reduce__": lambda self: (restored, (details_of(self),)),
     }
     _, _, class_name = qualified.rpartition(".")
     return type(class_name, (base,), namespace)

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from holon_transports import CodecError
-from holon_transports.codec.stored import record_name
+from holon_transports.codec.stored import struct_name
 
 from holon_actors.durable.client import JobClient
 from holon_actors.durable.codec import load_error, values
@@ -48,7 +48,7 @@ def plain_of(data: bytes) -> Plain:
     """Return a stored value. If it cannot be decoded, the value is a string with the reason."""
     try:
         value = values.load_for_operator(data)
-        name = record_name(data[2:])
+        name = struct_name(data[2:])
     except CodecError as error:
         return Plain(None, f"<{error}>")
     if name:

@@ -10,7 +10,7 @@ stored, so these rules must never change:
 
 Each kind of value has a *reducer*, a function that `_reducer_for` chooses once for each class.
 
-A *record* is a dataclass, a pydantic model or a named tuple. A *wire name* is the name under which
+A *struct* is a dataclass, a pydantic model or a named tuple. A *wire name* is the name under which
 a class is stored and sent. A *history* is a list that grows from step to step, whose packed items
 are kept (see `histories`).
 """
@@ -41,7 +41,7 @@ from uuid import UUID
 from holon_transports import CodecError
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.registry import wire_name
-from holon_transports.codec.stored import is_data, record_of
+from holon_transports.codec.stored import is_data, struct_of
 
 from holon_actors.durable.codec.code_names import names_in
 from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader
@@ -60,7 +60,7 @@ from holon_actors.util.user_errors import error_text
 from holon_actors.util.wire_names import stable_name
 
 _DEPTH_MAX = 128
-_BULK_MIN = 4  # A shorter list of dicts or records is faster one by one.
+_BULK_MIN = 4  # A shorter list of dicts or structs is faster one by one.
 _INLINE_BYTES_MAX = 256  # Longer bytes are replaced by their hash.
 # Only this much of an exception's message counts. A stored exception keeps more.
 _MESSAGE_CHARS_MAX = 10_000
@@ -136,14 +136,14 @@ def _given_attributes(value: Any) -> dict[str, Any]:
         }
         attributes["exceptions"] = value.exceptions if isinstance(value, BaseExceptionGroup) else ()
         return attributes
-    if _is_record(type(value)):
-        return record_of(value.__class__).given_attributes(value)
+    if _is_struct(type(value)):
+        return struct_of(value.__class__).given_attributes(value)
     return {}
 
 
 def _with_wire_name(cls: type, content: Any) -> Any:
-    """Add the name of a class to the content of its instance, if that is a record or an error."""
-    if not (_is_record(cls) or issubclass(cls, Enum | BaseException)):
+    """Add the name of a class to the content of its instance, if that is a struct or an error."""
+    if not (_is_struct(cls) or issubclass(cls, Enum | BaseException)):
         return content
     name = wire_name(cls) or stable_name(cls)
     module, _, qualified_name = name.partition(".")
@@ -209,7 +209,7 @@ class Default:
         return packed(content) == packed(expected)
 
 
-class _RecordDefault(Default):
+class _StructDefault(Default):
     """The default of `default_factory=cls`: an instance whose fields all have their defaults."""
 
     def __init__(self, cls: type) -> None:
@@ -241,8 +241,8 @@ def _dataclass_default(field: dataclasses.Field[Any]) -> Default | None:
 def _factory_default(factory: Any) -> Default | None:
     """Return the default that a factory makes, or None if it may differ from call to call."""
     factory = get_origin(factory) or factory
-    if isinstance(factory, type) and _is_record(factory):
-        return _RecordDefault(factory)
+    if isinstance(factory, type) and _is_struct(factory):
+        return _StructDefault(factory)
     try:
         return Default(factory()) if _is_constant(factory) else None
     except Exception:  # noqa: BLE001 - for example, the factory needs arguments
@@ -271,21 +271,21 @@ def _is_container(value: Any) -> bool:
     return type(value) in (list, tuple, dict, set, frozenset)
 
 
-# --- Records: dataclasses, pydantic models and named tuples ---
+# --- Structs: dataclasses, pydantic models and named tuples ---
 
 
 def _is_model(cls: type) -> bool:
     return issubclass(cls, getattr(sys.modules.get("pydantic"), "BaseModel", ()))
 
 
-def _is_record(cls: type) -> bool:
+def _is_struct(cls: type) -> bool:
     is_named_tuple = issubclass(cls, tuple) and hasattr(cls, "_field_defaults")
     return is_named_tuple or dataclasses.is_dataclass(cls) or _is_model(cls)
 
 
 @lru_cache(1024)
 def _defaults_of(cls: Any) -> dict[str, Default | None]:
-    """Return the default of each field of a record, sorted by name."""
+    """Return the default of each field of a struct, sorted by name."""
     if _is_model(cls):
         defaults = {name: pydantic_default(info) for name, info in cls.model_fields.items()}
     elif dataclasses.is_dataclass(cls):
@@ -297,8 +297,8 @@ def _defaults_of(cls: Any) -> dict[str, Default | None]:
     return {name: defaults[name] for name in sorted(defaults)}
 
 
-def _record(reader: ContentReader, value: Any, depth_left: int) -> Any:
-    """Return the contents of a record's fields by name, without those that have their default."""
+def _struct(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    """Return the contents of a struct's fields by name, without those that have their default."""
     cls: type = type(value)
     contents = {}
     for name, default in _defaults_of(cls).items():
@@ -313,22 +313,22 @@ def _record(reader: ContentReader, value: Any, depth_left: int) -> Any:
     return contents
 
 
-def _flat_records(reader: ContentReader, cls: type, records: list[Any]) -> list[Any] | None:
-    """Return the contents of objects of one class, if these are records with only scalars.
+def _flat_structs(reader: ContentReader, cls: type, structs: list[Any]) -> list[Any] | None:
+    """Return the contents of objects of one class, if these are structs with only scalars.
 
-    It reads them column by column, which takes half the time of `_record` for each.
+    It reads them column by column, which takes half the time of `_struct` for each.
     """
     reducer = _reducer_for(cls)
-    if reducer not in (_record, _model) or reader.has_names or cls in reader.union_classes:
+    if reducer not in (_struct, _model) or reader.has_names or cls in reader.union_classes:
         return None
     if reducer is _model:
-        is_root_model = records[0].__pydantic_root_model__
-        if is_root_model or any(map(attrgetter("__pydantic_extra__"), records)):
+        is_root_model = structs[0].__pydantic_root_model__
+        if is_root_model or any(map(attrgetter("__pydantic_extra__"), structs)):
             return None
     defaults = _defaults_of(cls)
     columns = []
     for name in defaults:
-        column = list(map(attrgetter(name), records))
+        column = list(map(attrgetter(name), structs))
         if not _are_own_content(column):
             return None
         columns.append(column)
@@ -349,7 +349,7 @@ def _model(reader: ContentReader, value: Any, depth_left: int) -> Any:
     """Return the content of a pydantic model: that of its fields, including the extra ones."""
     if value.__pydantic_root_model__:
         return _content(reader, value.root, depth_left)
-    contents = _record(reader, value, depth_left)
+    contents = _struct(reader, value, depth_left)
     extra = value.__pydantic_extra__
     if not extra:
         return contents
@@ -358,10 +358,10 @@ def _model(reader: ContentReader, value: Any, depth_left: int) -> Any:
 
 
 def _counted_attributes(value: Any) -> tuple[str, ...] | None:
-    """Return the attributes that the content of a record is made of, or None for other values."""
+    """Return the attributes that the content of a struct is made of, or None for other values."""
     cls: type = type(value)
     reducer = _reducer_for(cls)
-    if reducer is not _record and reducer is not _model:
+    if reducer is not _struct and reducer is not _model:
         return None
     names = tuple(_defaults_of(cls))
     has_extra = reducer is _model and value.model_extra is not None
@@ -380,7 +380,7 @@ def _sequence(reader: ContentReader, value: Any, depth_left: int) -> list[Any]:
         return items.copy()
     if len(types) == 1 and len(items) >= _BULK_MIN:
         (cls,) = types
-        contents = _rows(items) if cls is dict else _flat_records(reader, cls, items)
+        contents = _rows(items) if cls is dict else _flat_structs(reader, cls, items)
         if contents is not None:
             return contents
     return [
@@ -624,8 +624,8 @@ def _reducer_for(cls: type) -> Reducer:
         return _named
     if issubclass(cls, Enum):
         return _member
-    if _is_record(cls):
-        return _model if _is_model(cls) else _record
+    if _is_struct(cls):
+        return _model if _is_model(cls) else _struct
     for base, reducer in _REDUCERS:
         if issubclass(cls, base):
             return reducer

@@ -45,7 +45,7 @@ class ItemReader(NamedTuple):
     """How a digest reads the items of a list."""
 
     packed: Callable[[list[Any]], bytes]  # the packed contents of items, without a header
-    # Returns the attributes of a record that count for its digest, or None for any other value.
+    # Returns the attributes of a struct that count for its digest, or None for any other value.
     attributes: Callable[[Any], tuple[str, ...] | None]
 
 

@@ -1,6 +1,6 @@
 """Converts exceptions to the bytes in a store, and back.
 
-An exception is stored as its `ErrorRecord`, the form in which nodes send errors to each other,
+An exception is stored as its `ErrorDetails`, the form in which nodes send errors to each other,
 after one byte with the number of the format.
 """
 
@@ -12,12 +12,12 @@ from textwrap import indent
 from holon_transports import CodecError
 from holon_transports.codec import dumps, loads
 
-from holon_actors.actors.remote.error_details import ErrorRecord, record_of, restored
+from holon_actors.actors.remote.error_details import ErrorDetails, details_of, restored
 
 # The first byte of every stored value and exception.
 FORMAT = 1
 
-# The keys of a record that hold an earlier exception, and what Python's traceback says of each.
+# The keys of the details that hold an earlier exception, and what Python's traceback says of each.
 _LINKS = {
     "cause": "The above exception was the direct cause of the following exception:",
     "context": "During handling of the above exception, another exception occurred:",
@@ -37,7 +37,7 @@ def check_format(data: bytes) -> None:
 
 def dump_error(error: BaseException) -> bytes:
     """Return the bytes of any exception. Details beyond about 1 MB are left out."""
-    return bytes((FORMAT,)) + dumps(record_of(error))
+    return bytes((FORMAT,)) + dumps(details_of(error))
 
 
 def load_error(data: bytes) -> Exception:
@@ -46,43 +46,43 @@ def load_error(data: bytes) -> Exception:
     If its class is not loaded, or is not an `Exception`, it gets a class of the same name that is
     derived from the nearest base that is. Raises `CodecError` for bytes of another format.
     """
-    return restored(_record_in(data))
+    return restored(_details_in(data))
 
 
 def error_text(data: bytes) -> str:
     """Return the class and message of a stored exception, such as "ValueError: no such order"."""
-    return _headline(_record_in(data))
+    return _headline(_details_in(data))
 
 
 def error_traceback(data: bytes) -> str:
     """Return the traceback of a stored exception, with its notes, causes and members."""
-    return "".join(_traceback_parts(_record_in(data)))
+    return "".join(_traceback_parts(_details_in(data)))
 
 
-def _record_in(data: bytes) -> ErrorRecord:
+def _details_in(data: bytes) -> ErrorDetails:
     check_format(data)
-    record = loads(data[1:])
-    if type(record) is not dict or not {"classes", "text"} <= record.keys():
+    details = loads(data[1:])
+    if type(details) is not dict or not {"classes", "text"} <= details.keys():
         raise CodecError("the bytes are not a stored exception")
-    return record
+    return details
 
 
-def _headline(record: ErrorRecord) -> str:
-    own_class, *_bases = record["classes"]
+def _headline(details: ErrorDetails) -> str:
+    own_class, *_bases = details["classes"]
     _module, qualified_name, *_ = own_class
     name: str = qualified_name.rpartition(".")[-1]
-    return f"{name}: {record['text']}" if record["text"] else name
+    return f"{name}: {details['text']}" if details["text"] else name
 
 
-def _traceback_parts(record: ErrorRecord) -> Iterator[str]:
+def _traceback_parts(details: ErrorDetails) -> Iterator[str]:
     for link, sentence in _LINKS.items():
-        if link in record:
-            yield from _traceback_parts(record[link])
+        if link in details:
+            yield from _traceback_parts(details[link])
             yield f"\n{sentence}\n\n"
-    if "frames" in record:
-        yield f"Traceback (most recent call last):\n{record['frames']}"
-    for line in (_headline(record), *record.get("notes", ())):
+    if "frames" in details:
+        yield f"Traceback (most recent call last):\n{details['frames']}"
+    for line in (_headline(details), *details.get("notes", ())):
         yield f"{line}\n"
-    for number, member in enumerate(record.get("members", ()), 1):
+    for number, member in enumerate(details.get("members", ()), 1):
         yield f"  +---- {number} ----\n"
         yield indent("".join(_traceback_parts(member)), "  | ")

@@ -62,7 +62,7 @@ def _put(container: Any, key: Any, old: Any, new: Any) -> None:
 def copy_of(container: Any) -> Any:
     """Return a shallow copy of a container or an object."""
     cls: Any = type(container)
-    if kind_of(cls) in ("container", "record"):
+    if kind_of(cls) in ("container", "struct"):
         return copy(container)
     duplicate = cls.__new__(cls)
     for name, part in attributes_of(container).items():

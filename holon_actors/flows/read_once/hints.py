@@ -1,10 +1,10 @@
 """Decides whether type hints rule out iterators and files, so that the search can skip a value.
 
-A hint is *plain* if it allows only simple values, and containers and records of them. `Any`, a bare
+A hint is *plain* if it allows only simple values, and containers and structs of them. `Any`, a bare
 `list` and a hint that cannot be resolved are not plain.
 
 Before a combinator gives one value to several readers, such as attempts, `search` looks through the
-value for iterators and files. A *record* is a class with declared fields, such as a dataclass.
+value for iterators and files. A *struct* is a class with declared fields, such as a dataclass.
 """
 
 from __future__ import annotations
@@ -99,10 +99,10 @@ def _is_plain(hint: Any, visited: set[type]) -> bool:
         return _are_plain(get_args(hint), visited)
     if hasattr(hint, "__supertype__"):
         return _is_plain(hint.__supertype__, visited)
-    return isinstance(hint, type) and (is_simple(hint) or _is_plain_record(hint, visited))
+    return isinstance(hint, type) and (is_simple(hint) or _is_plain_struct(hint, visited))
 
 
-def _is_plain_record(cls: Any, visited: set[type]) -> bool:
+def _is_plain_struct(cls: Any, visited: set[type]) -> bool:
     """Return whether a class has only plain fields. `visited` ends the recursion of a recursive
     type.
     """

@@ -1,6 +1,6 @@
 """Finds the iterators, files and uploads in a value, without running the code of its containers.
 
-The search enters containers, records (dataclasses and models) and the objects that `holders`
+The search enters containers, structs (dataclasses and models) and the objects that `holders`
 accepts. It goes level by level, so that built-in functions do most of the work.
 
 An *input* here is an iterator, a file or an upload. A combinator has to find them before it gives
@@ -8,7 +8,7 @@ the value to several readers, such as attempts or branches, because one reader w
 the next.
 
 A *holder* is an object whose class has no methods, and a *wrapper* only passes on what it reads
-from an input. A type hint is *plain* if it allows only simple values, and containers and records of
+from an input. A type hint is *plain* if it allows only simple values, and containers and structs of
 them.
 """
 
@@ -63,7 +63,7 @@ _CHECKPOINT = 5_000_000
 
 
 def _kind_of(cls: Any) -> str | None:
-    """Return one of `INPUT_KINDS`, or "container", "record" or "object" for what may hold an input.
+    """Return one of `INPUT_KINDS`, or "container", "struct" or "object" for what may hold an input.
     Returns None for what all readers get as it is.
     """
     if issubclass(cls, list | tuple | dict | deque | set | frozenset) or cls in DICT_VIEWS:
@@ -76,9 +76,9 @@ def _kind_of(cls: Any) -> str | None:
     if input_kind is not None:
         return input_kind
     if _has(cls, "__dataclass_fields__", "__pydantic_fields__"):
-        return "record"
+        return "struct"
     if issubclass(cls, (CallArguments, Ok, UserDict, UserList, ChainMap)):
-        return "record"
+        return "struct"
     if is_simple(cls) or issubclass(cls, type | BaseException):
         return None
     if str(cls.__module__).partition(".")[0] in _NOT_ENTERED:
@@ -165,11 +165,11 @@ def attributes_of(value: Any) -> dict[str, Any]:
 
 
 def parts_of(value: Any) -> Collection[Any]:
-    """Return the parts of a container, a record or an object that have to be searched."""
+    """Return the parts of a container, a struct or an object that have to be searched."""
     cls: Any = type(value)
     kind = kind_of(cls)
-    if kind == "record":
-        return _parts_of_record(value)
+    if kind == "struct":
+        return _parts_of_struct(value)
     if kind == "object":
         return _inputs_of_object(value)
     if cls in DICT_VIEWS:
@@ -177,11 +177,11 @@ def parts_of(value: Any) -> Collection[Any]:
     return dict.values(value) if issubclass(cls, dict) else value
 
 
-def _parts_of_record(record: Any) -> list[Any]:
-    cls: Any = type(record)
+def _parts_of_struct(struct: Any) -> list[Any]:
+    cls: Any = type(struct)
     plain = plain_fields(cls)
     parts = []
-    for name, part in attributes_of(record).items():
+    for name, part in attributes_of(struct).items():
         # A field with a plain hint is not searched, unless its value is itself an input.
         if name not in plain or kind_of(type(part)) in INPUT_KINDS:
             parts.append(part)

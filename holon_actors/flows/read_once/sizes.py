@@ -1,11 +1,11 @@
 """Estimates the memory that the items in a buffer take.
 
-Plain data and records count by their size, and arrays and tables by the size that they report.
+Plain data and structs count by their size, and arrays and tables by the size that they report.
 Any other object counts by its own size and that of its direct attributes. It counts as at least
 `OBJECT_BYTES` if it or one of them can be closed, because open files and sockets are scarce.
 
 `iterators.Buffer` keeps the items of an iterator for its next reader, and uses these sizes to stay
-within its limit. A *record* is a dataclass, a model or an object without methods.
+within its limit. A *struct* is a dataclass, a model or an object without methods.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def _size_and_parts(value: Any, category: str | None) -> tuple[int, Collection[A
     match category:
         case "container":
             return getsizeof(value), list(parts_of(value))
-        case "record":
+        case "struct":
             return getsizeof(value), attributes_of(value).values()
         case "row":
             return getsizeof(value), gc.get_referents(value)
@@ -90,14 +90,14 @@ def _size_and_parts(value: Any, category: str | None) -> tuple[int, Collection[A
 @lru_cache(1024)
 def _category_of(cls: Any) -> str | None:
     kind = kind_of(cls)
-    if kind in ("container", "record"):
+    if kind in ("container", "struct"):
         return kind
     if is_simple(cls) or issubclass(cls, (type, bytearray, re.Match, os.DirEntry)):
         return "simple"
     if issubclass(cls, Sequence | Mapping) and not hasattr(cls, "nbytes"):
         return "row"  # Database drivers have such classes for their rows.
     if kind == "object" and is_holder(cls):
-        return "record"
+        return "struct"
     reports_size = any(hasattr(cls, name) for name in _REPORTING_NAMES)
     return "reporting" if reports_size or cls.__module__ == "mmap" else None
 

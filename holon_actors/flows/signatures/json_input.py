@@ -4,7 +4,7 @@
 keys that no field takes. Invalid values are left for `coerce_input` to reject.
 
 To *coerce* an input is to validate it and convert it by the flow's type hints. A *core schema* is
-the nested dicts into which pydantic translates a type hint. A *record* is a type with named fields,
+the nested dicts into which pydantic translates a type hint. A *struct* is a type with named fields,
 such as a model.
 """
 
@@ -21,7 +21,7 @@ from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
-from holon_actors.typed_values.json_structs import ANY, RECORDS, record_of
+from holon_actors.typed_values.json_structs import ANY, STRUCTS, struct_of
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.util.values.core_schemas import schemas_in
 
@@ -70,13 +70,13 @@ class InputTypes:
             self.schema = _schema_of_input(flow)
         kinds = {schema["type"] for schema in schemas_in(self.schema)}
         self.exact = not kinds.isdisjoint(_EXACT)
-        # Without such types and without records, `fit` would change and find nothing.
-        self._matters = self.exact or not kinds.isdisjoint(RECORDS)
+        # Without such types and without structs, `fit` would change and find nothing.
+        self._matters = self.exact or not kinds.isdisjoint(STRUCTS)
 
     def field_names(self) -> set[str]:
         """Return the keys that any class or function in the input declares."""
-        records = (schema for schema in schemas_in(self.schema) if schema["type"] in RECORDS)
-        return {key for schema in records for key in record_of(schema, {}).fields}
+        structs = (schema for schema in schemas_in(self.schema) if schema["type"] in STRUCTS)
+        return {key for schema in structs for key in struct_of(schema, {}).fields}
 
     def fit(self, value: Any) -> FittedInput:
         """Return a JSON value as input of the flow, with the keys that no field takes. Those

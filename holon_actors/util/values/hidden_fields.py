@@ -1,6 +1,6 @@
 """Keeps the private fields of dataclasses and pydantic models out of responses and logs.
 
-Holon reads such a *record* field by field, which bypasses what its class declares for pydantic and
+Holon reads such a *struct* field by field, which bypasses what its class declares for pydantic and
 `repr`. This module applies those declarations, for two audiences:
 
 - A *caller*, who receives a result, gets no field with `exclude=True`. For a field with a
@@ -28,7 +28,7 @@ from holon_actors.util.values.secret_types import MASK
 
 Audience = Literal["caller", "operator"]
 
-_RECORD_SCHEMA_TYPES = ("model", "dataclass")
+_STRUCT_SCHEMA_TYPES = ("model", "dataclass")
 
 # The most characters of serializer output, as JSON, that are stored with one value.
 _STORED_OUTPUT_MAX = 64 * 1024
@@ -50,14 +50,14 @@ class Hidden(NamedTuple):
 
 
 class HiddenFields:
-    """The fields that one class hides. The class of a nested record has its own `HiddenFields`.
+    """The fields that one class hides. The class of a nested struct has its own `HiddenFields`.
 
     Attributes:
         excluded: The names of the fields with `exclude=True`.
         not_in_repr: The names of the fields with `repr=False`.
         serialized: The names of the fields that pydantic has to serialize, because a user's
             serializer or an exclusion applies to them.
-        hinted: For the fields of a model, the record classes that their type hints name.
+        hinted: For the fields of a model, the struct classes that their type hints name.
     """
 
     def __init__(self, cls: Any) -> None:
@@ -75,32 +75,32 @@ class HiddenFields:
                 self._read_schema(cls)
 
     def _read_schema(self, cls: Any) -> None:
-        """Find the serializers, exclusions and hinted records in pydantic's schema of `cls`."""
+        """Find the serializers, exclusions and hinted structs in pydantic's schema of `cls`."""
         from pydantic import TypeAdapter  # noqa: PLC0415 - it is optional
 
         # `TypeAdapter` rejects `config=` for a bare model or dataclass, but not inside `Optional`.
         self._adapter = TypeAdapter(Optional[cls], config={"arbitrary_types_allowed": True})  # noqa: UP045
         schemas = list(schemas_in(self._adapter.core_schema))
         definitions = {schema["ref"]: schema for schema in schemas if "ref" in schema}
-        records = (schema for schema in schemas if schema["type"] in _RECORD_SCHEMA_TYPES)
-        record = next(schema for schema in records if schema["cls"] is cls)
-        contents = record["schema"]
+        structs = (schema for schema in schemas if schema["type"] in _STRUCT_SCHEMA_TYPES)
+        struct = next(schema for schema in structs if schema["cls"] is cls)
+        contents = struct["schema"]
 
-        is_root_model = record.get("root_model")
+        is_root_model = struct.get("root_model")
         if is_root_model:
-            root_classes = _record_classes_in_schema(contents, definitions)
+            root_classes = _struct_classes_in_schema(contents, definitions)
             if root_classes:
                 self.hinted = {"root": root_classes}
-        if is_root_model or "serialization" in record:
-            if _may_hide(record, {}) or _may_hide(contents, definitions):
+        if is_root_model or "serialization" in struct:
+            if _may_hide(struct, {}) or _may_hide(contents, definitions):
                 self._is_serialized_whole = True
                 self.serialized = list(_declared_fields(cls))
             return
 
         fields = _field_schemas(contents)
-        if record["type"] == "model":
+        if struct["type"] == "model":
             for name, field in fields.items():
-                classes = _record_classes_in_schema(field, definitions)
+                classes = _struct_classes_in_schema(field, definitions)
                 if classes:
                     self.hinted[name] = classes
         self.excluded = [
@@ -150,18 +150,18 @@ class HiddenFields:
             source = getattr(value, name)
         elif self.not_in_repr and name in _declared_fields(type(value)):
             # Assume that this output comes from the field of the same name. Otherwise one field
-            # with `repr=False` would hide the whole record.
+            # with `repr=False` would hide the whole struct.
             source = getattr(value, name)
         else:
             source = value
-        for cls in _record_classes_in_value(source, set(), is_deep=True):
+        for cls in _struct_classes_in_value(source, set(), is_deep=True):
             hidden = hidden_fields(cls)
             if hidden is not None and hidden.not_in_repr:
                 return True
         return False
 
     def narrowed(self, model: Any) -> dict[str, Any]:
-        """Serialize the fields of `model` that hold a subclass of a record that their hint names.
+        """Serialize the fields of `model` that hold a subclass of a struct that their hint names.
 
         If a field is declared as `User` and holds an `AdminUser`, pydantic writes only the fields
         of `User`, and a caller must get no more. A field whose serializer raises is masked.
@@ -171,7 +171,7 @@ class HiddenFields:
             field = getattr(model, name, None)
             if type(field) is list and set(hinted).issuperset(map(type, field)):
                 continue  # This is the usual case, and needs no walk in Python.
-            classes = _record_classes_in_value(field, set(), is_deep=False)
+            classes = _struct_classes_in_value(field, set(), is_deep=False)
             if not any(cls not in hinted and issubclass(cls, hinted) for cls in classes):
                 continue
             try:
@@ -196,10 +196,10 @@ def _declared_fields(cls: Any) -> dict[str, Any]:
     return dict(cls.model_fields)
 
 
-def _record_classes_in_value(value: Any, visited_ids: set[int], *, is_deep: bool) -> Iterator[type]:
-    """Yield the class of each record in `value`, looking into collections.
+def _struct_classes_in_value(value: Any, visited_ids: set[int], *, is_deep: bool) -> Iterator[type]:
+    """Yield the class of each struct in `value`, looking into collections.
 
-    With `is_deep`, also look into the fields of those records.
+    With `is_deep`, also look into the fields of those structs.
     """
     if isinstance(value, str | int | float | None) or id(value) in visited_ids:
         return
@@ -213,11 +213,11 @@ def _record_classes_in_value(value: Any, visited_ids: set[int], *, is_deep: bool
         yield cls
         children = [getattr(value, name, None) for name in _declared_fields(cls) if is_deep]
     for child in children:
-        yield from _record_classes_in_value(child, visited_ids, is_deep=is_deep)
+        yield from _struct_classes_in_value(child, visited_ids, is_deep=is_deep)
 
 
 def _field_schemas(contents: Any) -> dict[str, Any]:
-    """Return the schema of each field, by name, from the inner schema of a record."""
+    """Return the schema of each field, by name, from the inner schema of a struct."""
     fields = next(schema["fields"] for schema in schemas_in(contents) if "fields" in schema)
     # A model's schema has a dict of fields, and a dataclass's has a list.
     if isinstance(fields, dict):
@@ -225,15 +225,15 @@ def _field_schemas(contents: Any) -> dict[str, Any]:
     return {field["name"]: field for field in fields}
 
 
-def _record_classes_in_schema(schema: Any, definitions: dict[str, Any]) -> tuple[type, ...]:
-    """Return the classes of the outermost records in `schema`."""
-    parts = _walk_up_to_records(schema, dict(definitions))
-    return tuple(part["cls"] for part in parts if part["type"] in _RECORD_SCHEMA_TYPES)
+def _struct_classes_in_schema(schema: Any, definitions: dict[str, Any]) -> tuple[type, ...]:
+    """Return the classes of the outermost structs in `schema`."""
+    parts = _walk_up_to_structs(schema, dict(definitions))
+    return tuple(part["cls"] for part in parts if part["type"] in _STRUCT_SCHEMA_TYPES)
 
 
 def _may_hide(schema: Any, definitions: dict[str, Any]) -> bool:
     """Return whether `schema` has an exclusion, or a serializer that is not pydantic's own."""
-    for part in _walk_up_to_records(schema, dict(definitions)):
+    for part in _walk_up_to_structs(schema, dict(definitions)):
         serializer = part.get("serialization", {}).get("function")
         if serializer and not str(getattr(serializer, "__module__", "")).startswith("pydantic"):
             return True
@@ -242,16 +242,16 @@ def _may_hide(schema: Any, definitions: dict[str, Any]) -> bool:
     return False
 
 
-def _walk_up_to_records(schema: Any, unvisited: dict[str, Any]) -> Iterator[Any]:
-    """Yield the parts of `schema`, following references, but not looking inside a record.
+def _walk_up_to_structs(schema: Any, unvisited: dict[str, Any]) -> Iterator[Any]:
+    """Yield the parts of `schema`, following references, but not looking inside a struct.
 
     Each definition that is followed is removed from `unvisited`, so a recursive type terminates.
     """
-    for part in schemas_in(schema, leaves=_RECORD_SCHEMA_TYPES):
+    for part in schemas_in(schema, leaves=_STRUCT_SCHEMA_TYPES):
         yield part
         definition = unvisited.pop(part.get("schema_ref", ""), None)
         if definition:
-            yield from _walk_up_to_records(definition, unvisited)
+            yield from _walk_up_to_structs(definition, unvisited)
 
 
 @lru_cache(1024)

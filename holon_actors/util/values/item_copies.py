@@ -1,6 +1,6 @@
 """Copies items that are kept for later, since a generator or a flow may overwrite them meanwhile.
 
-A *snapshot* copies what the codec would send of an item: containers, arrays, tables, and *records*,
+A *snapshot* copies what the codec would send of an item: containers, arrays, tables, and *structs*,
 which are dataclasses and pydantic models. Any other object is shared. `copy.deepcopy` would also
 copy clients and fail on locks, and takes several times as long.
 
@@ -64,11 +64,11 @@ class _Copier:
         if cls is dict:
             return self._copy_dict(value)
         if _slot_fields(cls) is not None:
-            return self._copy_record(value)
+            return self._copy_struct(value)
         copied = self._copies[id(value)] = self._copy_other(value)
         return copied
 
-    # Lists, dicts and records are noted before their contents are copied, as they may be in those.
+    # Lists, dicts and structs are noted before their contents are copied, as they may be in those.
 
     def _copy_list(self, value: list[Any]) -> list[Any]:
         copied = self._copies[id(value)] = value.copy()
@@ -83,7 +83,7 @@ class _Copier:
             copied |= {self.copy(key): self.copy(item) for key, item in value.items()}
         return copied
 
-    def _copy_record(self, value: Any) -> Any:
+    def _copy_struct(self, value: Any) -> Any:
         cls = value.__class__
         if cls.__new__ is object.__new__ and not hasattr(cls, "__slots__"):
             # `copy.copy` would call a `__getstate__`, which may drop attributes.
@@ -146,7 +146,7 @@ def _is_large(value: Any) -> bool:
 
 @lru_cache(1024)
 def _slot_fields(cls: Any) -> list[str] | None:
-    """Return the fields of a record that are slots, or None if the class is no record."""
+    """Return the fields of a struct that are slots, or None if the class is no struct."""
     names = getattr(cls, "__dataclass_fields__", getattr(cls, "__pydantic_fields__", None))
     if names is None or issubclass(cls, BaseException | Enum):
         return None

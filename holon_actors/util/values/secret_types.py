@@ -18,7 +18,7 @@ Path = list[str | int]
 
 # These pass a value on to the schema inside them as it is.
 _WRAPPERS = ("default", "nullable", "definitions", "function-after", "model", "dataclass")
-_RECORDS = ("typed-dict", "model-fields", "dataclass-args")
+_STRUCTS = ("typed-dict", "model-fields", "dataclass-args")
 _SEQUENCES = list, tuple, set, frozenset
 _PLAIN = (str, bytes, bytearray, int, float, Mapping, *_SEQUENCES)
 
@@ -37,8 +37,8 @@ class SecretType:
         parts = list(schemas_in(schema, serializers=True))
         self._definitions = {part["ref"]: part for part in parts if "ref" in part}
         self._has_secret: dict[int, bool] = {}  # by the id of a schema
-        records = (part for part in parts if part["type"] in _RECORDS)
-        self.field_names = frozenset(key for record in records for key, _ in _fields_of(record))
+        structs = (part for part in parts if part["type"] in _STRUCTS)
+        self.field_names = frozenset(key for struct in structs for key, _ in _fields_of(struct))
 
     def masked(self, value: Any) -> Any:
         """Return a value with `MASK` for each part that may be a secret. Objects of other classes
@@ -58,7 +58,7 @@ class SecretType:
                 value = self._masked(alternative, value)
             return value
         kind = schema["type"]
-        if isinstance(value, Mapping) and kind in _RECORDS:
+        if isinstance(value, Mapping) and kind in _STRUCTS:
             return self._masked_fields(schema, value)
         if isinstance(value, Mapping) and kind == "dict" and not self._has(schema["keys_schema"]):
             return {
@@ -133,9 +133,9 @@ def _is_secret(schema: Schema) -> bool:
     return is_pydantics and getattr(function, "__qualname__", "").startswith("Secret.")
 
 
-def _fields_of(record: Schema) -> Iterator[tuple[str, Schema]]:
+def _fields_of(struct: Schema) -> Iterator[tuple[str, Schema]]:
     """Yield each field with each key by which an input may have it."""
-    fields = record["fields"]
+    fields = struct["fields"]
     named = fields.items() if isinstance(fields, dict) else ((f["name"], f) for f in fields)
     for name, field in named:
         yield name, field

@@ -79,7 +79,7 @@ def a_sick_node_takes_nobody_down(seed: int) -> None:
     agreed = cluster.run_until(cluster.agreed, HEALED_S)
     for node in cluster.nodes.values():
         for at, change in node.changes:
-            innocent = change.kind in ("down", "self-down") and change.record.address != victim
+            innocent = change.kind in ("down", "self-down") and change.member.address != victim
             assert not innocent, f"{sickness} {victim}: {node.address} at {at}: {change}"
     assert agreed, f"{sickness} {victim}\n{cluster.picture()}"
 
@@ -133,8 +133,8 @@ def two_sides_never_down_each_other(seed: int) -> None:
         return 0 if address in sides[0] else 1
 
     def note(node: Node, change: Announcement) -> None:
-        if change.kind == "down" and side(node.address) != side(change.record.address):
-            downed.add((side(node.address), side(change.record.address)))
+        if change.kind == "down" and side(node.address) != side(change.member.address):
+            downed.add((side(node.address), side(change.member.address)))
 
     cluster.observers.append(note)
     cluster.partition(*sides)
@@ -183,11 +183,11 @@ def changing_partitions_never_down_mutually(seed: int) -> None:
 
 def _check_nobody_mutual(cluster: Cluster) -> None:
     held = {
-        (node.address, record.address)
+        (node.address, member.address)
         for node in cluster.live()
-        for record in node.core.members
-        if record.state == "down"
-        and cluster.nodes[record.address].core.me.incarnation == record.incarnation
+        for member in node.core.members
+        if member.state == "down"
+        and cluster.nodes[member.address].core.me.incarnation == member.incarnation
     }
     mutual = {(a, b) for a, b in held if (b, a) in held}
     assert not mutual, f"{sorted(mutual)}\n{cluster.picture()}"
@@ -244,7 +244,7 @@ def chaos_ends_in_agreement(seed: int) -> None:
     ended: set[tuple[str, str, int]] = set()
 
     def note(node: Node, change: Announcement) -> None:
-        key = (node.address, change.record.address, change.record.incarnation)
+        key = (node.address, change.member.address, change.member.incarnation)
         life = f"{node.core.me.incarnation}"
         if change.kind in ("down", "left", "superseded"):
             ended.add((life, *key[1:]))

@@ -181,7 +181,7 @@ class Cluster:
         return [n for n in self.nodes.values() if n.up and not n.paused and n.core.me.present]
 
     def agreed(self) -> bool:
-        """All live nodes hold the same records, and all live nodes are alive in them."""
+        """All live nodes hold the same member states, and all live nodes are alive in them."""
         live = self.live()
         if len({node.core.digest for node in live}) > 1:
             return False
@@ -200,7 +200,7 @@ class Cluster:
     def kinds(self, by: str, of: str) -> list[str]:
         """Return the changes that a node has announced about another node."""
         changes = self.nodes[by].changes
-        return [change.kind for _, change in changes if change.record.address == of]
+        return [change.kind for _, change in changes if change.member.address == of]
 
     def picture(self) -> str:
         lines = [f"t={self.now:.2f} cut={sorted(self.network.cut)}"]

@@ -1,4 +1,4 @@
-"""Changed records are sent a bounded number of times, those sent least often first."""
+"""Changed member states are sent a bounded number of times, those sent least often first."""
 
 from __future__ import annotations
 

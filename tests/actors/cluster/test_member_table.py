@@ -5,42 +5,42 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.actors.cluster.member_state import MemberRecord, Vote
+from holon_actors.actors.cluster.member_state import MemberState, Vote
 from holon_actors.actors.cluster.member_table import MemberTable
 
-B = MemberRecord("b", "B", 1)
+B = MemberState("b", "B", 1)
 
 
-def table(*records: MemberRecord) -> MemberTable:
+def table(*member_states: MemberState) -> MemberTable:
     made = MemberTable(members_max=10)
-    for record in records:
-        made.learn(record, 0.0)
+    for member in member_states:
+        made.learn(member, 0.0)
     return made
 
 
 def test_only_news_is_news() -> None:
     known = table(B)
     assert known.learn(B, 1.0) is None
-    assert known.learn(MemberRecord("b", "B", 1, refutation=1), 1.0) == B
+    assert known.learn(MemberState("b", "B", 1, refutation=1), 1.0) == B
     assert known.learn(B, 1.0) is None
 
 
 @given(
     st.permutations(
-        [B, MemberRecord("c", "C", 1), B.accused(Vote("c", 2, 3)), MemberRecord("d", "D", 4)]
+        [B, MemberState("c", "C", 1), B.accused(Vote("c", 2, 3)), MemberState("d", "D", 4)]
     )
 )
-def test_tables_that_know_the_same_have_the_same_digest(news: list[MemberRecord]) -> None:
+def test_tables_that_know_the_same_have_the_same_digest(news: list[MemberState]) -> None:
     assert table(*news).digest() == table(*sorted(news, key=lambda r: r.address)).digest()
 
 
 def test_whatever_tables_differ_in_their_digests_differ() -> None:
     variants = [
         B,
-        MemberRecord("b", "B", 2),
-        MemberRecord("b", "B", 1, refutation=1),
-        MemberRecord("b", "B", 1, voter=True),
-        MemberRecord("b", "B", 1, witnesses=("c",)),
+        MemberState("b", "B", 2),
+        MemberState("b", "B", 1, refutation=1),
+        MemberState("b", "B", 1, voter=True),
+        MemberState("b", "B", 1, witnesses=("c",)),
         B.accused(Vote("c", 1, 3)),
         B.accused(Vote("c", 2, 3)),
         B.accused(Vote("c", 1, 4)),
@@ -55,16 +55,16 @@ def test_a_suspicion_lasts_from_its_beginning_and_anew_after_a_refutation() -> N
     known.learn(B.accused(Vote("c", 1, 3)), 5.0)
     known.learn(B.accused(Vote("d", 1, 3)), 6.0)
     assert known["b"].since == 5.0
-    known.learn(MemberRecord("b", "B", 1, refutation=1).accused(Vote("c", 2, 3)), 9.0)
+    known.learn(MemberState("b", "B", 1, refutation=1).accused(Vote("c", 2, 3)), 9.0)
     assert known["b"].since == 9.0
 
 
 def test_the_gone_fade_before_they_are_dropped() -> None:
-    known = table(B, MemberRecord("c", "C", 1).ended("left"))
+    known = table(B, MemberState("c", "C", 1).ended("left"))
     assert known.forget(40.0, 100.0) == []
-    assert len(known.records()) == 2
+    assert len(known.member_states()) == 2
     assert known.forget(60.0, 100.0) == []
-    assert known.records() == (B,)
+    assert known.member_states() == (B,)
     assert known.digest() == table(B).digest()
     assert "c" in known
     assert known.forget(100.0, 100.0) == ["c"]
@@ -73,10 +73,10 @@ def test_the_gone_fade_before_they_are_dropped() -> None:
 
 
 def test_news_of_who_fades_is_told_again() -> None:
-    known = table(MemberRecord("c", "C", 1).ended("down"))
+    known = table(MemberState("c", "C", 1).ended("down"))
     known.forget(60.0, 100.0)
-    known.learn(MemberRecord("c", "C", 2), 61.0)
-    assert [record.incarnation for record in known.records()] == [2]
+    known.learn(MemberState("c", "C", 2), 61.0)
+    assert [member.incarnation for member in known.member_states()] == [2]
 
 
 def test_a_time_of_absence_is_added_to_all_times() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 from holon_actors.actors.cluster.effects import MembershipEffects
-from holon_actors.actors.cluster.member_state import MemberRecord, Vote
+from holon_actors.actors.cluster.member_state import MemberState, Vote
 from holon_actors.actors.cluster.messages import Confirm, Gossip, Poll
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
@@ -20,15 +20,15 @@ def voter(*others: str) -> Swim:
     return swim
 
 
-def member(address: str) -> MemberRecord:
-    return MemberRecord(address, address.upper(), 1_000, voter=True)
+def member(address: str) -> MemberState:
+    return MemberState(address, address.upper(), 1_000, voter=True)
 
 
-def accused(address: str, *accusers: str, members: int = 3) -> MemberRecord:
-    record = member(address)
+def accused(address: str, *accusers: str, members: int = 3) -> MemberState:
+    member_state = member(address)
     for accuser in accusers:
-        record = record.accused(Vote(accuser, 1_001, members))
-    return record
+        member_state = member_state.accused(Vote(accuser, 1_001, members))
+    return member_state
 
 
 def accuse(swim: Swim, address: str) -> None:
@@ -64,7 +64,7 @@ def test_a_voter_does_not_confirm_the_accusations_of_others() -> None:
 def test_a_voter_does_not_confirm_for_a_life_that_was_refuted() -> None:
     swim = voter("a", "b", "c")
     accuse(swim, "c")
-    refuted = MemberRecord("c", "C", 1_000, 1, voter=True)
+    refuted = MemberState("c", "C", 1_000, 1, voter=True)
     swim.receive("c", Gossip((refuted,)), 0.1)
     assert poll(swim, "a", "c", 0.1) == []
 
@@ -113,7 +113,7 @@ def test_a_confirmation_after_a_refutation_counts_for_nothing() -> None:
     while not polled and now < 20:
         now += 0.05
         polled = confirmations(swim.tick(now))
-    swim.receive("c", Gossip((MemberRecord("c", "C", 1_000, 1, voter=True),)), now)
+    swim.receive("c", Gossip((MemberState("c", "C", 1_000, 1, voter=True),)), now)
     for accuser in ("a", "b"):
         swim.receive(accuser, Confirm(polled[0][1].number, (member(accuser),)), now)
     assert state(swim, "c") == "alive"

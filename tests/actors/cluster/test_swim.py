@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from holon_actors.actors.cluster.member_state import NUMBER_MAX, MemberRecord, Vote
+from holon_actors.actors.cluster.member_state import NUMBER_MAX, MemberState, Vote
 from holon_actors.actors.cluster.messages import Ack, Addressee, Gossip, Join, Ping, Sync, Welcome
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
@@ -19,8 +19,8 @@ def core(address: str = "a", settings: SwimSettings | None = None) -> Swim:
 
 def meet(swim: Swim, *others: str, now: float = 0.0) -> None:
     """Make other members known to the core, as voters."""
-    records = tuple(MemberRecord(o, o.upper(), 1_000, voter=True) for o in others)
-    swim.receive(others[0], Gossip(records), now)
+    member_states = tuple(MemberState(o, o.upper(), 1_000, voter=True) for o in others)
+    swim.receive(others[0], Gossip(member_states), now)
 
 
 def test_a_node_on_its_own_is_a_cluster_of_one_and_sleeps() -> None:
@@ -32,11 +32,11 @@ def test_a_node_on_its_own_is_a_cluster_of_one_and_sleeps() -> None:
 
 def test_a_newcomer_has_its_vote_with_the_welcome_when_one_voter_is_all_there_is() -> None:
     swim = core()
-    effects = swim.receive("b", Join(1, (MemberRecord("b", "B", 5),)), 1.0)
+    effects = swim.receive("b", Join(1, (MemberState("b", "B", 5),)), 1.0)
     [(address, welcome)] = [(a, m) for a, m in effects.send if isinstance(m, Welcome)]
     assert address == "b"
     assert welcome.number == 1
-    assert [(r.address, r.voter) for r in welcome.records] == [("a", True), ("b", True)]
+    assert [(r.address, r.voter) for r in welcome.member_states] == [("a", True), ("b", True)]
     assert [change.kind for change in effects.changes] == ["joined"]
 
 
@@ -45,7 +45,7 @@ def test_a_node_that_joins_gives_up_its_own_vote_first() -> None:
     _, effects = swim.join("seed", 0.0)
     [(_, join)] = effects.send
     assert isinstance(join, Join)
-    assert not join.records[0].voter
+    assert not join.member_states[0].voter
     swim.end_join(1, 1.0)
     assert swim.me.voter  # nobody answered: it is on its own again
 
@@ -56,20 +56,20 @@ def test_a_join_is_repeated_until_it_is_answered() -> None:
     for _ in range(3):
         assert [type(m) for _, m in effects.send] == [Join]
         effects = swim.tick(swim.next_wake)
-    welcome = Welcome(number, (MemberRecord("seed", "S", 5, voter=True),))
+    welcome = Welcome(number, (MemberState("seed", "S", 5, voter=True),))
     assert swim.receive("seed", welcome, swim.next_wake).welcomed == (number,)
 
 
 def test_a_welcome_that_nobody_waits_for_is_not_announced() -> None:
     swim = core()
-    assert swim.receive("b", Welcome(7, (MemberRecord("b", "B", 5),)), 0.0).welcomed == ()
+    assert swim.receive("b", Welcome(7, (MemberState("b", "B", 5),)), 0.0).welcomed == ()
 
 
 def test_an_accusation_of_oneself_is_refuted_with_a_higher_number() -> None:
     swim = core()
     meet(swim, "b", "c")
     accused = swim.me.accused(Vote("b", 1_001, 3))
-    swim.receive("b", Gossip((MemberRecord("b", "B", 1_000), accused)), 0.0)
+    swim.receive("b", Gossip((MemberState("b", "B", 1_000), accused)), 0.0)
     assert (swim.me.state, swim.me.refutation) == ("alive", 1)
     assert swim.health == 1
 
@@ -79,7 +79,7 @@ def test_an_old_accusation_is_not_refuted_again() -> None:
     meet(swim, "b", "c")
     accused = swim.me.accused(Vote("b", 1_001, 3))
     for _ in range(3):
-        swim.receive("b", Gossip((MemberRecord("b", "B", 1_000), accused)), 1.0)
+        swim.receive("b", Gossip((MemberState("b", "B", 1_000), accused)), 1.0)
     assert swim.me.refutation == 1
 
 
@@ -88,9 +88,9 @@ def test_a_living_node_that_is_said_to_be_gone_says_so_and_comes_back(end: str) 
     swim = core()
     meet(swim, "b", "c")
     ended = swim.me.ended("down" if end == "down" else "left")
-    effects = swim.receive("b", Gossip((MemberRecord("b", "B", 1_000), ended)), 1.0)
+    effects = swim.receive("b", Gossip((MemberState("b", "B", 1_000), ended)), 1.0)
     assert [change.kind for change in effects.changes] == ["self-down"]
-    assert effects.changes[0].record.incarnation == 1_000
+    assert effects.changes[0].member.incarnation == 1_000
     assert swim.me.incarnation == 1_001
     assert not swim.me.voter  # that takes the others
 
@@ -99,7 +99,7 @@ def test_a_former_start_with_a_clock_ahead_is_outbid() -> None:
     swim = core()
     meet(swim, "b", "c")
     effects = swim.receive(
-        "b", Gossip((MemberRecord("b", "B", 1_000), MemberRecord("a", "A", 9_000))), 1.0
+        "b", Gossip((MemberState("b", "B", 1_000), MemberState("a", "A", 9_000))), 1.0
     )
     assert swim.me.incarnation == 9_001
     assert effects.changes == ()
@@ -108,26 +108,26 @@ def test_a_former_start_with_a_clock_ahead_is_outbid() -> None:
 def test_an_absurd_incarnation_of_oneself_is_ignored() -> None:
     swim = core()
     meet(swim, "b", "c")
-    absurd = MemberRecord("a", "A", NUMBER_MAX)
-    swim.receive("b", Gossip((MemberRecord("b", "B", 1_000), absurd)), 1.0)
+    absurd = MemberState("a", "A", NUMBER_MAX)
+    swim.receive("b", Gossip((MemberState("b", "B", 1_000), absurd)), 1.0)
     assert swim.me.incarnation == 1_000
 
 
 def test_what_a_node_sends_to_itself_is_ignored() -> None:
     swim = core()
-    assert swim.receive("a", Ping(1, (MemberRecord("b", "B", 1),)), 0.0).send == ()
+    assert swim.receive("a", Ping(1, (MemberState("b", "B", 1),)), 0.0).send == ()
     assert [r.address for r in swim.members] == ["a"]
 
 
 def test_a_ping_is_answered_with_what_is_said_about_the_sender() -> None:
     swim = core()
     meet(swim, "b", "c")
-    accused = MemberRecord("b", "B", 1_000, voter=True).accused(Vote("c", 1_001, 3))
-    swim.receive("c", Gossip((MemberRecord("c", "C", 1_000), accused)), 1.0)
-    effects = swim.receive("b", Ping(9, (MemberRecord("b", "B", 1_000),)), 1.0)
+    accused = MemberState("b", "B", 1_000, voter=True).accused(Vote("c", 1_001, 3))
+    swim.receive("c", Gossip((MemberState("c", "C", 1_000), accused)), 1.0)
+    effects = swim.receive("b", Ping(9, (MemberState("b", "B", 1_000),)), 1.0)
     [ack] = [m for a, m in effects.send if a == "b" and isinstance(m, Ack)]
     assert ack.number == 9
-    assert accused in ack.records
+    assert accused in ack.member_states
 
 
 def test_tables_that_agree_are_not_sent() -> None:
@@ -140,7 +140,7 @@ def test_tables_that_agree_are_not_sent() -> None:
     different = one.receive("b", Sync(one.digest + 1, (other.me,)), now)
     [(_, sync)] = [(a, m) for a, m in different.send if isinstance(m, Sync)]
     assert isinstance(sync, Sync)
-    assert len(sync.records) == 3
+    assert len(sync.member_states) == 3
     assert sync.whole
     assert not sync.final
 
@@ -191,9 +191,9 @@ def test_who_has_left_only_says_so() -> None:
     assert swim.leave_acknowledged
     assert swim.next_wake == float("inf")
     now = cluster.nodes["c"].clock(cluster.now)
-    effects = swim.receive("x", Ping(3, (MemberRecord("x", "X", 1),)), now)
+    effects = swim.receive("x", Ping(3, (MemberState("x", "X", 1),)), now)
     assert effects.send == (("x", Ack(3, (swim.me,))),)
-    assert swim.receive("x", Gossip((MemberRecord("x", "X", 1),)), now).send == ()
+    assert swim.receive("x", Gossip((MemberState("x", "X", 1),)), now).send == ()
 
 
 def test_who_had_left_comes_back_as_a_new_incarnation() -> None:
@@ -307,14 +307,14 @@ def test_a_full_table_forgets_who_has_been_gone_longest_for_a_newcomer() -> None
     assert [r.address for r in swim.members] == ["a", "b", "d"]
 
 
-def member(address: str) -> MemberRecord:
-    return MemberRecord(address, address.upper(), 1_000)
+def member(address: str) -> MemberState:
+    return MemberState(address, address.upper(), 1_000)
 
 
 def test_two_processes_with_reused_addresses_do_not_answer_each_other_for_ever() -> None:
-    late = Ping(1, (MemberRecord("a", "A", 7),), to=Addressee(8))
+    late = Ping(1, (MemberState("a", "A", 7),), to=Addressee(8))
 
     ((address, report),) = core("b").receive("a", late, 0.0).send
 
-    assert (address, report.records[0].state) == ("a", "down")
+    assert (address, report.member_states[0].state) == ("a", "down")
     assert not core("a").receive("b", report, 0.0).send

@@ -11,26 +11,26 @@ from hypothesis import strategies as st
 
 from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.errors import InvalidGossip
-from holon_actors.actors.cluster.member_state import MemberRecord, Vote
+from holon_actors.actors.cluster.member_state import MemberState, Vote
 from holon_actors.actors.cluster.messages import Message, Ping, Poll, Sync
 from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
 from tests.support.soak import runs
 
-ME = MemberRecord("me:1", "ME", 7, 2, voter=True)
-SUSPECT = MemberRecord("s:1", "S", 5).accused(Vote("me:1", 9, 3)).witnessed("me:1")
-RECORDS = (ME, SUSPECT, MemberRecord("d:1", "D", 3).ended("down"))
+ME = MemberState("me:1", "ME", 7, 2, voter=True)
+SUSPECT = MemberState("s:1", "S", 5).accused(Vote("me:1", 9, 3)).witnessed("me:1")
+MEMBER_STATES = (ME, SUSPECT, MemberState("d:1", "D", 3).ended("down"))
 
 SAMPLES: tuple[Message, ...] = (
-    Ping(1, RECORDS),
-    messages.Ack(2, RECORDS),
-    messages.PingRequest(3, "s:1", RECORDS),
+    Ping(1, MEMBER_STATES),
+    messages.Ack(2, MEMBER_STATES),
+    messages.PingRequest(3, "s:1", MEMBER_STATES),
     messages.Nack(4, (ME,)),
-    Poll(5, "s:1", 5, 0, RECORDS),
-    messages.Confirm(6, RECORDS),
-    messages.Gossip(RECORDS),
-    Sync(123, RECORDS, whole=True, final=False),
+    Poll(5, "s:1", 5, 0, MEMBER_STATES),
+    messages.Confirm(6, MEMBER_STATES),
+    messages.Gossip(MEMBER_STATES),
+    Sync(123, MEMBER_STATES, whole=True, final=False),
     messages.Join(7, (ME,)),
-    messages.Welcome(8, RECORDS),
+    messages.Welcome(8, MEMBER_STATES),
     messages.Invite(("s:1", "seed.example:1"), (ME,)),
 )
 
@@ -41,9 +41,13 @@ def test_a_message_comes_back_as_it_was(message: Message) -> None:
 
 
 def test_versions_are_sent_beside_a_body_that_does_not_change() -> None:
-    records = (replace(ME, version="0.2.0"), SUSPECT, replace(RECORDS[2], version="1.0rc1+x"))
-    message = Ping(1, records)
-    assert pack(message) == pack(Ping(1, RECORDS))
+    member_states = (
+        replace(ME, version="0.2.0"),
+        SUSPECT,
+        replace(MEMBER_STATES[2], version="1.0rc1+x"),
+    )
+    message = Ping(1, member_states)
+    assert pack(message) == pack(Ping(1, MEMBER_STATES))
     assert unpack("me:1", pack(message), 10, pack_versions(message)) == message
 
 
@@ -55,17 +59,17 @@ def test_invalid_versions_are_rejected(versions: list[Any]) -> None:
 
 def test_a_message_speaks_for_its_sender_only() -> None:
     with pytest.raises(InvalidGossip, match="not the sender's") as refused:
-        unpack("other:1", pack(Ping(1, RECORDS)), 10)
+        unpack("other:1", pack(Ping(1, MEMBER_STATES)), 10)
     assert refused.value.source == "other:1"
 
 
-def test_more_records_than_there_may_be_members_are_refused() -> None:
+def test_more_member_states_than_there_may_be_members_are_refused() -> None:
     with pytest.raises(InvalidGossip):
-        unpack("me:1", pack(Ping(1, RECORDS)), 2)
+        unpack("me:1", pack(Ping(1, MEMBER_STATES)), 2)
 
 
 @pytest.mark.parametrize(
-    "record",
+    "member",
     [
         ["me:1", "ME", 7, 2, 0, True, ["x"], []],  # a voter with witnesses
         ["me:1", "ME", 7, 2, 0, False, ["y", "x"], []],  # not sorted
@@ -89,9 +93,9 @@ def test_more_records_than_there_may_be_members_are_refused() -> None:
         None,
     ],
 )
-def test_a_record_that_no_node_would_send_is_refused(record: Any) -> None:
+def test_a_member_state_that_no_node_would_send_is_refused(member: Any) -> None:
     with pytest.raises(InvalidGossip):
-        unpack("me:1", [0, [record], 1], 10)
+        unpack("me:1", [0, [member], 1], 10)
 
 
 plain = st.recursive(

@@ -1,4 +1,4 @@
-"""The fields of a cell stay inside the kernel, and one module writes each of its records."""
+"""The fields of a cell stay inside the kernel, and one module writes each of its states."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ import pytest
 
 import holon_actors
 from holon_actors.actors.kernel.cells.cell_base import CellBase
-from holon_actors.actors.kernel.cells.rare_fields import LifecycleRecord, LimitRecord, OrderRecord
+from holon_actors.actors.kernel.cells.rare_fields import LifecycleState, LimitState, OrderState
 
 PACKAGE = Path(holon_actors.__file__).parent
 KERNEL = PACKAGE / "actors" / "kernel"
 
-RECORDS = {"_lifecycle", "_limit", "_order", "_uncommon"}
-PRIVATE = {name for name in CellBase.__slots__ if name.startswith("_")} | RECORDS
+STATES = {"_lifecycle", "_limit", "_order", "_uncommon"}
+PRIVATE = {name for name in CellBase.__slots__ if name.startswith("_")} | STATES
 PRIVATE -= {"_name"}  # the references of entities have one too
 
 # Other objects with a field of the same name, by the last word of the expression.
@@ -52,20 +52,20 @@ def test_no_module_outside_of_the_kernel_uses_a_private_field_of_a_cell() -> Non
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("record", "writer"),
+    ("state", "writer"),
     [
-        (LifecycleRecord, "transitions.py"),
-        (OrderRecord, "ordering.py"),
-        (LimitRecord, "shutdown_limit.py"),
+        (LifecycleState, "transitions.py"),
+        (OrderState, "ordering.py"),
+        (LimitState, "shutdown_limit.py"),
     ],
 )
-def test_one_module_writes_each_record(record: type, writer: str) -> None:
+def test_one_module_writes_each_state(state: type, writer: str) -> None:
     writers = {
         path.name
         for path in KERNEL.rglob("*.py")
         for node in attributes(path)
         if type(node.ctx) is ast.Store
-        and node.attr in vars(record)["__slots__"]
+        and node.attr in vars(state)["__slots__"]
         and owner(node) in {"lifecycle", "_lifecycle", "order", "_order", "limit", "_limit", "own"}
     }
     assert writers == {writer}

@@ -54,7 +54,7 @@ class Step:
 
 @dataclass
 class Seen:
-    """The records of all workers of one scenario run."""
+    """What all workers of one scenario run have recorded."""
 
     steps: dict[str, list[Any]] = field(default_factory=dict)
     instances: Counter[str] = field(default_factory=Counter)

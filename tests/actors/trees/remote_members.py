@@ -19,7 +19,7 @@ from holon_actors import (
     remotable,
 )
 from tests.actors.trees.remote_plans import RemotePlan
-from tests.actors.trees.remote_referee import GROUP, Job, Record, RemoteReferee
+from tests.actors.trees.remote_referee import GROUP, Delivery, Job, RemoteReferee
 
 SLOW_S = 0.2
 PIPE_S = 0.5
@@ -115,7 +115,7 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
             self.instance.roster.add(str(message.ref.address))
         elif isinstance(message, GroupLeft):
             self.instance.roster.discard(str(message.ref.address))
-        elif isinstance(message, Record):
+        elif isinstance(message, Delivery):
             message.has_open_pipe = False
         elif message == "release":
             self.unstash_all()
@@ -125,30 +125,30 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
         return self.handle(message) if isinstance(message, Job) else None
 
     def handle(self, job: Job) -> Any:
-        record = self.referee.records[job.number]
-        if job.action == "stash" and not record.was_stashed:
-            record.was_stashed = True
+        delivery = self.referee.deliveries[job.number]
+        if job.action == "stash" and not delivery.was_stashed:
+            delivery.was_stashed = True
             with suppress(MailboxFull):
                 self.schedule(0.5, "release")
                 return self.stash()
-        self.referee.handled(record, self.instance)
+        self.referee.handled(delivery, self.instance)
         match job.action:
             case "quick" | "slow" | "hang":
                 return self.wait(job)
-            case "defer" if record.verb == "ask":
+            case "defer" if delivery.verb == "ask":
                 self.deferred.append((self.defer_reply(), job.number))
                 self.schedule(0.5, "release")
             case "pipe":
-                record.has_open_pipe = True
-                self.pipe_to_self(asyncio.sleep(PIPE_S, record))
+                delivery.has_open_pipe = True
+                self.pipe_to_self(asyncio.sleep(PIPE_S, delivery))
             case "tell self":
                 self.tell_own(self.ref, self.instance.plan)
             case "tell child" if self.spawned and self.instance.plan.children[0].kind == "plain":
                 self.tell_own(self.spawned[0], self.instance.plan.children[0])
             case "stop itself":
                 self.stop()
-            case "watch" if record.watched is not None:
-                self.watch(self.system.ref(record.watched.address))
+            case "watch" if delivery.watched is not None:
+                self.watch(self.system.ref(delivery.watched.address))
             case "fail in started" | "fail in constructor":
                 self.referee.false_starts[self.instance.actor] = job.action
                 raise ValueError(Directive.RESTART.value)
@@ -157,7 +157,7 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
         return job.number
 
     def tell_own(self, ref: ActorRef[Any], plan: RemotePlan) -> None:
-        self.tell(ref, self.referee.record("quick", ref, plan, "tell", is_from_host=True).job)
+        self.tell(ref, self.referee.new_delivery("quick", ref, plan, "tell", is_from_host=True).job)
 
     async def wait(self, job: Job) -> int:
         await asyncio.sleep({"quick": 0.01, "slow": SLOW_S, "hang": 5 * SHUTDOWN_S}[job.action])

@@ -46,7 +46,7 @@ class Instance:
 
 
 @dataclass(eq=False)
-class Record:
+class Delivery:
     """A message, and what has become of it."""
 
     job: Job
@@ -80,8 +80,8 @@ class RemoteReferee:
         self.now = asyncio.get_running_loop().time
         self.violations: list[str] = []
         self.instances: list[Instance] = []
-        self.records: list[Record] = []
-        self.handling_order: list[Record] = []
+        self.deliveries: list[Delivery] = []
+        self.handling_order: list[Delivery] = []
         self.failures: list[ActorFailed] = []
         self.false_starts: dict[str, str] = {}  # how the next instance of an actor fails
         self.broken_hosts: set[str] = set()  # No remote child of home can start on these.
@@ -105,16 +105,18 @@ class RemoteReferee:
     @property
     def exceeds_shutdown_time(self) -> bool:
         """True if a handler of this round hangs, so that a parent may not wait for its children."""
-        return any(each.job.action == "hang" for each in self.records[self.round_began :])
+        return any(each.job.action == "hang" for each in self.deliveries[self.round_began :])
 
     def begin_round(self) -> None:
-        self.round_began, self.has_faults = len(self.records), False
+        self.round_began, self.has_faults = len(self.deliveries), False
         self.false_starts.clear()
 
     def expect_faults(self) -> None:
         self.has_faults = True
-        for record in self.records:
-            record.has_met_faults |= not record.handlers or record.job.number >= self.round_began
+        for delivery in self.deliveries:
+            delivery.has_met_faults |= (
+                not delivery.handlers or delivery.job.number >= self.round_began
+            )
 
     def observe(self, system: ActorSystem) -> None:
         system.events.subscribe(DeadLetter, self._dead_letter)
@@ -163,60 +165,60 @@ class RemoteReferee:
 
     # --- messages ---
 
-    def record(
+    def new_delivery(
         self, action: str, target: ActorRef[Any], plan: RemotePlan, verb: str, *, is_from_host: bool
-    ) -> Record:
-        job = Job(len(self.records), action)
-        self.records.append(Record(job, target, plan, verb, is_from_host, self.has_faults))
-        return self.records[-1]
+    ) -> Delivery:
+        job = Job(len(self.deliveries), action)
+        self.deliveries.append(Delivery(job, target, plan, verb, is_from_host, self.has_faults))
+        return self.deliveries[-1]
 
-    def handled(self, record: Record, instance: Instance) -> None:
+    def handled(self, delivery: Delivery, instance: Instance) -> None:
         earlier = [
             each
-            for each in record.handlers
-            if not record.is_broadcast or each.actor == instance.actor
+            for each in delivery.handlers
+            if not delivery.is_broadcast or each.actor == instance.actor
         ]
-        self.require(not earlier, f"handled twice: {record}")
-        self.require(instance.last_hook is None, f"the old instance {instance} handles {record}")
-        record.handlers.append(instance)
-        self.handling_order.append(record)
+        self.require(not earlier, f"handled twice: {delivery}")
+        self.require(instance.last_hook is None, f"the old instance {instance} handles {delivery}")
+        delivery.handlers.append(instance)
+        self.handling_order.append(delivery)
 
     def _dead_letter(self, event: DeadLetter) -> None:
         if isinstance(event.message, Job):
-            self.records[event.message.number].losses.append(event.reason)
+            self.deliveries[event.message.number].losses.append(event.reason)
 
-    def missing_outcome(self, record: Record) -> str | None:
-        if record.is_awaited:
-            return f"no reply to {record}"
-        may_vanish = record.is_from_host and record.has_met_faults
-        if not (record.handlers or record.losses or may_vanish):
-            return f"neither handled nor a dead letter: {record}"
+    def missing_outcome(self, delivery: Delivery) -> str | None:
+        if delivery.is_awaited:
+            return f"no reply to {delivery}"
+        may_vanish = delivery.is_from_host and delivery.has_met_faults
+        if not (delivery.handlers or delivery.losses or may_vanish):
+            return f"neither handled nor a dead letter: {delivery}"
         return None
 
-    def misses_notice(self, record: Record) -> bool:
+    def misses_notice(self, delivery: Delivery) -> bool:
         """Return whether a message has made its actor watch another in vain."""
-        watcher, watched = record.target, record.watched
-        if watched is None or watched.is_alive or record.has_met_faults or not record.handlers:
+        watcher, watched = delivery.target, delivery.watched
+        if watched is None or watched.is_alive or delivery.has_met_faults or not delivery.handlers:
             return False
         return watcher.is_alive and (str(watcher.address), str(watched.address)) not in self.notices
 
-    def check_outcomes(self, records: list[Record]) -> None:
+    def check_outcomes(self, deliveries: list[Delivery]) -> None:
         """Only a fault leaves open whether a message that was given up is handled too."""
-        for record in records:
-            gap = self.missing_outcome(record)
+        for delivery in deliveries:
+            gap = self.missing_outcome(delivery)
             self.require(gap is None, f"{gap}")
-            outcomes = len(record.handlers) + len(record.losses)
-            if not record.is_broadcast:
-                self.require(len(record.losses) < 2, f"given up twice: {record}")
-                may_be_both = record.has_met_faults or record.verb == "ask"
-                self.require(outcomes < 2 or may_be_both, f"handled and a dead letter: {record}")
+            outcomes = len(delivery.handlers) + len(delivery.losses)
+            if not delivery.is_broadcast:
+                self.require(len(delivery.losses) < 2, f"given up twice: {delivery}")
+                may_be_both = delivery.has_met_faults or delivery.verb == "ask"
+                self.require(outcomes < 2 or may_be_both, f"handled and a dead letter: {delivery}")
 
     def check_order(self) -> None:
         """The messages of the mailbox keep their order, across all instances."""
         newest: Counter[ActorRef[Any]] = Counter()
-        for record in self.handling_order:
-            is_exempt = record.was_stashed or record.is_from_host or record.losses
-            if not is_exempt and record.plan.kind != "pool" and record.verb != "send":
-                is_in_order = record.job.number >= newest[record.target]
-                self.require(is_in_order, f"handled out of order: {record}")
-                newest[record.target] = record.job.number
+        for delivery in self.handling_order:
+            is_exempt = delivery.was_stashed or delivery.is_from_host or delivery.losses
+            if not is_exempt and delivery.plan.kind != "pool" and delivery.verb != "send":
+                is_in_order = delivery.job.number >= newest[delivery.target]
+                self.require(is_in_order, f"handled out of order: {delivery}")
+                newest[delivery.target] = delivery.job.number

@@ -37,7 +37,7 @@ from tests.actors.trees.remote_plans import (
     random_tree,
     single_child,
 )
-from tests.actors.trees.remote_referee import Instance, Record
+from tests.actors.trees.remote_referee import Delivery, Instance
 from tests.actors.trees.remote_world import HEARTBEAT_S, SEED, World
 
 OPTIONS = {"check_determinism": False}  # of `explore`
@@ -80,7 +80,7 @@ async def _finish(world: World) -> None:
     else:
         await world.home.shutdown(30)
         await asyncio.sleep(1)
-        referee.check_outcomes(referee.records)
+        referee.check_outcomes(referee.deliveries)
     referee.require(not referee.living(), f"orphans stay after their home: {referee.living()}")
     for host in world.hosts.values():
         left = [each.path for each in host.snapshot() if each.path.startswith("/user")]
@@ -105,8 +105,8 @@ class Round:
         self.host = self.rng.choice(sorted(world.hosts)) if world.hosts else None
 
     @property
-    def records(self) -> list[Record]:
-        return self.referee.records[self.referee.round_began :]
+    def deliveries(self) -> list[Delivery]:
+        return self.referee.deliveries[self.referee.round_began :]
 
     @property
     def failures(self) -> list[ActorFailed]:
@@ -132,33 +132,35 @@ class Round:
         await self.traffic()
         await self.world.rest()
 
-    def lost(self) -> list[Record]:
+    def lost(self) -> list[Delivery]:
         """Return the lost messages of the actors at home that are still alive."""
-        return [record for record in self.records if record.is_lost and self.survives(record)]
+        return [
+            delivery for delivery in self.deliveries if delivery.is_lost and self.survives(delivery)
+        ]
 
-    def survives(self, record: Record) -> bool:
-        ref = self.refs.get(str(record.target.address))
+    def survives(self, delivery: Delivery) -> bool:
+        ref = self.refs.get(str(delivery.target.address))
         return ref is not None and ref.is_alive
 
     def require_no_loss(self, event: str) -> None:
         """A deferred reply ends with its instance, and a broadcast with a worker of its pool."""
-        for record in self.lost():
-            is_deferred = record.job.action == "defer" and record.handlers
-            self.require(is_deferred or self.is_for_a_worker(record), f"{event} loses {record}")
+        for delivery in self.lost():
+            is_deferred = delivery.job.action == "defer" and delivery.handlers
+            self.require(is_deferred or self.is_for_a_worker(delivery), f"{event} loses {delivery}")
 
     def require_finished_work(self, event: str) -> None:
         """Only the stop of its parent may end the deferred replies and pipes of a remote child."""
-        for record in self.records:
-            if record.is_broadcast or not record.handlers:
+        for delivery in self.deliveries:
+            if delivery.is_broadcast or not delivery.handlers:
                 continue
-            instance = record.handlers[0]
+            instance = delivery.handlers[0]
             has_lost_parent = instance.parent is not None and instance.parent.last_hook
             if instance.plan.remote and not has_lost_parent:
-                is_finished = not record.has_open_pipe and not record.is_lost
-                self.require(is_finished, f"{event} cancels the work of {record}")
+                is_finished = not delivery.has_open_pipe and not delivery.is_lost
+                self.require(is_finished, f"{event} cancels the work of {delivery}")
 
-    def is_for_a_worker(self, record: Record) -> bool:
-        return record.is_broadcast and record.plan.children[0].is_per_node
+    def is_for_a_worker(self, delivery: Delivery) -> bool:
+        return delivery.is_broadcast and delivery.plan.children[0].is_per_node
 
     def require_no_change(self, event: str) -> None:
         ended = [each for each in self.before if each.last_hook is not None]
@@ -199,16 +201,16 @@ class Round:
         directive = self.rng.choice([Directive.RESTART, Directive.RESUME, Directive.STOP])
         self.world.has_stopped_workers |= directive is Directive.STOP
         await self.traffic()
-        record = self.world.post(directive.value, ref, instance.plan)
+        delivery = self.world.post(directive.value, ref, instance.plan)
         await self.finish()
-        if not record.handlers:  # the mailbox was full
+        if not delivery.handlers:  # the mailbox was full
             return
         if strategy.decide is not decide:
             directive = Directive.RESTART
         if directive is Directive.RESTART and strategy.max_restarts == 0:
             return
         found = [(each.ref, each.directive, each.message) for each in self.failures]
-        is_decided = found == [(ref, directive, record.job)]
+        is_decided = found == [(ref, directive, delivery.job)]
         self.require(is_decided, f"the strategy decides {found}, not {directive}")
         self.require(ref.is_alive != (directive is Directive.STOP), f"{ref} after {directive}")
         included, others = self.siblings(instance)
@@ -287,20 +289,26 @@ class Round:
         if any(guest.plan.parent.kind == "pool" for guest in guests):
             actors |= {actor for actor, ref in self.refs.items() if ref.path == "/user/pool"}
         in_flight: Counter[str] = Counter()
-        for record in self.lost():
-            actor = str(record.target.address)
-            if record.is_from_host or record.job.action == "defer" or self.is_for_a_worker(record):
+        for delivery in self.lost():
+            actor = str(delivery.target.address)
+            if (
+                delivery.is_from_host
+                or delivery.job.action == "defer"
+                or self.is_for_a_worker(delivery)
+            ):
                 continue
-            self.require(actor in actors, f"the loss of another host loses {record}")
-            is_named = set(record.losses) <= {"node-lost", "NodeUnreachable", "mailbox-full"}
-            self.require(is_named or not self.survives_alone(record), f"the wrong reason: {record}")
-            in_flight[actor] += not record.was_stashed
+            self.require(actor in actors, f"the loss of another host loses {delivery}")
+            is_named = set(delivery.losses) <= {"node-lost", "NodeUnreachable", "mailbox-full"}
+            self.require(
+                is_named or not self.survives_alone(delivery), f"the wrong reason: {delivery}"
+            )
+            in_flight[actor] += not delivery.was_stashed
         most = max(in_flight.values(), default=0)
         self.require(limit is None or most <= limit, f"too many in flight: {most}, not {limit}")
 
-    def survives_alone(self, record: Record) -> bool:
+    def survives_alone(self, delivery: Delivery) -> bool:
         """A pool outlives a worker that has exceeded its restart limit."""
-        return record.plan.kind != "pool" or record.plan.strategy.max_restarts > 0
+        return delivery.plan.kind != "pool" or delivery.plan.strategy.max_restarts > 0
 
     async def host_shuts_down(self) -> None:
         if (host := self.host) is None:
@@ -413,7 +421,7 @@ class Round:
         await world.add_host(host)
         await self.finish()
         self.require_no_change("a join")
-        taken = sum(each.node == host for record in backlog for each in record.handlers)
+        taken = sum(each.node == host for delivery in backlog for each in delivery.handlers)
         is_shared = taken >= len(backlog) / len(world.hosts) / 2
         self.require(is_shared, f"{host} takes only {taken} of a backlog of {len(backlog)}")
 

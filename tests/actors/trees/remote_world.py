@@ -12,7 +12,7 @@ from holon_actors import ActorError, ActorRef, ActorSystem, MailboxFull
 from holon_actors.testing import Simulation
 from tests.actors.trees.remote_members import Observed, spawn
 from tests.actors.trees.remote_plans import HOME, LABELS, WINDOW_S, RemotePlan
-from tests.actors.trees.remote_referee import GROUP, Instance, Record, RemoteReferee
+from tests.actors.trees.remote_referee import GROUP, Delivery, Instance, RemoteReferee
 
 SEED = f"sim://{HOME}"
 HEARTBEAT_S = 4.0  # most of the work of a run is heartbeats
@@ -99,33 +99,37 @@ class World:
         address = str(ref.address)
         return next((each for each in self.referee.living() if each.actor == address), None)
 
-    def post(self, action: str, ref: ActorRef[Any], plan: RemotePlan, verb: str = "tell") -> Record:
-        record = self.referee.record(action, ref, plan, verb, is_from_host=False)
+    def post(
+        self, action: str, ref: ActorRef[Any], plan: RemotePlan, verb: str = "tell"
+    ) -> Delivery:
+        delivery = self.referee.new_delivery(action, ref, plan, verb, is_from_host=False)
         if action == "watch" and plan.kind == "plain":
             # A restart drops the signals about an actor's own children.
             others = [each for _, each, _ in self.actors() if not each.path.startswith(ref.path)]
-            record.watched = self.rng.choice(others) if others else None
+            delivery.watched = self.rng.choice(others) if others else None
         if verb == "tell":
-            ref.tell(record.job)
+            ref.tell(delivery.job)
         else:
-            record.is_awaited = True
-            call = ref.ask_future(record.job, math.inf) if verb == "ask" else ref.send(record.job)
-            self.tasks.append(asyncio.create_task(self._wait_for(call, record)))
-        return record
+            delivery.is_awaited = True
+            call = (
+                ref.ask_future(delivery.job, math.inf) if verb == "ask" else ref.send(delivery.job)
+            )
+            self.tasks.append(asyncio.create_task(self._wait_for(call, delivery)))
+        return delivery
 
-    async def _wait_for(self, call: Any, record: Record) -> None:
+    async def _wait_for(self, call: Any, delivery: Delivery) -> None:
         try:
-            reply = await (call if record.verb == "send" else asyncio.wrap_future(call))
-            replies = reply if record.is_broadcast and reply is not None else [reply]
-            is_right = record.verb == "send" or set(replies) == {record.job.number}
-            self.referee.require(is_right, f"the wrong reply {reply} to {record}")
+            reply = await (call if delivery.verb == "send" else asyncio.wrap_future(call))
+            replies = reply if delivery.is_broadcast and reply is not None else [reply]
+            is_right = delivery.verb == "send" or set(replies) == {delivery.job.number}
+            self.referee.require(is_right, f"the wrong reply {reply} to {delivery}")
         except ValueError:
-            self.referee.require(record.handlers, f"the error of another message for {record}")
+            self.referee.require(delivery.handlers, f"the error of another message for {delivery}")
         except MailboxFull:
-            record.losses[:] = ["mailbox-full"]
+            delivery.losses[:] = ["mailbox-full"]
         except ActorError as error:
-            record.losses[:] = [type(error).__name__]
-        record.is_awaited = False
+            delivery.losses[:] = [type(error).__name__]
+        delivery.is_awaited = False
 
     # --- at rest ---
 
@@ -141,14 +145,14 @@ class World:
             unrest = next(self._unrest(), None if before == referee.activity else "no rest")
             quiet_s = quiet_s + POLL_S if unrest is None else 0.0
         referee.require(unrest is None, f"{unrest}")
-        referee.check_outcomes(self.due(referee.records))
+        referee.check_outcomes(self.due(referee.deliveries))
         referee.check_order()
         referee.verdict()
 
-    def due(self, records: list[Record]) -> list[Record]:
+    def due(self, deliveries: list[Delivery]) -> list[Delivery]:
         """Leave out the messages that may wait in a mailbox, as there is no host."""
         waiting = {plan for plan in self.referee.plans.values() if self.may_wait(plan)}
-        return [record for record in records if record.plan not in waiting]
+        return [delivery for delivery in deliveries if delivery.plan not in waiting]
 
     def may_wait(self, plan: RemotePlan) -> bool:
         """An actor without a host may also delay the starts of others in its tree."""
@@ -173,11 +177,11 @@ class World:
         yield from self._wrong_groups()
         yield from self._wrong_rosters()
         yield from self._imbalance()
-        for record in self.due(self.referee.records):
-            if (gap := self.referee.missing_outcome(record)) is not None:
+        for delivery in self.due(self.referee.deliveries):
+            if (gap := self.referee.missing_outcome(delivery)) is not None:
                 yield gap
-            if self.referee.misses_notice(record):
-                yield f"no Terminated for {record}"
+            if self.referee.misses_notice(delivery):
+                yield f"no Terminated for {delivery}"
 
     def _unrest_of(self, snapshot: Any, ref: Any, plan: RemotePlan) -> Iterator[str]:
         if plan.kind == "pool":

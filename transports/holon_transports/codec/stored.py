@@ -22,7 +22,7 @@ import msgpack
 from holon_actors.util.values.hidden_fields import Audience
 from holon_transports.codec._classes.scripts import same_named
 from holon_transports.codec._objects.attributes import is_data
-from holon_transports.codec._objects.structs import Record, record_of
+from holon_transports.codec._objects.structs import Struct, struct_of
 from holon_transports.codec._packing.frames import Unframer
 from holon_transports.codec._packing.marks import CLASSLESS
 from holon_transports.codec._stored.decoder import (
@@ -31,8 +31,8 @@ from holon_transports.codec._stored.decoder import (
     StoredDecoder,
     decoder_for,
     has_same_fields,
-    is_plain_record,
-    record_named,
+    is_plain_struct,
+    struct_named,
     subclasses,
 )
 from holon_transports.codec._stored.encoder import (
@@ -60,10 +60,10 @@ __all__ = [
     "is_classless",
     "is_data",
     "is_found_by_name",
-    "record_name",
-    "record_of",
     "same_named",
     "stored_name",
+    "struct_name",
+    "struct_of",
     "subclasses",
 ]
 
@@ -85,11 +85,11 @@ _idle_unframers: list[Unframer] = []
 _FLAT_BYTES_MAX = 1024
 # In msgpack: the start of an array of two items, of which the first is the class id 1.
 _ITEM_OF_FIRST_CLASS = b"\x92\x01"
-# A record's definition ends with its last field, "+", and an empty list of optional fields.
+# A struct's definition ends with its last field, "+", and an empty list of optional fields.
 _BEFORE_FLAT_FIELDS = b"\xa1+\x90" + _ITEM_OF_FIRST_CLASS
 # The values of `classes` for which the fast path for flat dataclasses is used.
 _RESTORING = ("all", "exact", "message", "known", "event")
-_flat_records: dict[object, Record] = {}
+_flat_structs: dict[object, Struct] = {}
 
 
 def encode(
@@ -103,7 +103,7 @@ def encode(
     """Return the bytes of a value, or None if they are more than `size_max`.
 
     With `any_class`, its classes need not be allowed. `for_callers` selects
-    `Record.read_for_callers`. Raises `CodecError`.
+    `Struct.read_for_callers`. Raises `CodecError`.
     """
     if type(value) is str and len(value) > size_max:
         return None
@@ -151,11 +151,11 @@ def decode(
     new_flat_definition = None
     if classes in _RESTORING and type(data) is bytes and len(data) <= _FLAT_BYTES_MAX:
         flat_definition, _, packed_fields = data.partition(_BEFORE_FLAT_FIELDS)
-        record = _flat_records.get((flat_definition, REGISTRY.generation))
-        if record is None:
+        struct = _flat_structs.get((flat_definition, REGISTRY.generation))
+        if struct is None:
             new_flat_definition = flat_definition
         else:
-            value = _flat_value(record, packed_fields)
+            value = _flat_value(struct, packed_fields)
             if value is not None:
                 return value
 
@@ -176,7 +176,7 @@ def decode(
         is_split_right = before_fields == new_flat_definition + _BEFORE_FLAT_FIELDS
         cls: type = type(value)
         if is_split_right and _is_flat(decoder, cls):
-            _keep(_flat_records, (new_flat_definition, generation), record_of(cls))
+            _keep(_flat_structs, (new_flat_definition, generation), struct_of(cls))
     if len(definitions_text) <= _KEPT_BYTES_MAX:
         _keep(_idle_decoders, key, decoder)
     return value
@@ -191,20 +191,20 @@ def _is_flat(decoder: StoredDecoder, cls: type) -> bool:
     definition = decoder.definition(1)
     if definition.kind != "dataclass" or not hasattr(cls, "__dataclass_fields__"):
         return False
-    record = record_of(cls)
-    return record.may_be_flat and has_same_fields(definition, record)
+    struct = struct_of(cls)
+    return struct.may_be_flat and has_same_fields(definition, struct)
 
 
-def _flat_value(record: Record, packed_fields: bytes) -> Any:
+def _flat_value(struct: Struct, packed_fields: bytes) -> Any:
     """Return a value whose fields are all simple, or None if it needs a decoder."""
     try:
         fields = msgpack.unpackb(packed_fields)
     except (ValueError, TypeError, OverflowError):
         return None
-    return record.restore_flat(fields)
+    return struct.restore_flat(fields)
 
 
-def record_name(data: Buffer) -> str | None:
+def struct_name(data: Buffer) -> str | None:
     """Return the stored name of a value's class if it is the user's. Raises `CodecError`."""
     *definitions, item = _objects_of(data)
     decoder = NamingDecoder(definitions, Extensions(), "text", audience=None)
@@ -226,7 +226,7 @@ def has_only_plain_classes(data: Buffer, extensions: Collection[str]) -> bool:
         for name, kind, fields, *_ in _definitions_of(data):
             if kind == EXTENSION and name in extensions:
                 continue
-            if not is_plain_record(name, kind, tuple(fields), REGISTRY.generation):
+            if not is_plain_struct(name, kind, tuple(fields), REGISTRY.generation):
                 return False
     except (CodecError, ValueError, TypeError):  # The bytes are damaged, or a class is unknown.
         return False
@@ -273,6 +273,6 @@ def _objects_of(data: Buffer) -> list[Any]:
 def is_found_by_name(cls: type) -> bool:
     """Return False if stored values of a class are decoded as another class with its name."""
     try:
-        return record_named(stored_name(cls), "all", REGISTRY.generation).cls is cls
+        return struct_named(stored_name(cls), "all", REGISTRY.generation).cls is cls
     except CodecError:
         return False

@@ -5,7 +5,7 @@ place among that thread's messages. An asyncio future is not thread-safe, so the
 object with the same methods: an `AskFuture`, which the caller can pass around and cancel, or a
 cheaper `BlockedAsk` if the caller only blocks until the reply arrives.
 
-A *cell* is the kernel's record of one actor. It is also that actor's reference. A function that
+A *cell* is the kernel's object for one actor. It is also that actor's reference. A function that
 blocks its thread calls `release_loop` first. That ends the wait of a `spawn` which is blocking the
 event loop for the calling constructor: see `lifecycle.construction`.
 """

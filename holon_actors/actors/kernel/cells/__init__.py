@@ -1,1 +1,1 @@
-"""Cells: the kernel's record of one actor, with its queue and state, for each way to run it."""
+"""Cells: the kernel's object for one actor, with its queue and state, for each way to run it."""

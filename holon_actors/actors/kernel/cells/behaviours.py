@@ -6,7 +6,7 @@ each message. For that, `cell._handler` is set to a wrapper that passes the real
 observer. The dispatcher therefore never has to check whether there is an observer. `Actor.tell` and
 `Actor.ask` report sent messages to the cell's observer.
 
-A *cell* is the kernel's record of one actor. A running turn of the dispatcher keeps the handler in
+A *cell* is the kernel's object for one actor. A running turn of the dispatcher keeps the handler in
 a local variable, so a change of the handler ends that turn with `cell.end_batch`.
 """
 

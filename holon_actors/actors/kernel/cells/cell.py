@@ -1,4 +1,4 @@
-"""The cell: the kernel's record of a living actor, which is also that actor's reference.
+"""The cell: the kernel's object for a living actor, which is also that actor's reference.
 
 This module puts messages into the mailbox (`tell`, `ask`, `send`). The dispatcher takes them out in
 *turns*: runs of one actor on the event loop. The parts of a turn that do more than handle messages

@@ -1,7 +1,7 @@
-"""Defines the fields of a *cell*, the kernel's record of one actor. `cell.py` adds the behaviour.
+"""Defines the fields of a *cell*, the kernel's object for one actor. `cell.py` adds the behaviour.
 
 A cell has few slots, because a system may have a million idle actors. Fields that most actors never
-need are in a separate `Rare` record, which is created on first use. Only the kernel touches the
+need are in a separate `Rare` object, which is created on first use. Only the kernel touches the
 fields. Other packages use the cell's properties and methods, and `inspection.backlog`.
 
 To save more memory, an actor gets its queue only with its second message, as many actors never get
@@ -28,9 +28,9 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.asks.thread_asks import reject_anywhere
 from holon_actors.actors.kernel.cells.flags import BUSY, PAUSED, WAITING
 from holon_actors.actors.kernel.cells.rare_fields import (
-    LifecycleRecord,
-    LimitRecord,
-    OrderRecord,
+    LifecycleState,
+    LimitState,
+    OrderState,
     Phase,
     Rare,
 )
@@ -277,15 +277,15 @@ class CellBase(ActorRef[Any]):
         return rare
 
     @property
-    def _lifecycle(self) -> LifecycleRecord:
+    def _lifecycle(self) -> LifecycleState:
         return self._uncommon().lifecycle
 
     @property
-    def _order(self) -> OrderRecord:
+    def _order(self) -> OrderState:
         return self._uncommon().order
 
     @property
-    def _limit(self) -> LimitRecord:
+    def _limit(self) -> LimitState:
         return self._uncommon().limit
 
     def _key_failed(self, error: BaseException, message: Any) -> None:

@@ -2,7 +2,7 @@
 
 They share one integer so that the dispatcher tests them all at once, after every message.
 
-A *cell* is the kernel's record of one actor, and a *turn* is one run of that actor on the event
+A *cell* is the kernel's object for one actor, and a *turn* is one run of that actor on the event
 loop. A *lifecycle step* is a part of a start, a restart or a stop.
 """
 

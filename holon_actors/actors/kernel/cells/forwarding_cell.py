@@ -7,7 +7,7 @@ message is *in flight* from then until the other node reports it as handled.
 The *real instance* is the user's object on the other node. The instance here is only a proxy, whose
 hooks start and end the real one. `placement.cell` adds the connection.
 
-A *cell* is the kernel's record of one actor, and a *turn* is one run of that actor on the event
+A *cell* is the kernel's object for one actor, and a *turn* is one run of that actor on the event
 loop. This cell always has the flag ELSEWHERE, so the dispatcher leaves each turn to `gated_turn`.
 `_flags == ELSEWHERE` means that no other flag keeps it from passing messages on. A *marker* is a
 signal of the kernel that waits in the mailbox behind the earlier messages.

@@ -10,7 +10,7 @@ The spawning system is the guest's *home*. It has the actor's mailbox, in a `For
 Messages from this system do not travel through home, but go directly into the guest's queue.
 Otherwise a child's `Terminated` would overtake that child's last message.
 
-A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+A *cell* is the kernel's object for one actor. The *instance* is the object of the user's `Actor`
 class, which a restart replaces. A guest is *retired* while it has no instance. Home gives each
 message that it sends a *number*, counted from 1, and the reports name messages by those numbers. An
 *envelope* is the mailbox entry `(message, sender, reply)`, where `reply` is the future of an ask,

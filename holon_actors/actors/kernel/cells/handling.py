@@ -7,7 +7,7 @@ message.
 This code runs for every message. It reads items by position instead of calling helpers: an
 envelope is `(message, sender, reply)`, and `mailbox.py` describes the longer tuples.
 
-A *cell* is the kernel's record of one actor, and a *turn* is one run of that actor on the event
+A *cell* is the kernel's object for one actor, and a *turn* is one run of that actor on the event
 loop. BUSY is the cell's flag for a handler that has not finished. A *marker* is a signal of the
 kernel that waits in the mailbox behind the earlier messages. An *own message* comes from the
 actor's timer or from `pipe_to_self`.

@@ -14,7 +14,7 @@ When messages move depends on the routing:
 - With any other routing, the backlog is shared out evenly whenever the workers change. A new worker
   gets its share when it has started.
 
-A *cell* is the kernel's record of one actor. A *host* is another node on which workers run. As in
+A *cell* is the kernel's object for one actor. A *host* is another node on which workers run. As in
 `pools.py`, the *members* are the workers that are neither removed nor stopping, and a member is
 *unable* while it keeps failing to start. A *marker* is a signal of the kernel that waits in the
 mailbox behind the earlier messages. An *envelope* is the mailbox entry `(message, sender, reply)`,

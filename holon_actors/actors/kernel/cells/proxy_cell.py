@@ -4,7 +4,7 @@ A `ProxyCell` has the mailbox, the supervision and the time limits. Its instance
 passes on one message at a time and waits. A `HostedCell` runs the real instance at the other end.
 `process.cell` and `process_child.system` derive from the two, and add the connection between them.
 
-A *cell* is the kernel's record of one actor, and the *instance* is the object whose handler and
+A *cell* is the kernel's object for one actor, and the *instance* is the object whose handler and
 hooks the cell calls. An *envelope* is the mailbox entry `(message, sender, reply)`, where `reply`
 is the future of an ask, or None. A *signal* is a message from the kernel, such as `Terminated`. A
 *pipe* is a task that `Actor.pipe_to_self` has started. A *turn* is one run of an actor on the event

@@ -1,11 +1,11 @@
 """State that few actors need at any time, kept outside of the cell to make an idle actor small.
 
-A cell creates its `Rare` record when it first needs a stash, a timer, a watcher or the like. `Rare`
-also holds three records that each belong to one module of `lifecycle/`: `LifecycleRecord` to
-`transitions`, `OrderRecord` to `ordering`, and `LimitRecord` to `shutdown_limit`. Only that module
-writes the record. Other modules of the kernel may read it.
+A cell creates its `Rare` object when it first needs a stash, a timer, a watcher or the like. `Rare`
+also holds three states that each belong to one module of `lifecycle/`: `LifecycleState` to
+`transitions`, `OrderState` to `ordering`, and `LimitState` to `shutdown_limit`. Only that module
+writes the state. Other modules of the kernel may read it.
 
-A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+A *cell* is the kernel's object for one actor. The *instance* is the object of the user's `Actor`
 class, which a restart replaces. A *pipe* is a task that `Actor.pipe_to_self` has started. A *step*
 is a part of a start, a restart or a stop, and the cell's flag CONTROL says that a step is due.
 """
@@ -51,7 +51,7 @@ class Phase(enum.Enum):
 
 
 @dataclass(slots=True, eq=False, repr=False)
-class LifecycleRecord:
+class LifecycleState:
     """The failures, restarts and due steps of an actor."""
 
     # The steps that are due, in order, when CONTROL is set. A stop replaces them.
@@ -78,7 +78,7 @@ class LifecycleRecord:
 
 
 @dataclass(slots=True, eq=False, repr=False)
-class OrderRecord:
+class OrderState:
     """The place of an actor in the ordered starts and restarts of its siblings."""
 
     restart: OrderedRestart | None = None  # The restart that is going to start the next instance.
@@ -105,7 +105,7 @@ class Drain:
 
 
 @dataclass(slots=True, eq=False, repr=False)
-class LimitRecord:
+class LimitState:
     """The time limit of a stop or a restart."""
 
     shutdown_s: float | None = None  # The `shutdown` that the actor's `Child` specifies.
@@ -147,9 +147,9 @@ class Rare:
     watching: dict[Any, None] = field(default_factory=dict)  # The actors that this actor watches.
     # The groups that this actor is a member or a subscriber of.
     groups: dict[str, None] = field(default_factory=dict)
-    lifecycle: LifecycleRecord = field(default_factory=LifecycleRecord)
-    order: OrderRecord = field(default_factory=OrderRecord)
-    limit: LimitRecord = field(default_factory=LimitRecord)
+    lifecycle: LifecycleState = field(default_factory=LifecycleState)
+    order: OrderState = field(default_factory=OrderState)
+    limit: LimitState = field(default_factory=LimitState)
 
     def note_arrivals(self, gone: int, latest: int, now: float) -> None:
         """Record at time `now` that the newest message has number `latest`, and that all messages

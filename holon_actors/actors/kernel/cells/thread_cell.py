@@ -11,7 +11,7 @@ ignores the thread's result, and continues with a new thread.
 The thread is that of a Pykka `ThreadingActor`. It is removed from Pykka's registry at once, because
 a program that uses Pykka itself may stop all actors there.
 
-A *cell* is the kernel's record of one actor, and BUSY is its flag for code that has not finished.
+A *cell* is the kernel's object for one actor, and BUSY is its flag for code that has not finished.
 Functions that handle messages in the thread return an *outcome*. That is None if nothing is left to
 do, or else the pair `(item, result)` of a mailbox item that the event loop must finish, and the
 exception or awaitable of its handler.

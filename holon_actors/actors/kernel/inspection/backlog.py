@@ -5,7 +5,7 @@ every `tell`. Instead, messages are numbered by their position. If a turn leaves
 the cell records a *mark*: the number of the newest message, and the time. A message's arrival time
 is that of the first mark that covers it, which is exact to within one turn of the event loop.
 
-A *cell* is the kernel's record of one actor. A *turn* is one run of an actor on the event loop, in
+A *cell* is the kernel's object for one actor. A *turn* is one run of an actor on the event loop, in
 which it handles a batch of messages. An *envelope* is the mailbox entry `(message, sender, reply)`,
 where `reply` is the future of an ask, or None.
 """

@@ -4,7 +4,7 @@ A *held* actor has the flag HELD, so it starts no message. It keeps its mailbox 
 tree. It can be stopped and restarted, and stays held after a restart. Messages to a pool go to its
 workers, so holding a pool holds them too. All functions run on the event loop's thread.
 
-A *cell* is the kernel's record of one actor, and HELD is one of its flags. A *signal* is a message
+A *cell* is the kernel's object for one actor, and HELD is one of its flags. A *signal* is a message
 from the kernel, such as `Terminated`. A *marker* is a signal of the kernel that waits in the
 mailbox behind the earlier messages. An *envelope* is the mailbox entry `(message, sender, reply)`,
 where `reply` is the future of an ask, or None.

@@ -1,6 +1,6 @@
 """The two things that a simulation does to a cell from inside the kernel.
 
-A *cell* is the kernel's record of one actor, and a *turn* is one run of that actor on the event
+A *cell* is the kernel's object for one actor, and a *turn* is one run of that actor on the event
 loop. A real turn handles a batch of messages. `single_turn` handles only one, so that the
 simulation can choose which actor runs after each message. `crash` ends actors as the death of their
 process would.

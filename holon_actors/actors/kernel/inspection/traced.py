@@ -10,8 +10,8 @@ New traces are sampled. `tracer.left` counts down the messages until the next on
 dispatcher in `observed` then starts a trace with a message that has none.
 
 A *span* is the record of one piece of work in a trace, here of one handler call. A *cell* is the
-kernel's record of one actor. A *turn* is one run of an actor on the event loop, in which it handles
-a batch of messages. An *envelope* is the mailbox entry `(message, sender, reply)`.
+kernel's object for one actor. A *turn* is one run of an actor on the event loop, in which it
+handles a batch of messages. An *envelope* is the mailbox entry `(message, sender, reply)`.
 """
 
 from __future__ import annotations

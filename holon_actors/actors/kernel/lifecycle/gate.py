@@ -4,7 +4,7 @@ A `Gate` takes the place of the actor's queue, and passes all calls on to that q
 the cause of each message, and may hold back those that would start new work. `subtree_work.py`
 decides about both, and explains *rounds* and *background* messages.
 
-A *cell* is the kernel's record of one actor. `mailbox.py` describes the *items* of a queue.
+A *cell* is the kernel's object for one actor. `mailbox.py` describes the *items* of a queue.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ A hook may be async, so it runs as part of a *step*: a coroutine in a task that 
 If a hook ignores its cancellation at a time limit, the cell abandons the step and goes on. Should
 the hook return after all, `_Abandoned` ends the step before it can change the cell.
 
-A *cell* is the kernel's record of one actor. While its flag BUSY is set, the actor starts no
+A *cell* is the kernel's object for one actor. While its flag BUSY is set, the actor starts no
 message. The *instance* is the object of the user's `Actor` class, which a restart replaces.
 """
 

@@ -5,14 +5,14 @@ to the last, each when the previous one is *ready*: its first hook has returned,
 `Supervisor`, its children are ready too. The first start of a `Supervisor`'s children is treated as
 a restart of actors that have no instance yet.
 
-An `OrderedRestart` *owns* an actor until it starts the new instance (`OrderRecord.restart`). A
+An `OrderedRestart` *owns* an actor until it starts the new instance (`OrderState.restart`). A
 later restart takes the actor over in whatever phase it is, and the earlier one then skips it.
 
 Actors that wait for each other could block this order until a time limit. For example, a handler
 that must finish before its actor stops may ask a sibling that resumes only after the restart. Such
 a request is *in vain*. `note_request` and `waits_in_vain` recognize the usual cases at once.
 
-A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+A *cell* is the kernel's object for one actor. The *instance* is the object of the user's `Actor`
 class, which a restart replaces. To *retire* an instance is to end it for a restart. The cell's flag
 WAITING keeps an actor from handling messages during the restart, and BUSY means that a handler or
 hook is running.

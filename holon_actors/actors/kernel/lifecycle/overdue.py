@@ -4,7 +4,7 @@ A timer runs while the stop or restart waits for the actor's code. When it fires
 *overdue*, and that code is cancelled. Code that still runs `GRACE_S` later is *abandoned*: the cell
 goes on without it. `shutdown_limit` explains which limit applies, and keeps its state.
 
-A *cell* is the kernel's record of one actor, and has the flag BUSY while a handler or hook runs.
+A *cell* is the kernel's object for one actor, and has the flag BUSY while a handler or hook runs.
 The limit is *lifted*, and only logs a warning, while nothing but the program's own `stop()` waits
 for the actor.
 """

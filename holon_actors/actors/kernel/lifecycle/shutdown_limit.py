@@ -12,7 +12,7 @@ While a remote child leaves its host, a `Drain` replaces the default limits, but
 When the time is over, `overdue` cancels the code. Code that still runs a moment later is
 *abandoned*: the cell continues without it, and it can no longer change the cell.
 
-A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+A *cell* is the kernel's object for one actor. The *instance* is the object of the user's `Actor`
 class, which a restart replaces. A `Child` is an entry in the list of a `Supervisor`.
 """
 

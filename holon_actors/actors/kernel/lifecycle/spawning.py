@@ -4,7 +4,7 @@ The constructor runs within the call of `spawn`, so the caller gets its exceptio
 actor is different: it gets a cell now and an instance later, from an ordered start. Programs
 may spawn actors by the million, so the usual case shares its default values and makes few calls.
 
-A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+A *cell* is the kernel's object for one actor. The *instance* is the object of the user's `Actor`
 class. In an *ordered start*, siblings get their instances one after another, as the children of a
 `Supervisor` do.
 """

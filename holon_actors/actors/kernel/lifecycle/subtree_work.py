@@ -13,7 +13,7 @@ that an actor begins in its start. So the wait has *rounds*:
 Two kinds of work may be either endless or part of a request: a listener of a child that a handler
 has spawned, and a series of messages from a child to itself. Both get a few seconds.
 
-Each actor has a `Gate`, which knows the round of each message. A *cell* is the kernel's record of
+Each actor has a `Gate`, which knows the round of each message. A *cell* is the kernel's object for
 one actor, and a *pipe* is a task of `Actor.pipe_to_self`.
 """
 

@@ -4,7 +4,7 @@ Nobody may be left waiting. `finish` ends the whole actor: it cancels timers and
 open asks, turns unread messages into dead letters, and notifies watchers. `leave_instance` ends
 only what the old instance owned, and keeps the mailbox for the new one.
 
-A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+A *cell* is the kernel's object for one actor. The *instance* is the object of the user's `Actor`
 class, which a restart replaces. A *pipe* is a task that `Actor.pipe_to_self` has started. A *dead
 letter* is the event that reports a message which no actor will handle.
 """

@@ -5,14 +5,14 @@
 
 A step that runs a hook, or waits for children, is a coroutine in a task, and keeps the cell BUSY. A
 stop that needs neither is done at once. Steps do not interrupt each other. What becomes due during
-a step is kept in `cell._reason` (a stop) or `LifecycleRecord.steps`, with CONTROL set, and
+a step is kept in `cell._reason` (a stop) or `LifecycleState.steps`, with CONTROL set, and
 `advance` carries it out when the cell is free. A stop replaces all other steps. Only a kill or a
 time limit cancels the step that is running.
 
 A restart first *retires* the old instance: `_retire`, `_call_restarting`, `_leave` and `_retired`
 follow each other. Then `_start_instance` builds the new one.
 
-A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+A *cell* is the kernel's object for one actor. The *instance* is the object of the user's `Actor`
 class, which a restart replaces. BUSY, CONTROL and WAITING are flags of the cell: see `cells.flags`.
 A failure *escalates* when the child passes it on, so that the parent fails too.
 """
@@ -360,7 +360,7 @@ def _waits_for_its_turn(cell: Cell) -> bool:
 def restart(cells: Sequence[Cell], delay_s: float = 0.0, *, after: Cell | None = None) -> None:
     """Give siblings new instances, in order, once the actor `after` is ready.
 
-    Each cell must have its `LifecycleRecord.cause` set, unless it has never had an instance.
+    Each cell must have its `LifecycleState.cause` set, unless it has never had an instance.
     """
     if cells:
         ordered = OrderedRestart(cells, delay_s, retire=_retire, start=_start_instance)

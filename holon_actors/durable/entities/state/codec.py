@@ -40,7 +40,7 @@ from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, g
 from zlib import crc32
 
 from holon_transports.codec.registry import hinted_classes
-from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
+from holon_transports.codec.stored import is_found_by_name, stored_name, struct_of
 from holon_transports.errors import CodecError, UnknownEnumMember
 
 from holon_actors.durable.codec import (
@@ -364,7 +364,7 @@ class EntityType:
         """Build the state from the values of its fields."""
         extra = {name: loaded.pop(name) for name in [*loaded] if name not in self._hints}
         try:
-            state = record_of(self._state_class).with_fields(loaded)
+            state = struct_of(self._state_class).with_fields(loaded)
         except Exception as error:
             raise StateUnreadable(*entity, None, _reason_of(error)) from error
         self.attributes.note_constructed(state)

@@ -20,7 +20,7 @@ from itertools import accumulate, chain, repeat
 from typing import Any, NamedTuple, cast
 
 from holon_transports.codec.adapters import adapter_for
-from holon_transports.codec.stored import is_data, record_of
+from holon_transports.codec.stored import is_data, struct_of
 
 from holon_actors.durable.codec import values
 
@@ -120,7 +120,7 @@ def _layout_of(cls: Any) -> _Layout:
                 fields += ("__pydantic_extra__",)
             return _Layout(fields, is_mutable=not cls.model_config.get("frozen"))
         if hasattr(cls, "__dataclass_params__"):
-            return _Layout(record_of(cls).fields, is_mutable=not cls.__dataclass_params__.frozen)
+            return _Layout(struct_of(cls).fields, is_mutable=not cls.__dataclass_params__.frozen)
     is_mutable = cls is set or hasattr(cls, "__setitem__")
     return _Layout(getattr(cls, "_fields", ()), is_mutable)
 

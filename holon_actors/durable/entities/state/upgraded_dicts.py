@@ -18,7 +18,7 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, NamedTuple
 
-from holon_transports.codec.stored import record_of
+from holon_transports.codec.stored import struct_of
 
 from holon_actors.durable.entities.state.attributes import attributes_of
 from holon_actors.durable.entities.state.revalidation import (
@@ -143,7 +143,7 @@ def _keep_attributes(validated: Any, stored: Any, before: Any, after: Any) -> No
     # A validator may raise anything, and the value may be valid only after the upgrade.
     with suppress(Exception):
         derived = _check_of_class(stored.__class__)(plain_of(before))
-    for name, item in record_of(stored.__class__).stored_attributes(stored).items():
+    for name, item in struct_of(stored.__class__).stored_attributes(stored).items():
         is_derived = hasattr(derived, name) and are_equal(getattr(derived, name), item)
         if name in after or is_derived:
             continue

@@ -50,6 +50,7 @@ class Shape:
     Attributes:
         name: The wire name of the class.
         kind: What sort of class it is, such as "record" or "enum". Both ends have to agree on it.
+            "record" is the name on the wire for a dataclass.
         read: Returns the values of an object's fields, in a new list.
         build: Makes an object from its fields by name. It may raise anything.
         positional: Whether the constructor takes the fields by position, in their order.

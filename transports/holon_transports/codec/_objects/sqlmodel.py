@@ -21,7 +21,7 @@ from sqlalchemy.orm import PassiveFlag, make_transient_to_detached
 from sqlalchemy.orm.attributes import flag_modified
 from sqlalchemy.orm.exc import DetachedInstanceError
 
-from holon_transports.codec._objects.structs import ModelRecord
+from holon_transports.codec._objects.structs import ModelStruct
 
 # The keys of the notes. A row has one of them, unless a release before 0.6.0 has stored it. Each
 # note is a list of names within a list, because an empty note would be dropped.
@@ -29,7 +29,7 @@ _SAVED = "saved/1"  # The database has the row. The names are the columns with u
 _NEW = "new/1"  # The names are the relationships that may not be empty.
 
 
-class TableRecord(ModelRecord):
+class TableStruct(ModelStruct):
     """How the rows of one table are stored."""
 
     def __init__(self, cls: Any) -> None:

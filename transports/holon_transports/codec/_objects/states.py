@@ -31,7 +31,7 @@ from holon_transports.codec._objects.attributes import (
     only_data,
     slots_of,
 )
-from holon_transports.codec._objects.structs import may_derive, record_of
+from holon_transports.codec._objects.structs import may_derive, struct_of
 from holon_transports.codec.django_values import is_choices
 from holon_transports.codec.registry import REGISTRY, Registry
 from holon_transports.errors import CodecError
@@ -96,15 +96,15 @@ def _restorer(shape: Shape) -> Callable[[list[Any]], Any] | None:
     cls: Any = shape.cls
     if not cls.__pydantic_complete__:
         return None
-    record = record_of(cls)
-    if shape.field_names != (*record.fields, UNSET):
+    struct = struct_of(cls)
+    if shape.field_names != (*struct.fields, UNSET):
         return None
 
     def restore(fields: list[Any]) -> Any:
         unset = fields[-1]
-        if type(unset) is not list or not record.has_declared_types(fields):
+        if type(unset) is not list or not struct.has_declared_types(fields):
             return None
-        model = record.bare(dict(zip(record.fields, fields[:-1], strict=True)))
+        model = struct.bare(dict(zip(struct.fields, fields[:-1], strict=True)))
         if unset:
             model.__pydantic_fields_set__.difference_update(unset)
         return model
@@ -129,7 +129,7 @@ class _State:
         attributes = self._attributes_of(value)
         sent = only_data(attributes)
         if len(sent) < len(attributes):
-            sent |= record_of(self._cls).underivable(value, attributes)
+            sent |= struct_of(self._cls).underivable(value, attributes)
         are_all_sent = len(sent) == len(attributes)
         absent = [name for name in self._declared_attributes if name not in attributes]
         return [*self._shape.read(value), [sent, are_all_sent, absent]]
@@ -176,13 +176,13 @@ class _State:
     def build(self, values: dict[str, Any]) -> Any:
         """Return the value with these fields, whose types are checked already."""
         attributes, is_complete = self._pop_attributes(values)
-        record = record_of(self._cls)
+        struct = struct_of(self._cls)
         if is_complete:
-            instance = record.bare(values)
+            instance = struct.bare(values)
         else:
             # This raises `CodecError` if the constructor takes other arguments than the fields.
             shape_of(self._cls, self._shape.name)
-            instance = record.restore(values, {}, checked=True)
+            instance = struct.restore(values, {}, checked=True)
         for name, attribute in attributes.items():
             if name in slots_of(self._cls) or hasattr(instance, "__dict__"):
                 object.__setattr__(instance, name, attribute)
@@ -210,9 +210,9 @@ class _ModelState(_State):
         if misfits or (self.may_derive and not is_complete):
             model = self._validated(values, extra, unset, misfits)
         elif is_complete:
-            model = record_of(cls).bare(values)
+            model = struct_of(cls).bare(values)
         else:
-            model = record_of(cls).with_fields(values)
+            model = struct_of(cls).with_fields(values)
 
         fields_set = (values.keys() - unset).union(extra)
         object.__setattr__(model, "__pydantic_fields_set__", fields_set)
@@ -227,7 +227,7 @@ class _ModelState(_State):
 
     def _misfits(self, values: dict[str, Any]) -> list[str]:
         """Return the fields that do not match their hints. Pydantic does not check a default."""
-        misfits = record_of(self._cls).misfits(values)
+        misfits = struct_of(self._cls).misfits(values)
         if not misfits:
             return misfits
         fields = self._cls.model_fields

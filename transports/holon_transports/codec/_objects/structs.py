@@ -1,12 +1,12 @@
 """Reads the user's objects for storage, and restores them.
 
-A *record* is a dataclass, a pydantic model, a named tuple or an enum. It is stored as the values of
+A *struct* is a dataclass, a pydantic model, a named tuple or an enum. It is stored as the values of
 its fields, followed by its *notes*: whatever else is needed to restore it, which is mostly nothing.
-A `Record` works out once how that is done for one class.
+A `Struct` works out once how that is done for one class.
 
-A record is *flat* if it has no notes, and each field holds a *leaf* that matches its hint: None, a
-bool, a number, a string or bytes. Most records are flat, so there are fast paths for them. A list
-of flat records is checked and built column by column.
+A struct is *flat* if it has no notes, and each field holds a *leaf* that matches its hint: None, a
+bool, a number, a string or bytes. Most structs are flat, so there are fast paths for them. A list
+of flat structs is checked and built column by column.
 
 A restored value has the fields that were stored, whatever a validator or `__post_init__` would make
 of them a second time, and the derived attributes that are data. If the class has changed, a new
@@ -51,7 +51,7 @@ from holon_transports.codec._packing.rows import SIMPLE
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-# The name of the last field of each stored record. Its value is None, or a dict with some of the
+# The name of the last field of each stored struct. Its value is None, or a dict with some of the
 # keys below. These keys are stored, so a note of another form needs another key.
 NOTES = "+"
 _MISFITS = "m"  # the names of the fields whose values did not match their type hints
@@ -74,14 +74,14 @@ _NOT_DERIVABLE = (
 )
 
 
-class Record:
+class Struct:
     """How the values of one class are stored.
 
     Attributes:
         kind: The stored name of the kind of class.
         fields: The names of the stored fields, without `NOTES`.
         may_be_flat: Whether each field may hold a leaf value, and no code of the class runs when
-            a flat record is restored.
+            a flat struct is restored.
     """
 
     kind = ""
@@ -135,7 +135,7 @@ class Record:
         return items
 
     def read_columns(self, values: list[Any]) -> list[list[Any]] | None:
-        """Return the values of each field, if all records are flat and need no conversion."""
+        """Return the values of each field, if all structs are flat and need no conversion."""
         if not self.may_be_flat or self._hidden_fields is not None:
             return None
         if not self._have_no_notes(values):
@@ -149,7 +149,7 @@ class Record:
         return columns
 
     def restore_columns(self, columns: list[Any]) -> list[Any] | None:
-        """Restore records from a column for each field and one of notes, if all are flat."""
+        """Restore structs from a column for each field and one of notes, if all are flat."""
         if not self.may_be_flat or not self.fields or len(columns) != len(self._flat_types):
             return None
         for leaves, column in zip(self._flat_types, columns, strict=True):
@@ -248,7 +248,7 @@ class Record:
         return list(map(self.bare, map(dict, map(zip, repeat(self.fields), rows))))
 
 
-class _NamedTuple(Record):
+class _NamedTuple(Struct):
     kind = "namedtuple"
 
     def __init__(self, cls: Any) -> None:
@@ -261,7 +261,7 @@ class _NamedTuple(Record):
         return tuple.__new__(self.cls, [values[name] for name in self.fields])
 
 
-class _Dataclass(Record):
+class _Dataclass(Struct):
     kind = "dataclass"
 
     def __init__(self, cls: Any) -> None:
@@ -384,7 +384,7 @@ class _Dataclass(Record):
 
 
 def may_derive(cls: Any) -> bool:
-    """Return whether the constructor of a record may do more than set its fields."""
+    """Return whether the constructor of a struct may do more than set its fields."""
     if is_model(cls):
         has_hook = cls.__pydantic_post_init__ or cls.__pydantic_custom_init__
         return bool(has_hook or cls.__pydantic_decorators__.model_validators)
@@ -439,7 +439,7 @@ def _without_empty(notes: dict[str, Any]) -> dict[str, Any]:
     return {key: note for key, note in notes.items() if note}
 
 
-class ModelRecord(Record):
+class ModelStruct(Struct):
     """How the instances of a pydantic model are stored."""
 
     kind = "pydantic"
@@ -525,7 +525,7 @@ class ModelRecord(Record):
         return self.cls.model_construct(**values)
 
 
-class _Enum(Record):
+class _Enum(Struct):
     """A member is found by its name, or else by its value, so that either may change."""
 
     kind = "member"
@@ -551,20 +551,20 @@ class _Enum(Record):
         )
 
 
-KINDS = frozenset({_NamedTuple.kind, _Dataclass.kind, ModelRecord.kind, _Enum.kind})
+KINDS = frozenset({_NamedTuple.kind, _Dataclass.kind, ModelStruct.kind, _Enum.kind})
 
 
 @lru_cache(1024)
-def record_of(cls: type) -> Record:
+def struct_of(cls: type) -> Struct:
     """Return how a dataclass, a pydantic model, an enum or a named tuple is stored."""
     if issubclass(cls, enum.Enum):
         return _Enum(cls)
     if is_model(cls) and hasattr(cls, "__mapper__"):
-        from holon_transports.codec._objects.sqlmodel import TableRecord  # noqa: PLC0415
+        from holon_transports.codec._objects.sqlmodel import TableStruct  # noqa: PLC0415
 
-        return TableRecord(cls)
+        return TableStruct(cls)
     if is_model(cls):
-        return ModelRecord(cls)
+        return ModelStruct(cls)
     if dataclasses.is_dataclass(cls):
         return _Dataclass(cls)
     return _NamedTuple(cls)
@@ -578,7 +578,7 @@ def without_class(
     for_display: bool,
     audience: Audience | None,
 ) -> Any:
-    """Return a stored record as pydantic takes it for its class: mostly as a dict of its fields.
+    """Return a stored struct as pydantic takes it for its class: mostly as a dict of its fields.
 
     The fields that the class hides are left out if the value is `for_display` or for an `audience`.
     """
@@ -598,5 +598,5 @@ def without_class(
     if audience == "caller":
         values = values | notes.get(_NARROWED, {})
     visible = hidden.shown(values | notes.get(_EXTRA, {}), audience or "caller")
-    is_root_model = kind == ModelRecord.kind and list(visible) == ["root"] and len(values) == 1
+    is_root_model = kind == ModelStruct.kind and list(visible) == ["root"] and len(values) == 1
     return visible["root"] if is_root_model else visible

@@ -56,7 +56,7 @@ class Mark:
 
 
 PACKED = {code: ExtType(code, b"") for code in Code}
-PACKED_MESSAGE = PACKED[Code.MESSAGE]  # Looking it up for each record is a measurable cost.
+PACKED_MESSAGE = PACKED[Code.MESSAGE]  # Looking it up for each struct is a measurable cost.
 _MARKS = {int(code): Mark(code) for code in Code}
 MESSAGE_MARK = _MARKS[Code.MESSAGE]
 

@@ -4,7 +4,7 @@ A stored value may be older than the code that reads it, or be read by a process
 classes. The reader says with `Classes` what is to happen then. A class is also found if its file
 has moved, or is run as a script in only one of the two processes.
 
-A *record* is a stored dataclass, model, named tuple or enum member. Its last field, the *notes*,
+A *struct* is a stored dataclass, model, named tuple or enum member. Its last field, the *notes*,
 has whatever else is needed to restore it. It is *flat* if it has only simple values and no notes. A
 *definition* gives the name and the fields that a class had when it was stored, and a *maker* is a
 function that builds the values of one class. The registry's `generation` is a number that changes
@@ -26,9 +26,9 @@ from holon_transports.codec._classes.shapes import is_created_normally
 from holon_transports.codec._objects.structs import (
     KINDS,
     NOTES,
-    Record,
+    Struct,
     may_derive,
-    record_of,
+    struct_of,
     without_class,
 )
 from holon_transports.codec._packing.lifting import LIFTERS, Lifter
@@ -86,7 +86,7 @@ def subclasses(classes: Iterable[type]) -> Iterator[type]:
 
 
 @lru_cache(1024)
-def record_named(name: str, classes: Classes, generation: int) -> Record:
+def struct_named(name: str, classes: Classes, generation: int) -> Struct:
     """Return the class that a stored name means here. Raises `CodecError`.
 
     `generation` is that of the registry, and only keys the cache.
@@ -105,7 +105,7 @@ def record_named(name: str, classes: Classes, generation: int) -> Record:
             " it was renamed, call register_message() with this name in aliases=",
             message=name,
         )
-    return record_of(cls)
+    return struct_of(cls)
 
 
 def _moved_class(name: str, *, must_keep_name: bool) -> type | None:
@@ -122,26 +122,26 @@ def _has_name(cls: type, name: str) -> bool:
     return stored_name(cls) == name or closest(name, [cls]) is cls
 
 
-def has_same_fields(definition: Definition, record: Record) -> bool:
+def has_same_fields(definition: Definition, struct: Struct) -> bool:
     """Return whether a value was stored with the fields that its class has today."""
-    return definition.fields == (*record.fields, NOTES)
+    return definition.fields == (*struct.fields, NOTES)
 
 
 @lru_cache(1024)
-def is_plain_record(name: str, kind: str, fields: tuple[str, ...], generation: int) -> bool:
+def is_plain_struct(name: str, kind: str, fields: tuple[str, ...], generation: int) -> bool:
     """Return whether a stored class is unchanged, and restoring its values only sets fields."""
     if kind not in KINDS:
         return False
-    record = record_named(name, "all", generation)
-    if record.kind != kind or fields != (*record.fields, NOTES):
+    struct = struct_named(name, "all", generation)
+    if struct.kind != kind or fields != (*struct.fields, NOTES):
         return False
-    if kind == "dataclass" and not is_created_normally(record.cls):
+    if kind == "dataclass" and not is_created_normally(struct.cls):
         return False
-    return kind == "member" or not may_derive(record.cls)
+    return kind == "member" or not may_derive(struct.cls)
 
 
 class StoredDecoder(Decoder):
-    """Restores each record with its class, or raises `CodecError`."""
+    """Restores each struct with its class, or raises `CodecError`."""
 
     def __init__(
         self,
@@ -154,7 +154,7 @@ class StoredDecoder(Decoder):
         self._extensions = extensions
         self._classes = classes
         self._audience = audience
-        self._unchanged: dict[int, Record | None] = {}  # by class id
+        self._unchanged: dict[int, Struct | None] = {}  # by class id
         for definition in definitions:
             self._define(definition)
 
@@ -163,17 +163,17 @@ class StoredDecoder(Decoder):
         return self._defined(class_id)
 
     def _lift_in_bulk(self, packed: list[Any], depth_left: int) -> list[Any] | None:
-        """Also restore a list of flat records of one class, column by column."""
+        """Also restore a list of flat structs of one class, column by column."""
         class_id = _class_id_of(packed[0])
         if class_id is None:
             return super()._lift_in_bulk(packed, depth_left)
-        record = self._unchanged_record(class_id) if len(packed) >= BULK_MIN else None
-        if record is None or not record.may_be_flat:
+        struct = self._unchanged_struct(class_id) if len(packed) >= BULK_MIN else None
+        if struct is None or not struct.may_be_flat:
             return None
         columns = _columns_of(packed, class_id)
-        return None if columns is None else record.restore_columns(columns)
+        return None if columns is None else struct.restore_columns(columns)
 
-    def _unchanged_record(self, class_id: int) -> Record | None:
+    def _unchanged_struct(self, class_id: int) -> Struct | None:
         """Return the class with an id, if this decoder uses it and it has the stored fields."""
         if self._generation != REGISTRY.generation:
             self._renew()
@@ -182,27 +182,27 @@ class StoredDecoder(Decoder):
                 definition = self._defined(class_id)
             except CodecError:
                 return None
-            record = self._record_or_none(definition) if definition.kind in KINDS else None
-            is_unchanged = record is not None and has_same_fields(definition, record)
-            self._unchanged[class_id] = record if is_unchanged else None
+            struct = self._struct_or_none(definition) if definition.kind in KINDS else None
+            is_unchanged = struct is not None and has_same_fields(definition, struct)
+            self._unchanged[class_id] = struct if is_unchanged else None
         return self._unchanged[class_id]
 
     def _renew(self) -> None:
         self._unchanged.clear()
         super()._renew()
 
-    def _record_or_none(self, definition: Definition) -> Record | None:
+    def _struct_or_none(self, definition: Definition) -> Struct | None:
         if self._classes in ("none", "text"):
             return None
         try:
-            return self._record(definition)
+            return self._struct(definition)
         except CodecError:
             return None
 
     def _maker(self, class_id: Any) -> Maker:
         definition = self._defined(class_id)
         if definition.kind in KINDS:
-            return self._record_maker(definition)
+            return self._struct_maker(definition)
         if definition.kind != EXTENSION:
             return super()._maker(class_id)
         shape = self._extensions.by_name.get(definition.name)
@@ -215,66 +215,66 @@ class StoredDecoder(Decoder):
 
         return make
 
-    def _record(self, definition: Definition) -> Record:
+    def _struct(self, definition: Definition) -> Struct:
         """Return today's class for a definition. Raises `CodecError` if it has changed too much."""
-        record = record_named(definition.name, self._classes, REGISTRY.generation)
-        if record.kind != definition.kind:
+        struct = struct_named(definition.name, self._classes, REGISTRY.generation)
+        if struct.kind != definition.kind:
             # A dataclass may have become a model, for example, but not an enum.
-            involves_enum = "member" in (record.kind, definition.kind)
+            involves_enum = "member" in (struct.kind, definition.kind)
             if involves_enum or self._classes in _CHECKING:
-                reason = f"a {definition.kind} is stored, but the class is a {record.kind}"
+                reason = f"a {definition.kind} is stored, but the class is a {struct.kind}"
                 raise CodecError(reason, message=definition.name)
 
-        removed = set(definition.fields) - {*record.fields, NOTES}
-        added = set(record.fields) - set(definition.fields)
+        removed = set(definition.fields) - {*struct.fields, NOTES}
+        added = set(struct.fields) - set(definition.fields)
         if removed and self._classes == "exact":
             raise CodecError(_NO_SUCH_FIELD, message=definition.name, field=min(removed))
         if removed and added and self._classes in ("message", "event"):
             reason = f"{_NO_SUCH_FIELD}, and {min(added)!r} would get its default instead"
             raise CodecError(reason, message=definition.name, field=min(removed))
-        return record
+        return struct
 
-    def _record_maker(self, definition: Definition) -> Maker:
-        record = self._record(definition)
-        is_unchanged = has_same_fields(definition, record)
+    def _struct_maker(self, definition: Definition) -> Maker:
+        struct = self._struct(definition)
+        is_unchanged = has_same_fields(definition, struct)
         # A removed field is not decoded, since its class may be gone too.
         positions = {
-            name: index for index, name in enumerate(definition.fields) if name in record.fields
+            name: index for index, name in enumerate(definition.fields) if name in struct.fields
         }
 
         def make(decoder: Decoder, fields: Any, depth_left: int) -> Any:
             if is_unchanged:
-                value = record.restore_flat(fields)
+                value = struct.restore_flat(fields)
                 if value is not None:
                     return value
             values = {}
             for name, index in positions.items():
                 values[name] = decoder.lift(fields[index], depth_left - 1)
             notes = decoder.lift(fields[-1], depth_left - 1) or {}
-            if self._classes == "exact" and not record.has_place_for(notes):
+            if self._classes == "exact" and not struct.has_place_for(notes):
                 raise CodecError(_NO_SUCH_FIELD, message=definition.name)
-            return record.restore(values, notes, checked=False)
+            return struct.restore(values, notes, checked=False)
 
         return make
 
 
 def _class_id_of(packed: Any) -> int | None:
-    """Return the class id of an unpacked record, or None for any other object."""
+    """Return the class id of an unpacked struct, or None for any other object."""
     match packed:
         case [mark, int(class_id), *_] if mark is MESSAGE_MARK:
             return class_id
     return None
 
 
-def _columns_of(records: list[Any], class_id: int) -> list[Any] | None:
-    """Return the columns of unpacked records, or None unless all have this class and one length."""
-    if not _ONLY_LIST.issuperset(map(type, records)):
+def _columns_of(structs: list[Any], class_id: int) -> list[Any] | None:
+    """Return the columns of unpacked structs, or None unless all have this class and one length."""
+    if not _ONLY_LIST.issuperset(map(type, structs)):
         return None
     try:
-        marks, class_ids, *columns = zip(*records, strict=True)
+        marks, class_ids, *columns = zip(*structs, strict=True)
     except ValueError:
         return None
-    are_alike = marks.count(MESSAGE_MARK) == class_ids.count(class_id) == len(records)
+    are_alike = marks.count(MESSAGE_MARK) == class_ids.count(class_id) == len(structs)
     return columns if are_alike else None
 
 
@@ -307,36 +307,36 @@ class _LenientDecoder(StoredDecoder):
 
     _lifters = LIFTERS | _LENIENT_LIFTERS
 
-    def _record_maker(self, definition: Definition) -> Maker:
-        record = self._record_or_none(definition)
+    def _struct_maker(self, definition: Definition) -> Maker:
+        struct = self._struct_or_none(definition)
         may_be_flat = (
-            record is not None and record.may_be_flat and has_same_fields(definition, record)
+            struct is not None and struct.may_be_flat and has_same_fields(definition, struct)
         )
 
         def make(_: Decoder, fields: Any, depth_left: int) -> Any:
-            if record is not None and may_be_flat:
-                value = record.restore_flat(fields)
+            if struct is not None and may_be_flat:
+                value = struct.restore_flat(fields)
                 if value is not None:
                     return value
             values = dict(zip(definition.fields, self.lift_all(fields, depth_left), strict=True))
             notes = values.pop(NOTES) or {}
-            if record is not None:
-                declared = {name: values[name] for name in record.fields if name in values}
+            if struct is not None:
+                declared = {name: values[name] for name in struct.fields if name in values}
                 with suppress(Exception):  # The user's class may raise anything.
-                    return record.restore(
-                        declared, notes, checked=self._must_check(record, declared)
+                    return struct.restore(
+                        declared, notes, checked=self._must_check(struct, declared)
                     )
                 if self._classes in _CHECKING:  # The reader validates the dict next.
-                    values = record.for_validation(values)
+                    values = struct.for_validation(values)
             return self._without_class(definition, values, notes)
 
         return make
 
-    def _must_check(self, record: Record, values: dict[str, Any]) -> bool:
-        """Return the argument `checked` of `Record.restore` for these values."""
+    def _must_check(self, struct: Struct, values: dict[str, Any]) -> bool:
+        """Return the argument `checked` of `Struct.restore` for these values."""
         if self._classes == "given":
             # A model has validated its fields, also one that does not look like its hint.
-            return record.kind != "pydantic" and bool(record.misfits(values))
+            return struct.kind != "pydantic" and bool(struct.misfits(values))
         return self._classes == "checked"
 
     def _without_class(
@@ -374,7 +374,7 @@ class _TextDecoder(_LenientDecoder):
 
 
 class NamingDecoder(_TextDecoder):
-    """Notes the record that it has made last, which is the outermost one."""
+    """Notes the struct that it has made last, which is the outermost one."""
 
     last_name: str | None = None
     last_value: Any = None

@@ -8,7 +8,7 @@ on a huge value.
 To *lower* a value is to convert it to types that msgpack can pack.
 A *shape* says how to read and rebuild the values of a class (see `_classes.shapes`).
 
-A *record* is a dataclass, a pydantic model, a named tuple or an enum member. It is *flat* if all
+A *struct* is a dataclass, a pydantic model, a named tuple or an enum member. It is *flat* if all
 its fields are simple values. *Rows* are a list of dicts from strings to simple values.
 """
 
@@ -25,7 +25,7 @@ from typing import Any
 from holon_actors.util.wire_names import stable_name
 from holon_transports.codec._classes.scripts import script_name
 from holon_transports.codec._classes.shapes import Field, Shape, is_serializable
-from holon_transports.codec._objects.structs import KINDS, NOTES, record_of
+from holon_transports.codec._objects.structs import KINDS, NOTES, struct_of
 from holon_transports.codec._packing.lowering import LOWERERS, Lowerer
 from holon_transports.codec._packing.marks import PACKED_MESSAGE
 from holon_transports.codec._packing.rows import BULK_MIN, SIMPLE, levels_of_rows
@@ -69,8 +69,8 @@ def stored_name(cls: type) -> str:
 class StoredEncoder(Encoder):
     """Encodes values one after the other. None relies on the class definitions of an earlier one.
 
-    With `any_class`, classes need not be allowed by the registry. With `for_callers`, records are
-    read by `Record.read_for_callers`.
+    With `any_class`, classes need not be allowed by the registry. With `for_callers`, structs are
+    read by `Struct.read_for_callers`.
     """
 
     def __init__(self, extensions: Extensions, any_class: bool, for_callers: bool) -> None:
@@ -146,12 +146,12 @@ class StoredEncoder(Encoder):
         return super()._lowerer(cls)
 
     def lower_in_bulk(self, items: list[Any], depth_left: int) -> list[Any] | None:
-        """Count and lower a list of rows or of flat records. Returns None for any other."""
+        """Count and lower a list of rows or of flat structs. Returns None for any other."""
         if depth_left <= 1:
             return None
         cls = type(items[0])
         if cls is not dict:
-            return self._lower_flat_records(cls, items)
+            return self._lower_flat_structs(cls, items)
         levels = levels_of_rows(items, depth_left, self._bytes_left)
         if levels is None:
             return None
@@ -160,8 +160,8 @@ class StoredEncoder(Encoder):
             self._count(len(cells) + sum(map(len, keys)) + sum(map(len, texts)))
         return items
 
-    def _lower_flat_records(self, cls: type, items: list[Any]) -> list[Any] | None:
-        """Lower a list of flat records of `cls` column by column, or return None for any other."""
+    def _lower_flat_structs(self, cls: type, items: list[Any]) -> list[Any] | None:
+        """Lower a list of flat structs of `cls` column by column, or return None for any other."""
         if len(items) < BULK_MIN or cls in LOWERERS or not {cls}.issuperset(map(type, items)):
             return None
         defined = self._find(cls)
@@ -169,7 +169,7 @@ class StoredEncoder(Encoder):
             return None
         if len(items) * len(defined.shape.fields) > self._bytes_left:
             return None  # Lowering item by item gives up without building the columns.
-        columns = record_of(cls).read_columns(items)
+        columns = struct_of(cls).read_columns(items)
         if columns is None:
             return None
         self._count(len(items) * len(columns), chain.from_iterable(columns))
@@ -213,7 +213,7 @@ class StoredEncoder(Encoder):
             return shape, None
         if not (self._any_class or _is_allowed(cls, REGISTRY.generation)):
             return None, None
-        return _record_shape(cls, stored_name(cls), self._for_callers), None
+        return _struct_shape(cls, stored_name(cls), self._for_callers), None
 
 
 def _with_standard_zone(when: dt.datetime) -> dt.datetime:
@@ -247,9 +247,9 @@ def _is_allowed(cls: type, generation: int) -> bool:
 
 
 @lru_cache(1024)
-def _record_shape(cls: type, name: str, for_callers: bool) -> Shape:
-    record = record_of(cls)
-    fields = tuple(Field(field, optional=False) for field in (*record.fields, NOTES))
-    read = record.read_for_callers if for_callers else record.read
-    # The decoder of stored values builds with the record, so `build` is never called.
-    return Shape(cls, name, record.kind, fields, read, build=dict)
+def _struct_shape(cls: type, name: str, for_callers: bool) -> Shape:
+    struct = struct_of(cls)
+    fields = tuple(Field(field, optional=False) for field in (*struct.fields, NOTES))
+    read = struct.read_for_callers if for_callers else struct.read
+    # The decoder of stored values builds with the struct, so `build` is never called.
+    return Shape(cls, name, struct.kind, fields, read, build=dict)
