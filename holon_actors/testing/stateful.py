@@ -167,7 +167,7 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
             result = function(self, **arguments)
             return await result if inspect.isawaitable(result) else result
 
-        self._choices.turn(order)
+        self._choices.reseed(order)
         try:
             return self.sim.step(step)
         except BaseException as error:
@@ -176,7 +176,7 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
 
     def teardown(self) -> None:
         """Finish the run. Raises errors that were not handled during the run."""
-        self._choices.turn(0)
+        self._choices.reseed(0)
         has_no_start = bool(self.sim.nodes) and not self.sim.restartable
         self.sim.end(self._failed)
         # One example is short and may have few nodes, so it cannot tell about the other faults.

@@ -142,13 +142,13 @@ async def ended(system: ActorSystem, *refs: ActorRef[Any]) -> None:
     heard.subscription.cancel()
 
 
-async def turns_until(condition: Callable[[], object]) -> None:
-    """Let the loop turn until a condition is true. The time limit of the test ends the wait."""
+async def iterate_until(condition: Callable[[], object]) -> None:
+    """Let the loop run until a condition is true. The time limit of the test ends the wait."""
     while not condition():  # noqa: ASYNC110  # there is no event to wait for
         await asyncio.sleep(0)
 
 
-async def turns(count: int = 20) -> None:
+async def iterations(count: int = 20) -> None:
     """Let all ready actors run, before asserting that something has not happened."""
     for _ in range(count):
         await asyncio.sleep(0)

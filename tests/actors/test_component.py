@@ -418,7 +418,7 @@ def test_all_can_be_stopped_while_their_actors_restart(start: Any) -> None:
     Simulation(1).run(scenario)
 
 
-def test_a_replaced_actor_keeps_its_path_and_its_turn_in_the_shutdown() -> None:
+def test_a_replaced_actor_keeps_its_path_and_its_place_in_the_shutdown() -> None:
     stopped: list[str] = []
 
     class Noting(Parser):

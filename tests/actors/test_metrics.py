@@ -11,7 +11,7 @@ from holon_actors import Actor, ActorRef, ActorSystem
 from holon_actors.actors import metrics
 from holon_actors.actors.metrics import read_system
 from holon_actors.telemetry.metric_values import Distribution
-from tests.actors.kit import PATIENT, Boom, Echo, Scripted, turns_until
+from tests.actors.kit import PATIENT, Boom, Echo, Scripted, iterate_until
 from tests.support.account import Account, Balance
 
 
@@ -47,7 +47,7 @@ async def test_unread_messages_and_their_age_are_summed_by_class(system: ActorSy
     for ref in refs:
         for number in range(4):
             ref.tell(number)
-    await turns_until(lambda: len(let_go) == 2)
+    await iterate_until(lambda: len(let_go) == 2)
     readings = read_system(system)
     assert readings.value(metrics.ACTORS, "Scripted") == 2
     assert readings.value(metrics.UNREAD, "Scripted") == 6
@@ -119,5 +119,5 @@ async def test_an_actor_in_a_process_is_counted_under_its_own_class(system: Acto
     readings = read_system(system)
     assert readings.value(metrics.ACTORS, "Account") == 1
     assert readings.value(metrics.RESTARTS, "Account") == 1
-    await turns_until(lambda: handled(system, "Account") > 0)
+    await iterate_until(lambda: handled(system, "Account") > 0)
     assert "ProcessProxy" not in readings.text()

@@ -18,7 +18,7 @@ from holon_actors import (
     ShutdownReport,
     SystemNotRunning,
 )
-from tests.actors.kit import Boom, Echo, Ping, Recorder, Scripted, turns, virtual
+from tests.actors.kit import Boom, Echo, Ping, Recorder, Scripted, iterations, virtual
 
 
 class Tree(Recorder):
@@ -33,7 +33,7 @@ async def test_a_shutdown_stops_leaves_first_and_reports_all() -> None:
     log: list[Any] = []
     async with ActorSystem("test") as system:
         system.spawn(Tree, log, "t", 2, name="t")
-        await turns()
+        await iterations()
         report = await system.shutdown()
     stopped = [tag for tag, what in log if what == "stopped"]
     assert len(stopped) == 7
@@ -59,7 +59,7 @@ async def test_a_shutdown_lets_current_messages_finish() -> None:
         ask = asyncio.ensure_future(system.spawn(Scripted, hold).ask("x"))
         await holds.wait()
         shutdown = asyncio.ensure_future(system.shutdown())
-        await turns()
+        await iterations()
         release.set()
         assert await ask == "finished"
         assert len((await shutdown).stopped) == 1
@@ -124,11 +124,11 @@ async def test_a_cancelled_waiter_does_not_cancel_the_shutdown() -> None:
 
     async with ActorSystem("test") as system:
         system.spawn(Scripted, hold).tell("x")
-        await turns()
+        await iterations()
         first = asyncio.ensure_future(system.shutdown())
-        await turns()
+        await iterations()
         first.cancel()
-        await turns()
+        await iterations()
         release.set()
         assert len((await system.shutdown()).stopped) == 1
 
@@ -163,7 +163,7 @@ async def test_a_shutdown_leaves_no_tasks_and_no_threads() -> None:
             await other.ask(Ping())
         with pytest.raises(Boom):
             await other.ask(Boom())
-    await turns(2)
+    await iterations(2)
     assert asyncio.all_tasks() == tasks
     assert set(threading.enumerate()) <= threads
 
@@ -174,7 +174,7 @@ async def test_an_error_in_the_block_still_shuts_down() -> None:
     async def fail() -> None:
         async with ActorSystem("test") as system:
             system.spawn(Recorder, log)
-            await turns()
+            await iterations()
             raise Boom
 
     with pytest.raises(Boom):
@@ -254,7 +254,7 @@ async def test_context_variables_of_one_actor_are_not_seen_by_others(
 
     one, two = system.spawn(Setter), system.spawn(Setter)
     await one.ask("one's")
-    await turns()
+    await iterations()
     assert await two.ask("two's") == "unset"
     assert variable.get() == "unset"
 

@@ -22,7 +22,7 @@ from holon_actors import (
 )
 from holon_actors.actors.tracing import trace_actors, untrace_actors
 from holon_actors.telemetry.tracer import SpanRecord, Tracer
-from tests.actors.kit import Collector, Echo, HowMany, turns_until
+from tests.actors.kit import Collector, Echo, HowMany, iterate_until
 
 
 @contextmanager
@@ -74,7 +74,7 @@ async def test_mailboxes_keep_their_order(
     with tracing(system) as spans:
         collector = system.spawn(Collector, seen, mailbox=mailbox)
         await system.spawn(Sender, collector).ask([3, 1, 2])
-        await turns_until(lambda: len(seen) == 3)
+        await iterate_until(lambda: len(seen) == 3)
     assert seen == order
     assert len([span for span in spans if span.name == "Collector int"]) == 3
 
@@ -89,7 +89,7 @@ async def test_messages_that_find_no_room_or_no_actor_are_dead_letters(
         sender = system.spawn(Sender, small)
         await sender.ask([1, 2, 3])
         assert letters == [2, 3]
-        await turns_until(lambda: not small.load)  # type: ignore[attr-defined]
+        await iterate_until(lambda: not small.load)  # type: ignore[attr-defined]
         small.stop()
         await small.wait_stopped()
         await sender.ask([4])
@@ -108,7 +108,7 @@ async def test_the_end_of_another_actor_is_told_behind_its_messages(
         for number in range(100):
             watcher.tell(number)
         echo.stop()
-        await turns_until(lambda: "ended" in seen)
+        await iterate_until(lambda: "ended" in seen)
     assert seen == [*range(100), "ended"]
 
 
@@ -123,7 +123,7 @@ async def test_messages_sent_in_a_trace_are_handled_after_traces_have_ended(
         senders = [system.spawn(Sender, collector) for collector in collectors]
         for sender in senders:
             sender.tell([1, 2])
-    await turns_until(lambda: len(seen) == 4)
+    await iterate_until(lambda: len(seen) == 4)
     for collector in collectors:
         assert await collector.ask(HowMany()) == 4
     assert type(collectors[0]).__name__ == "Cell"

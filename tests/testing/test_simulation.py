@@ -207,13 +207,13 @@ def test_a_node_that_asks_and_crashes_leaves_nothing_behind() -> None:
     Simulation(1).run(scenario)
 
 
-@pytest.mark.parametrize("turns", range(8))
-def test_waiting_for_a_shutdown_ends_when_the_node_crashes(turns: int) -> None:
+@pytest.mark.parametrize("iterations", range(8))
+def test_waiting_for_a_shutdown_ends_when_the_node_crashes(iterations: int) -> None:
     async def scenario(sim: Simulation) -> None:
         system = sim.node("a")
         system.spawn(Echo)
         waiting = asyncio.ensure_future(system.shutdown())
-        for _ in range(turns):
+        for _ in range(iterations):
             await asyncio.sleep(0)
         sim.crash("a")
         assert isinstance(await waiting, ShutdownReport)

@@ -169,7 +169,7 @@ class TransportSuite:
         taken: list[bytes] = []
         refused: list[bytes] = []
         block = bytes(20_000)
-        # The loop does not turn, so the peer reads nothing, but the network may take some frames.
+        # The loop does not run, so the peer reads nothing, but the network may take some frames.
         while len(refused) < 3:
             name = b"%d" % (len(taken) + len(refused))
             (taken if channel.send([name, block]) else refused).append(name)

@@ -1,9 +1,9 @@
 """Carries frames between the systems of one process: `inproc://NAME`.
 
 A hub maps names to listening transports. There is no other shared state, so transports of two hubs
-cannot reach each other. Frames are delivered without a copy, in a later turn of the event loop, and
-in the context in which the receiving transport was started. Frames sent to a name at which no
-transport listens are queued until one does, up to the hub's `room`.
+cannot reach each other. Frames are delivered without a copy, in a later iteration of the event
+loop, and in the context in which the receiving transport was started. Frames sent to a name at
+which no transport listens are queued until one does, up to the hub's `room`.
 
 A *frame* is one piece of bytes, and each send has one or more.
 """
@@ -22,7 +22,7 @@ from holon_transports.transport import Buffer, Frames, Receiver
 
 __all__ = ["InprocChannel", "InprocHub", "InprocTransport"]
 
-_DELIVERED_PER_TURN = 64
+_DELIVERED_PER_ITERATION = 64
 
 
 class InprocHub:
@@ -198,12 +198,12 @@ class _Pump:
         self._check_capacity()
 
     def run(self, other: InprocChannel) -> None:
-        """Deliver up to `_DELIVERED_PER_TURN` sends to `other`, in its loop turn and context."""
+        """Deliver up to `_DELIVERED_PER_ITERATION` sends to `other`, in its loop and context."""
         if self._sender._peer_end is not other:
             return  # the connection has ended since, and its frames are lost
         self._scheduled = False
         try:
-            for _ in range(min(len(self._queue), _DELIVERED_PER_TURN)):
+            for _ in range(min(len(self._queue), _DELIVERED_PER_ITERATION)):
                 receiver = other._transport._receiver
                 if receiver is None or other._closed or not self._queue:
                     break

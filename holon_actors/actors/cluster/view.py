@@ -25,8 +25,8 @@ from holon_actors.actors.cluster.settings import SwimSettings
 
 NEVER = float("inf")
 
-# Accusers take turns to poll. In a large cluster the later ones share this last turn.
-_TURNS_MAX = 12
+# Accusers take turns to poll. In a large cluster the later ones share this last position.
+_POLL_POSITION_MAX = 12
 
 _BECAME: dict[State, ChangeKind] = {
     "alive": "recovered",
@@ -234,8 +234,9 @@ class View:
         due = max(entry.since + timeout, entry.quorum_since + self._settings.quorum_grace_s)
         # All accusers get here at about the same time. They take turns, so that mostly only the
         # first has to poll.
-        turn = sum(vote.accuser < self.address for vote in entry.member.votes)
-        return max(due + min(turn, _TURNS_MAX) * self._settings.poll_stagger_s, entry.poll_at)
+        position = sum(vote.accuser < self.address for vote in entry.member.votes)
+        delay_s = min(position, _POLL_POSITION_MAX) * self._settings.poll_stagger_s
+        return max(due + delay_s, entry.poll_at)
 
     # --- member states to send ---
 

@@ -2,8 +2,8 @@
 
 Actors with something to do wait in the queue `ready`. Each gets a *turn*, in which it handles up to
 `BATCH` messages. One callback of the event loop gives turns to many actors, which is much cheaper
-than a callback or a task for each. It ends after `TURN_S` even if more actors are ready, so that
-sockets, timers and tasks are served.
+than a callback or a task for each. It ends after `CALLBACK_S` even if more actors are ready, so
+that sockets, timers and tasks are served.
 
 An actor is in the queue at most once, which its `_scheduled` flag ensures. Two threads may race to
 add it, but that only costs an empty turn.
@@ -50,7 +50,7 @@ T = TypeVar("T")
 
 # How long one callback of the event loop gives turns. A longer time would delay timers and sockets,
 # and a shorter one would pay the event loop's overhead more often.
-TURN_S = 0.01
+CALLBACK_S = 0.01
 
 # The number of asks that may be handled without a turn, between two callbacks of the event loop.
 RUN_NOW = 16
@@ -123,7 +123,7 @@ class LoopWatchdog:
         assert dispatcher is not None
         last_item: Any = None
         last_step_at = 0.0  # When the handler of `last_item` started its current step.
-        last_turns = -1
+        last_callbacks = -1
         reported_item: Any = None
         blocked_periods = 0
         while self._pause():
@@ -131,9 +131,9 @@ class LoopWatchdog:
             item = cell._current if cell is not None else None
             if item is None:
                 last_item = reported_item = None  # Do not keep a large message alive.
-                if dispatcher.turns == last_turns:
+                if dispatcher.callbacks == last_callbacks:
                     self._park()
-                last_turns = dispatcher.turns
+                last_callbacks = dispatcher.callbacks
             elif item is not last_item or dispatcher.now != last_step_at:
                 last_item = item
                 last_step_at = dispatcher.now
@@ -200,6 +200,7 @@ class Dispatcher:
         "_thread",
         "_watchdog",
         "awake",
+        "callbacks",
         "clock",
         "current",
         "listener",
@@ -208,7 +209,6 @@ class Dispatcher:
         "ready",
         "times",
         "tracer",
-        "turns",
     )
 
     # The number of messages that the task of a waiting handler may handle after the first.
@@ -235,8 +235,9 @@ class Dispatcher:
         self._queueing: set[object] = set()  # The callers of `queue_all_asks`.
         self._reported_at = 0.0  # When a slow step was last reported.
         self.ready: deque[Cell] = deque()
-        self.awake = False  # Whether the event loop is going to call `_turn`.
-        self.turns = 0  # Counts the calls of `_turn`, so that the watchdog can tell an idle system.
+        self.awake = False  # Whether the event loop is going to call `_give_turns`.
+        # Counts the calls of `_give_turns`, so that the watchdog can tell an idle system.
+        self.callbacks = 0
         # `inspection.observed` sets these two when it switches tracing or measuring on.
         self.tracer: Tracer | None = None
         self.times: HandlerTimes | None = None
@@ -262,7 +263,7 @@ class Dispatcher:
             self.wake()
 
     def wake(self) -> None:
-        """Have the event loop call `_turn`."""
+        """Have the event loop call `_give_turns`."""
         self.awake = True
         self.now = self.clock()
         if self._watchdog.parked:
@@ -270,16 +271,16 @@ class Dispatcher:
         on_loop = threading.get_ident() == self._thread
         call = self._loop.call_soon if on_loop else self._loop.call_soon_threadsafe
         try:
-            call(self._turn, context=self._context.copy())
+            call(self._give_turns, context=self._context.copy())
         except RuntimeError:
             if not self._loop.is_closed():
                 raise
             # The loop has closed, and a reference is used after its system has ended.
             self.awake = False
 
-    def _turn(self) -> None:
+    def _give_turns(self) -> None:
         """Give turns to the ready actors. This is the callback that the event loop runs."""
-        self.turns += 1
+        self.callbacks += 1
         try:
             self._run_ready()
         finally:
@@ -291,14 +292,14 @@ class Dispatcher:
                 self.wake()
 
     def _run_ready(self) -> None:
-        """Give turns to the ready actors, until none is left or `TURN_S` is over."""
+        """Give turns to the ready actors, until none is left or `CALLBACK_S` is over."""
         self._run_now_left = 0 if self._queueing else RUN_NOW
         ready = self.ready
         clock = self.clock
         slow_s = self._slow_s
         run = self._run
         now = self.now = clock()
-        end = now + TURN_S
+        end = now + CALLBACK_S
         while ready:
             self.current = cell = ready.popleft()
             if cell._flags:
@@ -434,8 +435,8 @@ class Dispatcher:
     def may_run_now(self) -> bool:
         """Return whether an idle actor may handle an ask now, without a turn.
 
-        Only `RUN_NOW` asks may do so between two calls of `_turn`. Such an ask need not yield to
-        the event loop, so a long series of them would block the loop.
+        Only `RUN_NOW` asks may do so between two calls of `_give_turns`. Such an ask need not yield
+        to the event loop, so a long series of them would block the loop.
         """
         if self._run_now_left <= 0:
             return False
@@ -566,7 +567,7 @@ class MeteredDispatcher(Dispatcher):
         exact_turns_left = turns_until_sample = _EXACT_TURNS
         gap = 1  # The number of turns that the next sample stands for.
         now = self.now = clock()
-        end = now + TURN_S
+        end = now + CALLBACK_S
         while ready:
             self.current = cell = ready.popleft()
             if cell._flags:

@@ -137,7 +137,7 @@ class HostLink:
         self._blocked[stay] = None
 
     async def _wake_blocked(self) -> None:
-        await self.conversation.outbound.turns.wait()
+        await self.conversation.outbound.own_senders.wait()
         blocked, self._blocked = self._blocked, {}
         for stay in blocked:
             stay.cell.note_capacity()

@@ -6,7 +6,7 @@ it has begun (see `kernel/lifecycle/finishing.py`).
 
 The siblings that restart with it finish too. These *members* of the move take turns, from the last
 to the first, because a later one may need an earlier one. They share the time of the move. So that
-their turns do not add up beyond it, all that are left after a third of it finish together.
+their times do not add up beyond it, all that are left after a third of it finish together.
 
 A move is *forced* if the host shuts down, and that host then limits the time. A move for the
 balance is optional, so it is called off if the work takes too long.
@@ -97,7 +97,7 @@ class Move:
         self._stays = stay.cell.stays_that_restart_with_it()
         self._locals = [LocalSibling(cell, self) for cell in stay.cell.local_siblings()]
         members: list[Member] = [*self._stays, *self._locals]
-        # Each member is in one of these three. The last in the queue has the next turn.
+        # Each member is in one of these three. The last in the queue finishes next.
         self._queued = sorted(members, key=lambda member: member.cell.age_rank)
         self._finishing: dict[Member, None] = {}
         self._finished: dict[Member, None] = {}
@@ -135,10 +135,10 @@ class Move:
         self._finished[member] = None
         self._system.loop.call_soon(self._advance)
 
-    # --- turns ---
+    # --- one member after another ---
 
     def _advance(self) -> None:
-        """Give the next member its turn, or restart after the last."""
+        """Let the next member finish, or restart after the last."""
         if self.over.is_set():
             return
         if not self._cell.keeps_instance or self._is_taken_over():
@@ -203,7 +203,7 @@ class Move:
                 member.continue_work()
 
     def _is_needed(self, member: Member, now: float) -> bool:
-        """Return whether a member that has finished must continue, and take another turn later."""
+        """Return whether a member that has finished must continue, and finish again later."""
         unfinished = [other.cell for other in self._finishing]
         if unfinished and isinstance(member, LocalSibling) and member.delays_an_ask(now):
             return True
@@ -243,7 +243,7 @@ class Move:
             self.close()
 
     def _release_locals(self) -> None:
-        """Let the local members continue. They get their turn after all others."""
+        """Let the local members continue. They finish after all others."""
         for sibling in self._locals:
             sibling.continue_work()
             self._finishing.pop(sibling, None)

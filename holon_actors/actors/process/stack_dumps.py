@@ -25,14 +25,14 @@ class StackDumps:
         self._read_end, self.write_end = os.pipe()
         os.set_blocking(self._read_end, False)
         os.set_blocking(self.write_end, False)  # A process must not block if nobody reads.
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._open = True
 
     async def dump(self, ask: Callable[[], None]) -> str:
         """Call `ask`, which must send the signal to a process, and return what the process writes,
         or "" if it does not respond.
         """
-        async with self._turn:
+        async with self._lock:
             self._read()  # Discard output that came too late for an earlier call.
             if not self._open:
                 return ""

@@ -1,6 +1,6 @@
 """The future of an ask that another node replies to.
 
-When a future is resolved, asyncio resumes the awaiting task only in the next turn of the event
+When a future is resolved, asyncio resumes the awaiting task only in the next iteration of the event
 loop. For one ask after another that delay is a good part of the round trip. So the awaiting task is
 resumed at once, as `Dispatcher.run_now` does with handlers: from the callback that has read the
 packet, in the task's own context, and never inside another task.
@@ -15,8 +15,8 @@ from typing import Any
 
 
 class ReplyFuture(asyncio.Future[Any]):
-    """A future that one task awaits. `set_result_now` is `set_result` without a turn of the loop;
-    all else is as with any future.
+    """A future that one task awaits. `set_result_now` is `set_result` without an iteration of the
+    loop; all else is as with any future.
     """
 
     # The callback that resumes the awaiting task, and the context of that task.

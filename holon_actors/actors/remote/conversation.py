@@ -10,9 +10,8 @@ When the session ends, pending asks fail with `NodeUnreachable`, watchers get
 `Terminated(reason="node-lost")`, and messages that may not have arrived become dead letters.
 
 A *session* is one unbroken exchange of packets between two nodes. The *link* to a peer has one
-session after another, and a *channel* is the transport's connection that a session uses. A *turn*
-is one iteration of the event loop. Holon's *own* messages are those of its protocols, such as the
-cluster's; a full link never rejects them.
+session after another, and a *channel* is the transport's connection that a session uses. Holon's
+*own* messages are those of its protocols, such as the cluster's; a full link never rejects them.
 """
 
 from __future__ import annotations
@@ -138,13 +137,13 @@ class Conversation:
         self._up_waiters: list[asyncio.Future[None]] = []  # resolved when the session is up or over
 
     def wake(self) -> None:
-        """Schedule a flush at the end of this turn of the event loop."""
+        """Schedule a flush at the end of this iteration of the event loop."""
         self.outbound.flush_scheduled = True
         self.node.flush_soon(self)
 
     def _send_full_packet(self) -> None:
         """Send a full packet at once. Changes in the phase of the session are processed at the end
-        of the turn.
+        of the iteration.
         """
         if self.channel is not None and not self.blocked and self.session.phase is Phase.UP:
             self.pump(self.clock())
@@ -250,7 +249,7 @@ class Conversation:
         self, add: Callable[[tuple[Any, ...], Any], object], header: tuple[Any, ...], message: Any
     ) -> None:
         """Add an envelope whose reply a caller awaits. The envelope is sent at once if no packet is
-        in flight. Otherwise it waits for the end of the turn, and shares a packet with later
+        in flight. Otherwise it waits for the end of the iteration, and shares a packet with later
         envelopes (Nagle's algorithm).
         """
         outbound = self.outbound

@@ -92,9 +92,9 @@ class DatagramRoute:
 class Datagrams:
     """The datagrams of one conversation, in both directions.
 
-    A datagram that follows a received datagram is sent at once. Several datagrams in one turn of
-    the event loop, or before the peer has sent any, wait for the end of the turn and share a packet
-    (Nagle's algorithm).
+    A datagram that follows a received datagram is sent at once. Several datagrams in one iteration
+    of the event loop, or before the peer has sent any, wait for the end of the iteration and share
+    a packet (Nagle's algorithm).
     """
 
     __slots__ = (
@@ -118,7 +118,7 @@ class Datagrams:
         self._unread_since = conversation.clock()
         self._answered = True  # the peer has sent datagrams since this end did
         self._single = True  # the last packet had a single datagram
-        # The datagrams to send at the end of the turn: route, data, and the data with its header.
+        # The datagrams to send at the end of the iteration: route, data, and data with header.
         self._gathered: list[tuple[DatagramRoute, bytes, bytes]] = []
         self._size = 0  # the bytes in `_gathered`
         # The recipient and the sender that the names of a received datagram stand for.

@@ -68,5 +68,5 @@ async def wait_capacity(ref: ActorRef[Any]) -> bool:
     conversation = ref._link() if type(ref) is RemoteRef else None
     if conversation is None:
         return True
-    await conversation.outbound.turns.wait()
+    await conversation.outbound.own_senders.wait()
     return not conversation.over

@@ -68,7 +68,7 @@ class Node:
         self.packet_receiver = PacketReceiver(self)
         self._transports = Transports(system, self.packet_receiver)
         self._dirty: list[Conversation] = []  # the conversations that have something to send
-        self._flushing = False  # a flush is scheduled for the end of this turn
+        self._flushing = False  # a flush is scheduled for the end of this iteration
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
         # `close` waits on this future until the peers have acknowledged everything.
@@ -319,7 +319,7 @@ class Node:
     # --- sending, and time ---
 
     def flush_soon(self, conversation: Conversation) -> None:
-        """Send the packets of a conversation at the end of this turn of the event loop."""
+        """Send the packets of a conversation at the end of this iteration of the event loop."""
         if not self._flushing:
             self._flushing = True
             self.system.loop.call_soon(self._flush, context=self.system._context)
@@ -329,7 +329,7 @@ class Node:
         """Flush at once each conversation that sends single messages and has no packet in flight.
 
         In such a conversation each message follows the reply to the last, so waiting gains nothing.
-        Other messages wait for the end of the turn and share a packet (Nagle's algorithm).
+        Other messages wait for the end of the iteration and share a packet (Nagle's algorithm).
         """
         dirty, self._dirty = self._dirty, []
         for conversation in dirty:

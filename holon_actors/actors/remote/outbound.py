@@ -2,17 +2,17 @@
 
 An *envelope* is one operation, such as a tell, an ask or a reply. A packet carries one or more.
 
-All messages of one turn of the event loop share a packet, in order, unless the packet grows too
-large. Consecutive messages of one class, sender and recipient form a *run*: their fields are
-collected in one list and encoded together, which is much cheaper. Either way, `tell` has copied
-the message when it returns.
+All messages of one iteration of the event loop share a packet, in order, unless the packet grows
+too large. Consecutive messages of one class, sender and recipient form a *run*: their fields are
+collected in one list and encoded together, which is much cheaper. Either way, `tell` has copied the
+message when it returns.
 
 `free_slots` and `overfull` concern users' messages. Holon's own are counted apart: see
 `flow_control`.
 
-A *session* is one unbroken exchange of packets between two nodes. A *turn* is one iteration of the
-event loop, and a *flush* sends what the turn has produced. Holon's *own* messages are those of its
-protocols, such as the cluster's.
+A *session* is one unbroken exchange of packets between two nodes. A *flush* sends what one
+iteration of the event loop has produced. Holon's *own* messages are those of its protocols, such as
+the cluster's.
 """
 
 from __future__ import annotations
@@ -88,8 +88,8 @@ CLOSED.cls = CLOSED.sender = None
 
 class Outbound:
     """The envelopes of one session, until they are packed into packets. `wake` schedules a flush at
-    the end of the turn and sets `flush_scheduled`. `packet_full` sends a full packet at once, so
-    that the peer can work on the packet during the rest of the turn.
+    the end of the iteration and sets `flush_scheduled`. `packet_full` sends a full packet at once,
+    so that the peer can work on the packet during the rest of the iteration.
     """
 
     __slots__ = (
@@ -124,8 +124,8 @@ class Outbound:
         "flush_scheduled",
         "free_slots",
         "overfull",
+        "own_senders",
         "single",
-        "turns",
     )
 
     def __init__(
@@ -143,7 +143,7 @@ class Outbound:
         self._packet_bytes = node.settings.packet_bytes
         self._wake = wake
         self._packet_full = packet_full
-        self.flush_scheduled = False  # a flush will follow in this turn
+        self.flush_scheduled = False  # a flush will follow in this iteration
         self.closed = False  # the session is over
         self.single = True  # the last packet had one message
         self._encoder = Encoder(node.limits, reference=(ActorRef, node.addresses.text_of))
@@ -173,9 +173,9 @@ class Outbound:
         self.overfull = False
         # How many more messages may be sent before any is acknowledged.
         self.free_slots = node.settings.buffer_messages
-        # Users' senders wait for capacity in `_waiters`, and Holon's own senders in `turns`.
+        # Users' senders wait for capacity in `_waiters`, and Holon's own senders in `own_senders`.
         self._waiters: deque[asyncio.Future[None]] = deque()
-        self.turns = WaitingSenders(lambda: self.has_capacity)
+        self.own_senders = WaitingSenders(lambda: self.has_capacity)
 
     # --- envelopes ---
 
@@ -267,7 +267,7 @@ class Outbound:
                 self._append_run(run, fields, [message])
             except CodecError as error:
                 unsent.append((message, error))
-        # The failures are reported in the next turn. A subscriber to dead letters may send
+        # The failures are reported in the next iteration. A subscriber to dead letters may send
         # messages, and those belong after the run that is being appended.
         system = self._system
         system.loop.call_soon(self._unsent, run.ref, run.sender, unsent, context=system._context)
@@ -484,8 +484,8 @@ class Outbound:
         self.free_slots = 0 if full else settings.buffer_messages - messages - self._count
         if self._waiters and self.free_slots > 0:
             self._admit(self.free_slots)
-        if self.turns.waiting:
-            self.turns.resume()
+        if self.own_senders.waiting:
+            self.own_senders.resume()
 
     @property
     def has_capacity(self) -> bool:
@@ -514,14 +514,14 @@ class Outbound:
             must_queue = newcomer and self._waiters
             if self.free_slots > 0 and not must_queue:
                 return
-            turn: asyncio.Future[None] = self._system.loop.create_future()
+            waiter: asyncio.Future[None] = self._system.loop.create_future()
             if newcomer:
-                self._waiters.append(turn)
+                self._waiters.append(waiter)
             else:
-                self._waiters.appendleft(turn)
+                self._waiters.appendleft(waiter)
             newcomer = False
             try:
-                await turn
+                await waiter
             except asyncio.CancelledError:
                 self._admit(1)  # a slot that this sender may have been granted goes to the next
                 raise
@@ -530,9 +530,9 @@ class Outbound:
         """Resume up to `count` of the senders that wait for capacity."""
         waiters = self._waiters
         while waiters and count > 0:
-            turn = waiters.popleft()
-            if not turn.done():
-                turn.set_result(None)
+            waiter = waiters.popleft()
+            if not waiter.done():
+                waiter.set_result(None)
                 count -= 1
 
     def close(self) -> list[PendingPacket]:
@@ -541,7 +541,7 @@ class Outbound:
         self.closed = True
         self.free_slots = 0
         self._admit(len(self._waiters))
-        self.turns.resume()
+        self.own_senders.resume()
         return self._session.unacknowledged()
 
 

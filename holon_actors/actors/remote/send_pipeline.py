@@ -6,11 +6,11 @@ sends that follow at once use it: they return as soon as their message is on its
 capacity is used up, the next send first waits until all of them are accepted. That grants new
 capacity.
 
-- Only sends of one *row* go ahead: sends by one task, without a turn of the event loop between the
-  return of one and the start of the next. A send on its own always waits.
+- Only sends of one *row* go ahead: sends by one task, without an iteration of the event loop
+  between the return of one and the start of the next. A send on its own always waits.
 - The first sends of a row wait too. A program that goes on after a few sends can rely on their
   acceptance.
-- Capacity that is not used in the same turn expires, as other senders may have taken it.
+- Capacity that is not used in the same iteration expires, as other senders may have taken it.
 
 Senders are opaque objects, compared by identity.
 """
@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from typing import Any
 
 # The most messages to grant with one reply. More would save little, and the event loop does not
-# turn while a sender uses them.
+# run while a sender uses them.
 AHEAD_MAX = 256
 # The number of sends of a row that wait before the first goes ahead.
 _WAITING = 8
@@ -35,7 +35,7 @@ class SendPipeline:
 
     conversation: Any = None  # the `Conversation` with the peer that carries the messages
     number: int = 0  # the peer knows this pipeline by this number
-    sender: object = None  # the sender whose send has returned in this turn of the event loop
+    sender: object = None  # the sender whose send has returned in this iteration of the event loop
     _row: int = 0  # the number of sends in that sender's row
     free_slots: int = 0  # how many more messages that sender may send ahead
     ahead: int = 0  # how many messages were ever sent ahead
@@ -72,7 +72,10 @@ class SendPipeline:
             self.free_slots = 0
 
     def turn_over(self) -> None:
-        """End the row, as the event loop has turned."""
+        """End the row, as an iteration of the event loop is over.
+
+        The name of this callback is part of the fingerprints of simulations.
+        """
         self.sender = None
         self.free_slots = 0
 

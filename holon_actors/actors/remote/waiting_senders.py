@@ -20,22 +20,22 @@ class WaitingSenders:
         self.waiting: deque[asyncio.Future[None]] = deque()
 
     async def wait(self) -> None:
-        """Return when earlier senders have had their turn, and `may_send` is true."""
+        """Return when earlier senders have been resumed, and `may_send` is true."""
         others_are_first = self.waiting or self._resuming
         if not others_are_first and self._may_send():
             return
         loop = asyncio.get_running_loop()
         enqueue = self.waiting.append
         while True:
-            turn: asyncio.Future[None] = loop.create_future()
-            enqueue(turn)
+            waiter: asyncio.Future[None] = loop.create_future()
+            enqueue(waiter)
             try:
-                await turn
+                await waiter
             finally:
-                if turn.done() and not turn.cancelled():
+                if waiter.done() and not waiter.cancelled():
                     loop.call_soon(self._resume_next)
-                elif turn in self.waiting:
-                    self.waiting.remove(turn)
+                elif waiter in self.waiting:
+                    self.waiting.remove(waiter)
             if self._may_send():
                 return
             # The link has filled up again, and this sender keeps its place at the front.
@@ -48,7 +48,7 @@ class WaitingSenders:
     def resume(self) -> None:
         """Wake the first sender, if it may send."""
         while self.waiting and not self._resuming and self._may_send():
-            turn = self.waiting.popleft()
-            if not turn.done():
-                turn.set_result(None)
+            waiter = self.waiting.popleft()
+            if not waiter.done():
+                waiter.set_result(None)
                 self._resuming = True

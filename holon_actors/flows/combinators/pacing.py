@@ -3,9 +3,9 @@
 Each flow has its own state for each event loop. Calls in different event loops, and calls of two
 flows that were made with the same arguments, do not affect each other.
 
-A *burst* of `debounce` is a series of calls in quick succession, which share one run. A *turn* of
-`throttle` is a permission to start. A *permit* is a place within a flow's `max_concurrency`, which
-an engine grants. An *execution* is one call of a flow on an engine.
+A *burst* of `debounce` is a series of calls in quick succession, which share one run. A *permit*
+lets one call start under a limit: `throttle` hands out those of its rate, and an engine those of a
+flow's `max_concurrency`. An *execution* is one call of a flow on an engine.
 """
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
@@ -177,28 +177,28 @@ def debounce(f: Callable[..., Any], seconds: Duration) -> Any:
 
 class TurnStore(Protocol):
     """The interface of a rate limit that several programs share through `rate_limit(store=...)`.
-    `RedisStore` implements it.
+    `RedisStore` implements it. A "turn" in these names is a *permit*, which lets one call start.
     """
 
     async def take_turn(self, name: str, distance: float, burst: float) -> float:
-        """Take a turn, or return the seconds to wait before one is free. Turns are `distance`
+        """Take a permit, or return the seconds to wait before one is free. Permits are `distance`
         seconds apart, and a burst may be `burst` seconds ahead.
         """
         ...
 
 
-class TurnQueue:
-    """Hands out *turns*, the permissions to start, to the callers in one event loop.
+class PermitQueue:
+    """Hands out the permits of a rate to the callers in one event loop.
 
-    Callers get their turns in the order of their arrival. The queue counts the turns itself, unless
-    `wait` is given a store. Its lock exists only while a caller waits, because a lock would keep
-    the event loop alive.
+    Callers get their permits in the order of their arrival. The queue counts the permits itself,
+    unless `wait` is given a store. Its lock exists only while a caller waits, because a lock would
+    keep the event loop alive.
     """
 
     __slots__ = ("_free_at", "_lock", "_waiting")
 
     def __init__(self) -> None:
-        # The time of the next turn if no burst is allowed.
+        # The time of the next permit if no burst is allowed.
         self._free_at = float("-inf")
         self._lock: Lock | None = None
         self._waiting = 0
@@ -226,7 +226,7 @@ class TurnQueue:
         self._lock = lock = self._lock or Lock()
         self._waiting += 1
         try:
-            async with lock:  # Only the first caller in the line asks for a turn.
+            async with lock:  # Only the first caller in the line asks for a permit.
                 while wait_s := await take_turn(name, distance, burst):  # noqa: ASYNC110
                     await sleep(max(wait_s, 1e-9))  # a virtual clock counts whole nanoseconds
         finally:
@@ -248,14 +248,14 @@ class ThrottleBody(PacedBody):
     def after_limit(self) -> Body:
         """A copy of this body with a state of its own.
 
-        Calls that have had their turns may then wait for a `max_concurrency`, and would start
-        together once permits are free. So an engine spaces them out again with this copy.
+        Calls that have passed the throttle may then wait for a `max_concurrency`, and would start
+        together once it has room. So an engine spaces them out again with this copy.
         """
         return replace(self)
 
-    def new_state(self) -> TurnQueue:
+    def new_state(self) -> PermitQueue:
         """Return a state in which the next call may start at once."""
-        return TurnQueue()
+        return PermitQueue()
 
     def details(self) -> dict[str, Any]:
         return {"seconds": self.distance_s}
@@ -264,7 +264,7 @@ class ThrottleBody(PacedBody):
         from asyncio import CancelledError  # noqa: PLC0415
 
         (call,) = wiring.calls
-        states: PerLoop[TurnQueue] = self._states
+        states: PerLoop[PermitQueue] = self._states
         name = self.flow.meta.name
 
         async def run(value: Any) -> Any:

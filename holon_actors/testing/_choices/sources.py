@@ -21,14 +21,14 @@ _OF_FAULTS = ("plan", "clock", "net", "disk")
 
 
 class SteppedStream:
-    """A stream of zeros after `turn(0)`, and of the draws of a seed after `turn(seed)`."""
+    """A stream of zeros after `reseed(0)`, and of the draws of a seed after `reseed(seed)`."""
 
     def __init__(self, name: str) -> None:
         self._name = name
         self._seeded: tape.SeededStream | None = None
         self.draws: list[tape.Draw] = []
 
-    def turn(self, number: int) -> None:
+    def reseed(self, number: int) -> None:
         self._seeded = tape.SeededStream(number, self._name) if number else None
 
     def draw(self, label: str, bound: int) -> int:
@@ -38,7 +38,7 @@ class SteppedStream:
 
 
 class SteppedChoices(tape.NamedStreams):
-    """All streams of a run. `turn(number)` sets the seed of the next step; 0 makes all draws 0.
+    """All streams of a run. `reseed(number)` sets the seed of the next step; 0 makes all draws 0.
 
     With `fault_seed`, that seed decides the faults of all steps. If those draws were 0 too, a swarm
     would have no faults, and the faults of a plan would have no time between them.
@@ -50,9 +50,9 @@ class SteppedChoices(tape.NamedStreams):
         if fault_seed is not None:
             self._streams |= {name: tape.SeededStream(fault_seed, name) for name in _OF_FAULTS}
 
-    def turn(self, number: int) -> None:
+    def reseed(self, number: int) -> None:
         for stream in self._stepped.values():
-            stream.turn(number)
+            stream.reseed(number)
 
 
 class PrefixStream:

@@ -125,7 +125,7 @@ class Search:
         front, mask, state = node
         history = self.history
         bit = history.bits[i]
-        if mask & bit or not self._is_its_turn(i, front, mask):
+        if mask & bit or not self._may_come_next(i, front, mask):
             return None
         operation = history.operations[i]
         after, result = self._model.apply(state, operation.call)
@@ -142,7 +142,7 @@ class Search:
             front += 1
         return front, mask, after
 
-    def _is_its_turn(self, i: int, front: int, mask: int) -> bool:
+    def _may_come_next(self, i: int, front: int, mask: int) -> bool:
         """Return whether the client's call just before operation `i` is in the order already."""
         previous = self.history.previous[i]
         if previous < 0 or self.history.returned_at[previous] < front:

@@ -32,7 +32,7 @@ class Timing:
     def call_at_ns(
         self, due_ns: int, callback: Callable[..., None], *args: Any, context: Context
     ) -> asyncio.TimerHandle:
-        """Call `callback` at the given time, or in the next turn of the loop if the time has
+        """Call `callback` at the given time, or in the next iteration of the loop if the time has
         passed.
         """
         if self._virtual:
@@ -42,5 +42,5 @@ class Timing:
         return cast("asyncio.TimerHandle", timer)
 
     def soon(self, callback: Callable[..., None], *args: Any, context: Context) -> None:
-        """Call `callback` in the next turn of the loop."""
+        """Call `callback` in the next iteration of the loop."""
         self._loop.call_soon(callback, *args, context=context)

@@ -1,7 +1,7 @@
-"""Tasks for handlers that wait, started without a turn of the event loop.
+"""Tasks for handlers that wait, started without an iteration of the event loop.
 
-A handler that returns without ever waiting should not cost a turn. Python 3.12 has eager tasks for
-this. `SpareTasks` does the same on Python 3.11.
+A handler that returns without ever waiting should not cost an iteration. Python 3.12 has eager
+tasks for this. `SpareTasks` does the same on Python 3.11.
 """
 
 from __future__ import annotations

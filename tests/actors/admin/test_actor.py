@@ -34,9 +34,9 @@ from tests.actors.kit import (
     Echo,
     Latch,
     Scripted,
+    iterate_until,
+    iterations,
     on_thread,
-    turns,
-    turns_until,
 )
 from tests.support.account import Account, Balance, Deposit
 
@@ -72,7 +72,7 @@ async def test_a_walk_over_many_actors_lets_others_run_meanwhile(bank, admin):
         bank.spawn(Collector, [])
     echo = bank.spawn(Echo)
     listing = asyncio.create_task(admin.ask(ListActors(sort="depth", limit=1)))
-    await turns(2)
+    await iterations(2)
     assert not listing.done()
     assert await echo.ask("x") == "x"
     assert (await listing).total > 5_000
@@ -113,7 +113,7 @@ async def test_one_actor_in_full(bank, admin):
     ref._actor.watch(watched)
     for text in ("a", "b", "c"):
         ref.tell(text)
-    await turns()
+    await iterations()
     detail = await admin.ask(Inspect("/user/stuck"))
     assert detail.row.current_message == "str"
     assert detail.row.mailbox_depth == 2
@@ -127,7 +127,7 @@ async def test_one_actor_in_full(bank, admin):
 
 async def test_the_last_failure_is_remembered_with_the_actor(bank, admin):
     bank.spawn(Account, name="ada").tell("fail")
-    await turns()
+    await iterations()
     detail = await admin.ask(Inspect("/user/ada"))
     assert "ValueError: no money" in detail.last_failure
     assert detail.row.restarts == 1
@@ -163,7 +163,7 @@ async def test_a_failed_delivery_names_the_error(bank, admin, text, kind, error)
 async def test_an_ask_of_a_stuck_actor_times_out_and_holds_nobody_up(bank, admin):
     bank.spawn(Scripted, for_ever, name="stuck")
     waiting = asyncio.create_task(admin.ask(Deliver("/user/stuck", "1", True, 0.05)))
-    await turns()
+    await iterations()
     assert (await admin.ask(GetIdentity())).system == "bank"
     assert (await waiting).kind == "timeout"
 
@@ -171,7 +171,7 @@ async def test_an_ask_of_a_stuck_actor_times_out_and_holds_nobody_up(bank, admin
 async def test_a_tell_to_a_full_mailbox_says_that_it_was_full(bank, admin):
     ref = bank.spawn(Scripted, for_ever, name="stuck", mailbox=Bounded(1))
     ref.tell(1)
-    await turns()
+    await iterations()
     ref.tell(2)
     answer = await admin.ask(Deliver("/user/stuck", "3", False, 0.05))
     assert (answer.kind, answer.error) == ("timeout", "MailboxFull")
@@ -186,7 +186,7 @@ async def test_a_stop_waits_for_the_end(bank, admin):
 async def test_a_stop_that_takes_too_long_says_at_what_the_actor_is_and_a_kill_ends_it(bank, admin):
     ref = bank.spawn(Scripted, for_ever, name="stuck")
     ref.tell("x")
-    await turns()
+    await iterations()
     answer = await admin.ask(StopActor("/user/stuck", timeout_s=0.05))
     assert answer.kind == "timeout"
     assert "handling str" in answer.text
@@ -253,7 +253,7 @@ async def test_a_trace_that_nobody_reads_ends_by_itself(bank, admin, monkeypatch
     ref = bank.spawn(Counter)
     await admin.ask(StartTrace("/user"))
     assert ref._handler is not None
-    await turns_until(lambda: ref._handler is None)
+    await iterate_until(lambda: ref._handler is None)
 
 
 async def test_a_mistake_of_its_own_ends_one_request_and_nothing_else(bank, admin, monkeypatch):
@@ -269,7 +269,7 @@ async def test_its_end_leaves_nobody_followed(bank, admin):
     ref = bank.spawn(Counter)
     await admin.ask(StartTrace("/user"))
     admin.kill()
-    await turns_until(lambda: bank.lookup("/system/admin") is None)
+    await iterate_until(lambda: bank.lookup("/system/admin") is None)
     assert ref._handler is None
 
 

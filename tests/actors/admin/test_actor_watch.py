@@ -8,7 +8,7 @@ from typing import Any
 from holon_actors import ActorRef, ActorSystem
 from holon_actors.actors.admin import ActorChanges, FindActors, GetActorChanges
 from holon_actors.actors.admin._actor_watch import ActorWatch
-from tests.actors.kit import Collector, Echo, Scripted, turns
+from tests.actors.kit import Collector, Echo, Scripted, iterations
 
 
 async def for_ever(me: Any, message: Any, sender: Any) -> None:
@@ -35,7 +35,7 @@ async def test_the_tree_comes_first_and_then_what_changes(
     assert row[1:5] == ["running", 0, 1, 0]
 
     echo.kill()
-    await turns(3)
+    await iterations(3)
     last = await admin.ask(GetActorChanges(then.revision, first.table))
     assert last.removed == [found["echo"]]
 
@@ -46,7 +46,7 @@ async def test_an_actor_that_is_stuck_has_changed_once(
     stuck = bank.spawn(Scripted, for_ever, name="stuck")
     for message in ("a", "b"):
         stuck.tell(message)
-    await turns(2)
+    await iterations(2)
     first = await admin.ask(GetActorChanges())
     number = next(row[0] for row in first.added if row[2] == "stuck")
     (row,) = [row for row in first.changed if row[0] == number]
@@ -62,7 +62,7 @@ async def test_who_asks_during_a_walk_shares_the_next_one(bank: ActorSystem) -> 
         bank.spawn(Collector, [])
     watch = ActorWatch(bank)
     early = asyncio.create_task(watch.changes(GetActorChanges()))
-    await turns(1)
+    await iterations(1)
     others = [asyncio.create_task(watch.changes(GetActorChanges())) for _ in range(3)]
     assert (await early).revision == 1
     assert {(await other).revision for other in others} == {2}
@@ -76,7 +76,7 @@ async def test_beyond_the_limit_only_actors_with_messages_are_in_the_table(
         bank.spawn(Collector, [])
     parent = bank.spawn(Scripted, lambda me, m, s: me.spawn(Scripted, for_ever, name="stuck"))
     (await parent.ask(1)).tell("a")
-    await turns(2)
+    await iterations(2)
     watch = ActorWatch(bank, rows_max=5)
     changes = await watch.changes(GetActorChanges())
     assert changes.total >= 13

@@ -7,7 +7,7 @@ import pytest
 from holon_actors import Actor, Bounded, Priority
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.actors.kernel.cells.flags import BUSY
-from tests.actors.kit import Echo, Latch, on_thread, turns
+from tests.actors.kit import Echo, Latch, iterations, on_thread
 
 
 class Keeper(Actor):
@@ -22,7 +22,7 @@ async def test_what_an_actor_keeps_is_counted(system):
     other._actor.watch(ref)
     for number in range(3):
         ref.tell(number)
-    await turns()
+    await iterations()
     detail = detail_of(ref, system.clock(), "")
     assert (detail.stashed, detail.timers, detail.watchers) == (3, 3, 1)
     assert detail.class_name == f"{__name__}.Keeper"

@@ -39,7 +39,7 @@ from holon_actors.actors.admin.framing import (
     write_blocking,
     write_value,
 )
-from tests.actors.kit import turns_until
+from tests.actors.kit import iterate_until
 from tests.support.waiting import until
 
 
@@ -244,7 +244,7 @@ async def test_a_shutdown_does_not_wait_for_an_answer_that_takes_long():
         (found,) = local_systems()
         reader, writer = await asyncio.open_unix_connection(found.socket)
         write_value(writer, Deliver("/user/deaf", "1", True, 60.0))
-        await turns_until(lambda: system.lookup("/user/deaf")._processed)
+        await iterate_until(lambda: system.lookup("/user/deaf")._processed)
     with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
         assert (await read_value(reader)).kind == "stopped"
     writer.close()

@@ -20,7 +20,7 @@ from holon_actors.actors.admin import (
     Stepped,
     StopActor,
 )
-from tests.actors.kit import Collector, Echo, Scripted, turns
+from tests.actors.kit import Collector, Echo, Scripted, iterations
 from tests.support.account import Account, Balance, Deposit
 
 EACH_DISPATCHER = pytest.mark.parametrize("dispatcher", ["loop", "thread", "process"])
@@ -47,9 +47,9 @@ async def test_a_paused_actor_handles_one_message_for_each_step(
 
     ada.tell(Deposit(5))
     balance = asyncio.create_task(ada.ask(Balance()))
-    await turns()
+    await iterations()
     ada.tell(Deposit(7))
-    await turns()
+    await iterations()
     page = await asked(admin, ReadMailbox("/user/ada", with_content=True))
     assert [(each.verb, each.text) for each in page.messages] == [
         ("tell", "Deposit(amount=5)"),
@@ -97,7 +97,7 @@ async def test_a_handler_that_waits_goes_on_while_its_actor_is_paused(
     slow = bank.spawn(Scripted, wait, name="slow")
     first = asyncio.create_task(slow.ask(1))
     second = asyncio.create_task(slow.ask(2))
-    await turns()
+    await iterations()
     page = await asked(admin, PauseActor("/user/slow"))
     assert (page.current, page.total) == ("int", 1)
     refused = await asked(admin, StepActor("/user/slow", timeout_s=0.01))
@@ -123,7 +123,7 @@ async def test_any_mailbox_is_read_in_the_order_of_handling(
     await asked(admin, StepActor("/user/c"))
     assert [str(each) for each in got] == expected[:1]
     await asked(admin, ResumeActor("/user/c"))
-    await turns()
+    await iterations()
     assert [str(each) for each in got] == expected
 
 
@@ -137,7 +137,7 @@ async def test_the_end_of_a_watched_actor_is_a_step_too(
     await asked(admin, PauseActor("/user/c"))
     ref.tell("before")
     echo.stop()
-    await turns()
+    await iterations()
     page = await asked(admin, ReadMailbox("/user/c"))
     assert [unread.verb for unread in page.messages] == ["tell", "signal"]
     await asked(admin, StepActor("/user/c"))
@@ -186,7 +186,7 @@ async def test_a_paused_pool_handles_nothing_even_in_new_workers(bank, admin) ->
     await asked(admin, PauseActor("/user/pool"))
     pool.resize(3)
     asks = [asyncio.create_task(pool.ask(number, 50)) for number in range(6)]
-    await turns()
+    await iterations()
 
     assert (await asked(admin, ReadMailbox("/user/pool"))).total == 6
     assert (await asked(admin, StepActor("/user/pool"))).left == 5

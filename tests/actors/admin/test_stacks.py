@@ -9,7 +9,15 @@ import pytest
 
 from holon_actors import Actor, ActorSystem
 from holon_actors.actors.admin import _stacks
-from tests.actors.kit import PATIENT, Collector, Latch, Scripted, on_thread, turns, turns_until
+from tests.actors.kit import (
+    PATIENT,
+    Collector,
+    Latch,
+    Scripted,
+    iterate_until,
+    iterations,
+    on_thread,
+)
 
 
 class Patient(Actor):
@@ -35,7 +43,7 @@ class Late(Actor):
 async def busy(system, wait):
     ref = system.spawn(Patient, wait, name="patient")
     ref.tell("x")
-    await turns()
+    await iterations()
     return ref
 
 
@@ -78,7 +86,7 @@ async def test_it_says_on_which_node_the_answer_is_awaited(system):
             await me.ask(here.ref(deaf.address), "please", timeout=60)
 
         ref = await busy(here, ask)
-        await turns_until(lambda: deaf._processed)
+        await iterate_until(lambda: deaf._processed)
         assert _stacks.of_actor(ref).waits_for == "the reply of /user/deaf of there to str"
         ref.kill()
 
@@ -104,7 +112,7 @@ async def test_a_handler_on_a_thread_is_seen_where_it_blocks(system):
 
 async def test_a_hook_that_waits_is_seen_too(system):
     ref = system.spawn(Late, name="late")
-    await turns()
+    await iterations()
     assert "Late.started" in functions(_stacks.of_actor(ref))
     ref.kill()
 

@@ -22,9 +22,9 @@ from tests.actors.kit import (
     Latch,
     Note,
     Scripted,
+    iterate_until,
+    iterations,
     on_thread,
-    turns,
-    turns_until,
 )
 
 
@@ -78,7 +78,7 @@ async def test_a_handler_that_waits_is_noted_when_it_is_done(system, tracer):
     trace_buffer = follow(tracer, system, "/user/slow")
     ref.tell("bad")
     asking = asyncio.create_task(ref.ask("good"))
-    await turns()
+    await iterations()
     assert records(tracer, trace_buffer) == []
     gate.set()
     assert await asking == "done"
@@ -115,7 +115,7 @@ async def test_between_two_followed_actors_a_message_is_noted_once(system, trace
     trace_buffer = follow(tracer, system, "/user")
     ref.tell("x")
     await target.ask("end")
-    await turns()
+    await iterations()
     noted = [record[:2] for record in records(tracer, trace_buffer)]
     assert noted.count(("/user/a", "/user/target")) == 1
     tracer.end(trace_buffer)
@@ -128,7 +128,7 @@ async def test_children_are_followed_from_their_birth(system, tracer):
     ref = system.spawn(Scripted, handler, name="parent")
     trace_buffer = follow(tracer, system, "/user/parent")
     await ref.ask("kid")
-    await turns()
+    await iterations()
     assert ("-", "/user/parent/kid", "tell", "'first'", "handled") in records(tracer, trace_buffer)
     assert tracer.actors == 2
     tracer.end(trace_buffer)
@@ -169,8 +169,8 @@ async def test_a_restart_and_a_new_behaviour_change_nothing(system, tracer):
     trace_buffer = follow(tracer, system, "/user/fickle")
     for message in ("become", "x", "back", "y", "fail", "z"):
         ref.tell(message)
-    await turns_until(lambda: system.statistics().failures)
-    await turns()
+    await iterate_until(lambda: system.statistics().failures)
+    await iterations()
     noted = records(tracer, trace_buffer)
     assert [record[3] for record in noted if record[4] != "sent"] == [
         "'become'",

@@ -1,4 +1,4 @@
-"""The order of probes: random rounds in which everybody has a turn."""
+"""The order of probes: random rounds in which every member is probed."""
 
 from __future__ import annotations
 

@@ -95,11 +95,11 @@ class Scene:
 
     async def skip(self, seconds: float) -> None:
         """Move the clock, and let the timers fire. Those of other processes are not affected."""
-        await self._turns()
+        await self._iterations()
         self._clock.skipped_s += seconds
-        await self._turns()
+        await self._iterations()
 
-    async def _turns(self) -> None:
+    async def _iterations(self) -> None:
         for _ in range(20):
             await asyncio.sleep(0)
 

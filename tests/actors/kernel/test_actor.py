@@ -19,7 +19,17 @@ from holon_actors import (
     Terminated,
     message,
 )
-from tests.actors.kit import Boom, Collector, Echo, Heard, Ping, Scripted, ended, turns, turns_until
+from tests.actors.kit import (
+    Boom,
+    Collector,
+    Echo,
+    Heard,
+    Ping,
+    Scripted,
+    ended,
+    iterate_until,
+    iterations,
+)
 
 # --- identity ---
 
@@ -153,7 +163,7 @@ async def test_signals_that_nobody_wants_are_let_go(system: ActorSystem) -> None
     system.spawn(Watcher, other)
     other.stop()
     await ended(system, other)
-    await turns()
+    await iterations()
     assert system.statistics().dead_letters == 0
 
 
@@ -227,7 +237,7 @@ async def test_a_change_of_behaviour_applies_to_messages_of_the_same_batch(
     ref = system.spawn(Scripted, handle)
     for n in range(3):
         ref.tell(n)
-    await turns_until(lambda: len(seen) == 3)
+    await iterate_until(lambda: len(seen) == 3)
     assert seen == [("first", 0), ("second", 1), ("second", 2)]
 
 
@@ -263,7 +273,7 @@ async def test_the_result_of_a_pipe_is_a_message_from_oneself(system: ActorSyste
     future = asyncio.get_running_loop().create_future()
     ref.tell(future)
     future.set_result("of a future")
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert sorted(seen) == [("of a future", True), ("result", True)]
 
 
@@ -274,7 +284,7 @@ async def test_the_failure_of_a_pipe_comes_as_a_signal(
     """The pipe may also have been cancelled by other code."""
     seen: list[Any] = []
     system.spawn(Piper, seen).tell(value(error))
-    await turns()
+    await iterations()
     assert [(type(signal), type(signal.error), own) for signal, own in seen] == [
         (PipeFailed, type(error), True)
     ]
@@ -305,7 +315,7 @@ async def test_a_pipe_is_cancelled_when_its_instance_ends(system: ActorSystem, e
     else:
         getattr(ref, end)()
     await cancelled.wait()
-    await turns()
+    await iterations()
     assert seen == []
 
 
@@ -315,9 +325,9 @@ async def test_a_pipe_does_not_hold_up_the_actor(system: ActorSystem) -> None:
     ref = system.spawn(Piper, seen)
     ref.tell(release.wait())
     ref.tell("meanwhile")
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     release.set()
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert [message for message, _ in seen] == ["meanwhile", True]
 
 
@@ -365,5 +375,5 @@ async def test_watching_from_a_constructor_works(system: ActorSystem) -> None:
 
     system.spawn(Watcher)
     other.stop()
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     assert seen == [Terminated(other, "stopped")]

@@ -16,7 +16,7 @@ from holon_actors import (
     MailboxFull,
     Priority,
 )
-from tests.actors.kit import Boom, Heard, Scripted, ended, turns, turns_until
+from tests.actors.kit import Boom, Heard, Scripted, ended, iterate_until, iterations
 
 
 class Hoarder(Actor):
@@ -51,14 +51,14 @@ async def test_what_was_stashed_comes_back_in_order_ahead_of_the_unread(
     ref.tell("open")
     for n in range(5, 10):
         ref.tell(n)
-    await turns_until(lambda: len(seen) == 10)
+    await iterate_until(lambda: len(seen) == 10)
     assert seen == list(range(10))
 
 
 async def test_a_stashed_ask_is_answered_after_all(system: ActorSystem) -> None:
     ref = system.spawn(Hoarder, [])
     asks = [asyncio.ensure_future(ref.ask(n)) for n in range(3)]
-    await turns()
+    await iterations()
     assert not any(ask.done() for ask in asks)
     ref.tell("open")
     assert await asyncio.gather(*asks) == [0, 1, 2]
@@ -85,10 +85,10 @@ async def test_a_message_can_be_stashed_more_than_once_in_its_life(system: Actor
     ref = system.spawn(Twice)
     ref.tell("a")
     ask = asyncio.ensure_future(ref.ask("b"))
-    await turns()
+    await iterations()
     for _ in range(2):
         ref.tell("open")
-        await turns()
+        await iterations()
     assert await ask == "answered"
     assert seen == ["a", "b"]
 
@@ -118,7 +118,7 @@ async def test_stashing_one_message_twice_does_not_double_it(system: ActorSystem
     ref.tell("a")
     ref.tell("open")
     ref.tell("last")
-    await turns_until(lambda: "last" in seen)
+    await iterate_until(lambda: "last" in seen)
     assert [m for m in seen if m != "refused"] == ["a", "last"]
 
 
@@ -126,7 +126,7 @@ async def test_the_stash_of_a_bounded_mailbox_is_bounded(system: ActorSystem) ->
     ref = system.spawn(Hoarder, [], mailbox=Bounded(2))
     for n in range(2):
         ref.tell(n)
-        await turns()
+        await iterations()
     with pytest.raises(MailboxFull, match="stash"):
         await ref.ask("third")
 
@@ -136,7 +136,7 @@ async def test_a_stash_is_neither_lost_nor_silent_when_its_actor_ends(system: Ac
     ref = system.spawn(Hoarder, [])
     ref.tell("stashed")
     ask = asyncio.ensure_future(ref.ask("stashed ask"))
-    await turns()
+    await iterations()
     ref.stop()
     with pytest.raises(ActorStopped):
         await ask
@@ -148,11 +148,11 @@ async def test_a_restart_puts_the_stash_back_into_the_mailbox(system: ActorSyste
     seen: list[Any] = []
     ref = system.spawn(Hoarder, seen)
     ask = asyncio.ensure_future(ref.ask("a"))
-    await turns()
+    await iterations()
     ref.tell("b")
     ref.tell(Boom())
     ref.tell("open")
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert seen == ["a", "b"]
     assert await ask == "a"
 

@@ -21,8 +21,8 @@ from tests.actors.kit import (
     HowMany,
     Scripted,
     ended,
-    turns,
-    turns_until,
+    iterate_until,
+    iterations,
 )
 
 
@@ -57,7 +57,7 @@ def test_order_holds_for_each_pair_whatever_the_interleaving(
                 ref.tell((sender, n))
                 if pause:
                     await asyncio.sleep(0)
-            await turns_until(lambda: len(seen) == len(script))
+            await iterate_until(lambda: len(seen) == len(script))
 
     asyncio.run(main())
     assert seen == [(sender, n) for n, (sender, _) in enumerate(script)]
@@ -104,7 +104,7 @@ async def test_a_message_to_oneself_is_handled_after_the_current_one(system: Act
             seen.append((message, sender == me.ref))
 
     system.spawn(Scripted, handle).tell("first")
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert seen == ["first done", ("second", True)]
 
 
@@ -133,9 +133,9 @@ async def test_the_handler_gets_the_sender_of_a_tell(system: ActorSystem) -> Non
     listener = system.spawn(Scripted, hear)
     teller = system.spawn(Scripted, lambda me, message, sender: me.tell(listener, message))
     listener.tell("from nobody")
-    await turns()
+    await iterations()
     teller.tell("from teller")
-    await turns_until(lambda: len(senders) == 2)
+    await iterate_until(lambda: len(senders) == 2)
     assert senders == [None, teller]
 
 
@@ -148,7 +148,7 @@ async def test_tells_from_many_threads_all_arrive_in_order(system: ActorSystem) 
             ref.tell((thread, n))
 
     await asyncio.gather(*(asyncio.to_thread(tell, thread) for thread in range(4)))
-    await turns_until(lambda: len(seen) >= 2000)
+    await iterate_until(lambda: len(seen) >= 2000)
     for thread in range(4):
         assert [n for who, n in seen if who == thread] == list(range(500))
 
@@ -198,7 +198,7 @@ async def test_an_idle_actor_handles_a_handed_message_at_once(system: ActorSyste
     seen: list[Any] = []
     ref: Any = system.spawn(Collector, seen)
     ref.tell("the first starts it")
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     ref._hand("now")
     assert seen[-1] == "now"
 
@@ -211,7 +211,7 @@ async def test_a_message_handed_to_a_busy_actor_waits_behind_the_others(
     ref.tell("one")
     ref._hand("two")
     assert not seen
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert seen == ["one", "two"]
 
 
@@ -219,9 +219,9 @@ async def test_the_number_of_messages_handled_at_once_is_limited(system: ActorSy
     seen: list[Any] = []
     ref: Any = system.spawn(Collector, seen)
     ref.tell("the first")
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     for number in range(10_000):
         ref._hand(number)
     assert 1 < len(seen) < 10_000
-    await turns_until(lambda: len(seen) == 10_001)
+    await iterate_until(lambda: len(seen) == 10_001)
     assert seen[1:] == list(range(10_000))

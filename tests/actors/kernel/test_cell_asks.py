@@ -25,8 +25,8 @@ from tests.actors.kit import (
     Ping,
     Scripted,
     ended,
-    turns,
-    turns_until,
+    iterate_until,
+    iterations,
 )
 
 VALUES: list[Any] = ["text", 0, False, None, [], int, object()]
@@ -146,7 +146,7 @@ async def test_a_handler_that_raises_a_base_exception_harms_only_its_actor(
 
     ref, other = system.spawn(Scripted, handle), system.spawn(Echo)
     ref.tell("fail")
-    await turns()
+    await iterations()
     assert await other.ask("well", timeout=30) == "well"
     assert await ref.ask("well", timeout=30) == "well"
     assert [type(failure.error) for failure in failures] == [Unusual]
@@ -165,7 +165,7 @@ async def test_unread_asks_end_when_the_actor_does(system: ActorSystem, end: str
     ref.tell("hold")
     await holds.wait()
     asks = [asyncio.ensure_future(ref.ask(n)) for n in range(3)]
-    await turns()
+    await iterations()
     getattr(ref, end)()
     release.set()
     for ask in asks:
@@ -203,7 +203,7 @@ async def test_a_stop_lets_the_current_ask_finish(system: ActorSystem) -> None:
     ask = asyncio.ensure_future(ref.ask("hold"))
     await holds.wait()
     ref.stop()
-    await turns()
+    await iterations()
     release.set()
     assert await ask == "finished"
     await ended(system, ref)
@@ -258,7 +258,7 @@ async def test_an_actor_that_asks_itself_in_its_started_hook_is_told_so(
                 raised.append(error)
 
     ref = system.spawn(Narcissus)
-    await turns_until(lambda: raised)
+    await iterate_until(lambda: raised)
     ref.stop()
 
 
@@ -268,7 +268,7 @@ async def test_asking_oneself_beside_the_handler_is_no_deadlock(system: ActorSys
     async def handle(me: Any, message: Any, sender: Any) -> Any:
         if message == "start":
             me.pipe_to_self(me.ask(me.ref, "question"))
-            await turns(3)
+            await iterations(3)
             return None
         if message == "question":
             return "answer"
@@ -276,7 +276,7 @@ async def test_asking_oneself_beside_the_handler_is_no_deadlock(system: ActorSys
         return None
 
     system.spawn(Scripted, handle).tell("start")
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     assert seen == ["answer"]
 
 
@@ -324,14 +324,14 @@ async def test_an_asker_that_is_cancelled_does_not_take_the_handler_along(
     ask = asyncio.ensure_future(ref.ask("x"))
     await reached.wait()
     ask.cancel()
-    await turns()
+    await iterations()
     assert ask.cancelled()
     release.set()
     await done.wait()
     assert system.statistics().failures == 0
 
 
-async def test_asks_without_end_leave_the_loop_its_turns(system: ActorSystem) -> None:
+async def test_asks_without_end_let_the_loop_iterate(system: ActorSystem) -> None:
     """A task that keeps asking an idle actor must not keep other tasks from running."""
     echo = system.spawn(Echo)
     ran = asyncio.Event()
@@ -356,7 +356,7 @@ async def test_an_answer_after_the_asker_has_left_is_counted(system: ActorSystem
     ask = asyncio.ensure_future(ref.ask(Note("hold")))
     await holds.wait()
     ask.cancel()
-    await turns()
+    await iterations()
     release.set()
     await late.wait()
     assert [(event.ref, event.message) for event in late] == [(ref, Note("hold"))]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holon_actors import Actor, ActorSystem, BlockingHandler
-from tests.actors.kit import Echo, Heard, Note, Ping, Scripted, turns, turns_until, virtual
+from tests.actors.kit import Echo, Heard, Note, Ping, Scripted, iterate_until, iterations, virtual
 
 
 def spin(system: ActorSystem, seconds: float) -> None:
@@ -104,7 +104,7 @@ async def test_all_ready_actors_get_their_turns(system: ActorSystem) -> None:
 
     for n in counts:
         system.spawn(Scripted, count).tell(n)
-    await turns_until(lambda: min(counts.values()) > 10)
+    await iterate_until(lambda: min(counts.values()) > 10)
 
 
 @pytest.mark.parametrize("error", [SystemExit, KeyboardInterrupt])
@@ -137,6 +137,6 @@ async def test_nothing_runs_while_nothing_is_to_do(system: ActorSystem) -> None:
     """An idle system has no callbacks on the event loop."""
     echo = system.spawn(Echo)
     await echo.ask(Ping())
-    await turns()
+    await iterations()
     loop: Any = asyncio.get_running_loop()
     assert len(loop._ready) == 0

@@ -19,7 +19,7 @@ from holon_actors import (
     Priority,
     Unbounded,
 )
-from tests.actors.kit import Boom, Collector, Heard, Latch, Scripted, on_thread, turns_until
+from tests.actors.kit import Boom, Collector, Heard, Latch, Scripted, iterate_until, on_thread
 
 MAILBOXES = [
     Unbounded(),
@@ -176,4 +176,4 @@ async def test_a_pool_that_fails_while_it_drains_ends(system: ActorSystem) -> No
     pool.tell(Boom())
     pool.stop(drain=True)
     assert await pool.wait_stopped(30) == "stopped"
-    await turns_until(lambda: system.snapshot() == [])
+    await iterate_until(lambda: system.snapshot() == [])

@@ -24,7 +24,17 @@ from holon_actors import (
     Directive,
 )
 from holon_actors.actors.kernel import reasons
-from tests.actors.kit import Boom, Collector, Echo, Heard, Ping, ended, turns, turns_until, virtual
+from tests.actors.kit import (
+    Boom,
+    Collector,
+    Echo,
+    Heard,
+    Ping,
+    ended,
+    iterate_until,
+    iterations,
+    virtual,
+)
 
 
 def bury(system: ActorSystem, *messages: Any) -> None:
@@ -88,7 +98,7 @@ async def test_an_actor_is_told_the_events(system: ActorSystem) -> None:
     seen: list[Any] = []
     system.events.subscribe(DeadLetter, system.spawn(Collector, seen))
     bury(system, "one", "two")
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert [event.message for event in seen] == ["one", "two"]
 
 
@@ -144,7 +154,7 @@ async def test_dead_letters_about_a_dead_letter_listener_do_not_go_round_in_circ
         listener.stop()
         await ended(system, listener)
     bury(system, "one", "two", "three")
-    await turns()
+    await iterations()
     assert reported == []
     assert system.statistics().dead_letters <= 8
 
@@ -153,7 +163,7 @@ async def test_an_event_from_another_thread_is_heard_on_the_loop(system: ActorSy
     threads: list[Any] = []
     system.events.subscribe(DeadLetter, lambda event: threads.append(threading.current_thread()))
     await asyncio.to_thread(bury, system, "one")
-    await turns_until(lambda: threads)
+    await iterate_until(lambda: threads)
     assert threads == [threading.main_thread()]
 
 
@@ -169,7 +179,7 @@ async def test_a_stream_yields_events_in_order_and_ends_with_the_system() -> Non
             heard.extend([event async for event in stream])
 
         listening = asyncio.ensure_future(listen())
-        await turns()
+        await iterations()
         bury(system, "one")
         ref = system.spawn(Echo)
         await system.shutdown()
@@ -209,7 +219,7 @@ async def test_a_stream_that_is_left_ends(system: ActorSystem) -> None:
 async def test_a_reader_that_waits_is_woken_when_the_stream_closes(system: ActorSystem) -> None:
     stream = system.events.stream(DeadLetter)
     waiting = asyncio.ensure_future(_next(stream))
-    await turns()
+    await iterations()
     stream.close()
     with pytest.raises(StopAsyncIteration):
         await waiting
@@ -285,7 +295,7 @@ async def test_a_stream_that_was_dropped_is_forgotten(system: ActorSystem) -> No
         return None
 
     reading = asyncio.create_task(first())
-    await turns()
+    await iterations()
     bury(system, "x")
     assert (await reading).message == "x"
     del reading

@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from holon_actors import ActorSystem, GroupJoined, GroupLeft
-from tests.actors.kit import Boom, Collector, Echo, ended, turns, turns_until
+from tests.actors.kit import Boom, Collector, Echo, ended, iterate_until, iterations
 
 
 async def test_members_are_listed_in_order_of_joining(system: ActorSystem) -> None:
@@ -62,8 +62,8 @@ async def test_subscribers_hear_of_members_now_and_later(system: ActorSystem) ->
     system.groups.join("g", late)
     system.groups.leave("g", early)
     late.stop()
-    await turns_until(lambda: len(seen) == 4)
-    await turns()
+    await iterate_until(lambda: len(seen) == 4)
+    await iterations()
     assert seen == [
         GroupJoined("g", early),
         GroupJoined("g", late),
@@ -79,7 +79,7 @@ async def test_after_unsubscribing_nothing_is_heard(system: ActorSystem) -> None
     system.groups.unsubscribe("g", subscriber)
     system.groups.unsubscribe("unknown", subscriber)
     system.groups.join("g", system.spawn(Echo))
-    await turns()
+    await iterations()
     assert seen == []
 
 
@@ -89,7 +89,7 @@ async def test_a_subscriber_that_ends_is_forgotten(system: ActorSystem) -> None:
     subscriber.stop()
     await ended(system, subscriber)
     system.groups.join("g", system.spawn(Echo))
-    await turns()
+    await iterations()
     assert system.statistics().dead_letters == 0
 
 
@@ -98,7 +98,7 @@ async def test_an_actor_may_be_member_and_subscriber(system: ActorSystem) -> Non
     both = system.spawn(Collector, seen)
     system.groups.join("g", both)
     system.groups.subscribe("g", both)
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     both.stop()
     await ended(system, both)
     assert seen == [GroupJoined("g", both)]
@@ -109,7 +109,7 @@ async def test_an_actor_may_be_member_and_subscriber(system: ActorSystem) -> Non
 async def test_groups_may_be_joined_from_another_thread(system: ActorSystem) -> None:
     ref = system.spawn(Echo)
     await asyncio.to_thread(system.groups.join, "g", ref)
-    await turns_until(lambda: system.groups.members("g") == [ref])
+    await iterate_until(lambda: system.groups.members("g") == [ref])
 
 
 async def test_two_systems_have_groups_of_their_own(system: ActorSystem) -> None:

@@ -27,8 +27,8 @@ from tests.actors.kit import (
     Recorder,
     Scripted,
     ended,
-    turns,
-    turns_until,
+    iterate_until,
+    iterations,
 )
 
 # --- constructors ---
@@ -46,7 +46,7 @@ async def test_what_the_constructor_raises_at_spawn_is_the_caller_s(system: Acto
     with pytest.raises(Boom, match="constructor"):
         system.spawn(Broken, True, name="ada")
     assert system.lookup("/user/ada") is None
-    await turns_until(lambda: system.statistics().actors == 0)
+    await iterate_until(lambda: system.statistics().actors == 0)
     with pytest.raises(ActorStopped):
         await children[0].ask(Ping())
     assert system.spawn(Broken, False, name="ada").is_alive
@@ -111,11 +111,11 @@ async def test_a_restart_stops_the_children_and_keeps_their_names_free(
             log.append("restarted")
 
     ref = system.spawn(Parent)
-    await turns()
+    await iterations()
     log.clear()
     ref.tell(Boom())
     await ref.ask("m")
-    await turns()
+    await iterations()
     assert log[:2] == [("child", "stopped"), ("child", "init")]
     assert sorted(map(str, log[2:])) == ["('child', 'started')", "restarted"]
 
@@ -130,7 +130,7 @@ async def test_children_end_before_their_parent(system: ActorSystem) -> None:
                 self.spawn(Nested, depth - 1)
 
     ref = system.spawn(Nested, 3)
-    await turns()
+    await iterations()
     log.clear()
     ref.stop()
     await ended(system, ref)
@@ -191,7 +191,7 @@ async def test_kill_takes_the_children_with_it(system: ActorSystem) -> None:
             await asyncio.Event().wait()
 
     ref = system.spawn(Tree, 2)
-    await turns_until(lambda: len(holds) == 3)
+    await iterate_until(lambda: len(holds) == 3)
     ref.kill()
     await ended(system, ref)
     assert system.snapshot() == []
@@ -207,7 +207,7 @@ async def test_ending_twice_is_ending_once(system: ActorSystem, first: str) -> N
     await ended(system, ref)
     ref.stop()
     ref.kill()
-    await turns()
+    await iterations()
     assert len(terminated) == 1
 
 
@@ -286,8 +286,8 @@ async def test_watchers_stay_through_a_restart(system: ActorSystem) -> None:
     await watcher.ask(HowMany())
     ref.tell(Boom())
     await ref.ask("m")
-    await turns()
+    await iterations()
     assert seen == []
     ref.stop()
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     assert seen == [Terminated(ref, "stopped")]

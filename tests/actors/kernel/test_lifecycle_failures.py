@@ -30,8 +30,8 @@ from tests.actors.kit import (
     Recorder,
     Scripted,
     ended,
-    turns,
-    turns_until,
+    iterate_until,
+    iterations,
     virtual,
 )
 
@@ -99,7 +99,7 @@ async def test_stop_ends_the_child_for_good_and_tells_its_parent() -> None:
         error = Boom()
         child.tell(error)
         child.tell("unread")
-        await turns_until(lambda: len(seen) == 2)
+        await iterate_until(lambda: len(seen) == 2)
         assert seen == [ChildFailed(child, error), Terminated(child, "failed")]
         assert [(e.message, e.reason) for e in letters] == [("unread", "failed")]
         with pytest.raises(ActorStopped) as caught:
@@ -172,11 +172,11 @@ async def test_an_escalation_to_a_busy_parent_waits_for_its_handler() -> None:
         ask = asyncio.ensure_future(parent.ask("m"))
         await holds.wait()
         refs[0].tell(Boom())
-        await turns()
+        await iterations()
         assert not ask.done()
         release.set()
         assert await ask == "finished"
-        await turns_until(lambda: len(refs) == 2)
+        await iterate_until(lambda: len(refs) == 2)
 
 
 async def test_an_escalation_while_the_parent_restarts_does_not_restart_it_again() -> None:
@@ -198,10 +198,10 @@ async def test_an_escalation_while_the_parent_restarts_does_not_restart_it_again
         parent.tell(Boom("parent's"))
         await restarting.wait()
         refs[0].tell(Boom("child's"))
-        await turns()
+        await iterations()
         go_on.set()
         await restarts.wait()
-        await turns()
+        await iterations()
         assert await parent.ask("m") == 1
         assert len(restarts) == 1
         assert len(refs) == 2
@@ -339,7 +339,7 @@ async def test_a_busy_sibling_finishes_its_message_before_it_restarts() -> None:
         ask = asyncio.ensure_future(busy.ask("hold"))
         await holds.wait()
         failing.tell(Boom())
-        await turns_until(lambda: system.statistics().failures)
+        await iterate_until(lambda: system.statistics().failures)
         assert list(restarts) == []
         release.set()
         assert await ask == "hold"

@@ -30,8 +30,8 @@ from tests.actors.kit import (
     HowMany,
     Scripted,
     ended,
-    turns,
-    turns_until,
+    iterate_until,
+    iterations,
 )
 
 
@@ -73,7 +73,7 @@ async def test_a_full_mailbox_refuses_an_ask_and_makes_a_tell_a_dead_letter(
         ("too much", gate.ref, "mailbox-full")
     ]
     gate.open.set()
-    await turns_until(lambda: gate.seen == ["first", "fits"])
+    await iterate_until(lambda: gate.seen == ["first", "fits"])
 
 
 async def test_drop_new_makes_the_new_tell_a_dead_letter(system: ActorSystem) -> None:
@@ -91,14 +91,14 @@ async def test_drop_old_drops_the_oldest_message_and_ends_its_ask(system: ActorS
     gate = await Gate(system, Bounded(2, "drop-old")).busy()
     gate.ref.tell("old tell")
     old_ask = asyncio.ensure_future(gate.ref.ask("old ask"))
-    await turns()
+    await iterations()
     gate.ref.tell("new")
     gate.ref.tell("newer")
     with pytest.raises(MailboxFull):
         await old_ask
     assert [e.message for e in letters] == ["old tell"]
     gate.open.set()
-    await turns_until(lambda: gate.seen == ["first", "new", "newer"])
+    await iterate_until(lambda: gate.seen == ["first", "new", "newer"])
 
 
 @pytest.mark.parametrize("mailbox", [Bounded(1), Priority(lambda message: 0, capacity=1)])
@@ -108,11 +108,11 @@ async def test_send_waits_for_room_first_come_first_served(
     gate = await Gate(system, mailbox).busy()
     gate.ref.tell("fits")
     sends = [asyncio.ensure_future(gate.ref.send(n)) for n in range(5)]
-    await turns()
+    await iterations()
     assert not any(send.done() for send in sends)
     gate.open.set()
     await asyncio.gather(*sends)
-    await turns_until(lambda: len(gate.seen) == 7)
+    await iterate_until(lambda: len(gate.seen) == 7)
     assert gate.seen == ["first", "fits", 0, 1, 2, 3, 4]
 
 
@@ -127,11 +127,11 @@ async def test_a_cancelled_send_sends_nothing_and_passes_its_room_on(system: Act
     gate = await Gate(system, Bounded(1)).busy()
     gate.ref.tell("fits")
     first, second = (asyncio.ensure_future(gate.ref.send(m)) for m in ("first", "second"))
-    await turns()
+    await iterations()
     first.cancel()
     gate.open.set()
     await second
-    await turns_until(lambda: gate.seen == ["first", "fits", "second"])
+    await iterate_until(lambda: gate.seen == ["first", "fits", "second"])
     assert first.cancelled()
 
 
@@ -156,10 +156,10 @@ async def test_room_given_to_a_send_that_is_cancelled_goes_to_the_next(
     await holds.wait()
     ref.tell("fits")
     sends += [asyncio.ensure_future(ref.send(message)) for message in ("cancelled", "next")]
-    await turns()
+    await iterations()
     release.set()
     await asyncio.wait_for(sends[1], 30)
-    await turns_until(lambda: seen == ["first", "fits", "next"])
+    await iterate_until(lambda: seen == ["first", "fits", "next"])
     assert sends[0].cancelled()
 
 
@@ -167,7 +167,7 @@ async def test_send_to_an_actor_that_ends_raises(system: ActorSystem) -> None:
     gate = await Gate(system, Bounded(1)).busy()
     gate.ref.tell("fits")
     waiting = asyncio.ensure_future(gate.ref.send("waiting"))
-    await turns()
+    await iterations()
     gate.ref.stop()
     gate.open.set()
     with pytest.raises(ActorStopped):
@@ -189,7 +189,7 @@ async def test_the_room_of_a_failing_message_goes_to_a_waiting_sender(directive:
         ref = system.spawn(Scripted, handle, mailbox=Bounded(1))
         ref.tell(Boom())  # fills the mailbox until the actor's turn
         await asyncio.wait_for(ref.send("after"), 30)
-        await turns_until(lambda: seen == ["after"])
+        await iterate_until(lambda: seen == ["after"])
 
 
 async def test_drop_mailboxes_never_make_send_wait(system: ActorSystem) -> None:
@@ -209,7 +209,7 @@ async def test_priority_is_lowest_first_for_what_is_unread(system: ActorSystem) 
     for n in (5, 3, 9, 1):
         gate.ref.tell(n)
     gate.open.set()
-    await turns_until(lambda: len(gate.seen) == 5)
+    await iterate_until(lambda: len(gate.seen) == 5)
     assert gate.seen == [0, 1, 3, 5, 9]
 
 
@@ -223,7 +223,7 @@ async def test_a_key_that_raises_never_reaches_the_sender(system: ActorSystem) -
         (ref, "no key", Directive.RESUME),
         (ref, {"priority": "text"}, Directive.RESUME),
     ]
-    await turns_until(lambda: len(seen) == 4)
+    await iterate_until(lambda: len(seen) == 4)
     assert seen[0] == {"priority": 1}
     assert await ref.ask(HowMany()) == 4
 
@@ -235,7 +235,7 @@ async def test_a_listener_for_failures_may_have_a_key_that_fails_for_events(
     ref = system.spawn(Collector, seen, mailbox=Priority(lambda message: message["priority"]))
     system.events.subscribe(ActorFailed, ref)
     ref.tell("no key")
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert system.statistics().failures == 1
 
 
@@ -246,7 +246,7 @@ async def test_passing_the_high_water_mark_is_told_once(
     gate = await Gate(system, Unbounded(high_water=10)).busy()
     for n in range(15):
         gate.ref.tell(n)
-        await turns(2)
+        await iterations(2)
     assert [(mark.ref, mark.depth) for mark in marks] == [(gate.ref, 11)]
     assert "unread messages in an unbounded mailbox" in caplog.text
 
@@ -258,9 +258,9 @@ async def test_each_passing_of_the_mark_is_told(system: ActorSystem) -> None:
     async def flood_and_drain(total: int) -> None:
         for n in range(15):
             gate.ref.tell(n)
-            await turns(2)
+            await iterations(2)
         gate.open.set()
-        await turns_until(lambda: len(gate.seen) == total)
+        await iterate_until(lambda: len(gate.seen) == total)
 
     await flood_and_drain(16)
     assert len(marks) == 1
@@ -277,7 +277,7 @@ async def test_an_unbounded_mailbox_below_its_mark_says_nothing(system: ActorSys
     gate = await Gate(system, Unbounded(high_water=10)).busy()
     for n in range(10):
         gate.ref.tell(n)
-        await turns(2)
+        await iterations(2)
     assert marks == []
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holon_actors import Actor, ActorSystem, CodecError, MessageUnhandled, message
-from tests.actors.kit import Echo, Note, Scripted, on_thread, turns
+from tests.actors.kit import Echo, Note, Scripted, iterations, on_thread
 
 
 @message
@@ -60,7 +60,7 @@ async def test_a_class_in_place_of_a_message_is_named(
     assert str(caught.value).endswith(f"does not handle type: {advice}")
     caplog.clear()
     account.tell(Deposit)
-    await turns()
+    await iterations()
     (record,) = caplog.records
     assert record.levelno == logging.WARNING
     assert record.getMessage().endswith(advice)

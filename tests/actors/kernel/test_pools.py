@@ -21,7 +21,7 @@ from holon_actors import (
     NameTaken,
     OneForOne,
 )
-from tests.actors.kit import Boom, Echo, Heard, Ping, ended, turns, turns_until
+from tests.actors.kit import Boom, Echo, Heard, Ping, ended, iterate_until, iterations
 
 
 class Who(Actor):
@@ -57,7 +57,7 @@ async def test_least_loaded_avoids_the_busy(system: ActorSystem) -> None:
     pool = system.spawn_pool(Who, size=3, routing="least-loaded")
     release = asyncio.Event()
     busy = [asyncio.ensure_future(pool.ask(release)) for _ in range(2)]
-    await turns()
+    await iterations()
     assert {await pool.ask("x") for _ in range(5)} == {"worker-3"}
     release.set()
     await asyncio.gather(*busy)
@@ -89,7 +89,7 @@ async def test_broadcast_tells_all_and_asks_all(system: ActorSystem) -> None:
     pool.tell("told")
     assert await pool.ask("asked") == ALL
     await pool.send("sent")
-    await turns_until(lambda: len(log) == 12)
+    await iterate_until(lambda: len(log) == 12)
     assert Counter(message for _, message in log) == {"told": 4, "asked": 4, "sent": 4}
 
 
@@ -110,7 +110,7 @@ async def test_order_holds_between_a_sender_and_a_worker(system: ActorSystem) ->
     pool = system.spawn_pool(Who, log, size=3)
     for n in range(300):
         pool.tell(n)
-    await turns_until(lambda: len(log) == 300)
+    await iterate_until(lambda: len(log) == 300)
     for worker in ALL[:3]:
         mine = [n for who, n in log if who == worker]
         assert mine == sorted(mine)
@@ -127,8 +127,8 @@ async def test_workers_are_made_of_the_given_arguments(system: ActorSystem) -> N
 async def test_a_worker_that_stops_leaves_the_pool(system: ActorSystem) -> None:
     pool = system.spawn_pool(Who, size=3)
     assert await pool.ask("stop") == "worker-1"
-    await turns_until(lambda: len(system.snapshot()) == 3)
-    await turns()
+    await iterate_until(lambda: len(system.snapshot()) == 3)
+    await iterations()
     assert {await pool.ask(n) for n in range(6)} == {"worker-2", "worker-3"}
 
 
@@ -145,8 +145,8 @@ async def test_the_pool_s_supervision_is_for_its_workers(system: ActorSystem) ->
     pool = system.spawn_pool(Who, size=2, supervision=stop)
     with pytest.raises(Boom):
         await pool.ask(Boom())
-    await turns_until(lambda: len(system.snapshot()) == 2)
-    await turns()
+    await iterate_until(lambda: len(system.snapshot()) == 2)
+    await iterations()
     assert {await pool.ask(n) for n in range(4)} == {"worker-2"}
 
 
@@ -154,8 +154,8 @@ async def test_a_pool_without_workers_is_at_its_end(system: ActorSystem) -> None
     letters = Heard(system, DeadLetter)
     pool = system.spawn_pool(Who, size=1)
     await pool.ask("stop")
-    await turns_until(lambda: len(system.snapshot()) <= 1)
-    await turns()
+    await iterate_until(lambda: len(system.snapshot()) <= 1)
+    await iterations()
     for verb in (pool.ask, pool.send):
         with pytest.raises(ActorStopped):
             await verb("x")
@@ -177,8 +177,8 @@ async def test_a_pool_that_escalates_comes_back_whole(system: ActorSystem) -> No
     pool = system.spawn_pool(Who, size=2, supervision=escalate)
     with pytest.raises(Boom):
         await pool.ask(Boom())
-    await turns_until(lambda: [s.state for s in system.snapshot()] == ["running"] * 3)
-    await turns()
+    await iterate_until(lambda: [s.state for s in system.snapshot()] == ["running"] * 3)
+    await iterations()
     assert {await pool.ask(n) for n in range(4)} == {"worker-1", "worker-2"}
 
 
@@ -205,7 +205,7 @@ async def test_workers_take_the_given_mailbox_and_dispatcher(system: ActorSystem
         pool = second.spawn_pool(Who, size=2, mailbox=Bounded(1))
         for n in range(6):
             pool.tell(n)
-        await turns()
+        await iterations()
         assert len(letters) == 4
 
 
@@ -233,7 +233,7 @@ async def test_a_pool_can_be_asked_from_another_loop(system: ActorSystem) -> Non
 async def test_invalid_pools_are_refused(system: ActorSystem, options: dict[str, Any]) -> None:
     with pytest.raises(ConfigError):
         system.spawn_pool(Echo, **options)
-    await turns_until(lambda: system.snapshot() == [])
+    await iterate_until(lambda: system.snapshot() == [])
 
 
 async def test_a_pool_has_a_name_and_is_looked_up_by_it(system: ActorSystem) -> None:
@@ -257,5 +257,5 @@ async def test_a_worker_s_constructor_that_raises_leaves_nothing(system: ActorSy
 
     with pytest.raises(Boom):
         system.spawn_pool(Third, name="pool")
-    await turns_until(lambda: system.statistics().actors == 0)
+    await iterate_until(lambda: system.statistics().actors == 0)
     assert system.lookup("/user/pool") is None

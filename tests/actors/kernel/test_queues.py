@@ -18,7 +18,7 @@ from holon_actors import (
     Unbounded,
 )
 from holon_actors.actors.kernel.mailbox import Queue, make_queue, put_marker
-from tests.actors.kit import Scripted, turns_until
+from tests.actors.kit import Scripted, iterate_until
 
 
 def envelope(message: Any) -> tuple[Any, None, None]:
@@ -223,7 +223,7 @@ async def test_a_queue_with_the_five_methods_only_is_enough(system: ActorSystem)
     (snapshot,) = (s for s in system.snapshot() if s.path == ref.path)
     assert snapshot.mailbox_depth == 3
     assert snapshot.oldest_age == pytest.approx(0, abs=1)
-    await turns_until(lambda: seen == [2, 3, 1])
+    await iterate_until(lambda: seen == [2, 3, 1])
     await ref.send(6)
     assert await ref.ask(7) == 7
     assert seen == [2, 3, 1, 6, 7]

@@ -18,7 +18,7 @@ from holon_actors import (
     LateAnswer,
     NotInHandler,
 )
-from tests.actors.kit import Boom, Collector, Heard, Ping, Scripted, turns, turns_until
+from tests.actors.kit import Boom, Collector, Heard, Ping, Scripted, iterate_until, iterations
 
 
 async def test_a_reply_ends_the_ask_before_the_handler_does(system: ActorSystem) -> None:
@@ -56,7 +56,7 @@ async def test_a_second_reply_is_an_error_and_the_first_stands(system: ActorSyst
 
     ref = system.spawn(Scripted, handle)
     assert await ref.ask(Ping()) == "first"
-    await turns_until(lambda: len(raised) == 3)
+    await iterate_until(lambda: len(raised) == 3)
     assert {(e.address, e.message_type) for e in raised} == {(ref.address, "Ping")}
 
 
@@ -68,7 +68,7 @@ async def test_the_answer_to_a_tell_goes_to_its_sender(system: ActorSystem) -> N
         me.reply("answer")
 
     system.spawn(Scripted, handle).tell("question", teller)
-    await turns_until(lambda: heard)
+    await iterate_until(lambda: heard)
     assert heard == ["answer"]
 
 
@@ -105,7 +105,7 @@ async def test_a_deferred_answer_ends_the_ask_when_it_is_sent(system: ActorSyste
     handles: list[DeferredReply] = []
     ref = system.spawn(Later, handles)
     asks = [asyncio.ensure_future(ref.ask(n)) for n in range(2)]
-    await turns_until(lambda: len(handles) == 2)
+    await iterate_until(lambda: len(handles) == 2)
     handles[1].send("second")
     assert await asks[1] == "second"
     assert not asks[0].done()
@@ -119,7 +119,7 @@ async def test_a_deferred_failure_is_raised_by_the_ask(
 ) -> None:
     handles: list[DeferredReply] = []
     ask = asyncio.ensure_future(system.spawn(Later, handles).ask("x", timeout=30))
-    await turns_until(lambda: handles)
+    await iterate_until(lambda: handles)
     handles[0].fail(error)
     with pytest.raises(RuntimeError if isinstance(error, StopIteration) else type(error)):
         await ask
@@ -129,7 +129,7 @@ async def test_a_deferred_answer_can_be_given_once(system: ActorSystem) -> None:
     handles: list[DeferredReply] = []
     ref = system.spawn(Later, handles)
     ask = asyncio.ensure_future(ref.ask(Ping()))
-    await turns_until(lambda: handles)
+    await iterate_until(lambda: handles)
     handles[0].send("once")
     with pytest.raises(AlreadyReplied) as caught:
         handles[0].send("twice")
@@ -144,7 +144,7 @@ async def test_a_deferred_answer_dies_with_its_actor(system: ActorSystem, end: s
     handles: list[DeferredReply] = []
     ref = system.spawn(Later, handles)
     ask = asyncio.ensure_future(ref.ask("x"))
-    await turns_until(lambda: handles)
+    await iterate_until(lambda: handles)
     getattr(ref, end)()
     with pytest.raises(ActorStopped):
         await ask
@@ -157,9 +157,9 @@ async def test_a_deferred_answer_to_an_asker_who_left_is_late(system: ActorSyste
     handles: list[DeferredReply] = []
     ref = system.spawn(Later, handles)
     ask = asyncio.ensure_future(ref.ask("x"))
-    await turns_until(lambda: handles)
+    await iterate_until(lambda: handles)
     ask.cancel()
-    await turns()
+    await iterations()
     handles[0].send("late")
     await late.wait()
     assert late[0].ref == ref
@@ -171,17 +171,17 @@ async def test_a_deferred_answer_to_a_tell_goes_to_its_sender(system: ActorSyste
     ref, teller = system.spawn(Later, handles), system.spawn(Collector, heard)
     ref.tell("question", teller)
     ref.tell("question", teller)
-    await turns_until(lambda: len(handles) == 2)
+    await iterate_until(lambda: len(handles) == 2)
     handles[0].fail(Boom("dropped"))
     handles[1].send("answer")
-    await turns_until(lambda: heard)
+    await iterate_until(lambda: heard)
     assert heard == ["answer"]
 
 
 async def test_a_deferred_answer_may_come_from_another_thread(system: ActorSystem) -> None:
     handles: list[DeferredReply] = []
     ask = asyncio.ensure_future(system.spawn(Later, handles).ask("x"))
-    await turns_until(lambda: handles)
+    await iterate_until(lambda: handles)
     thread = threading.Thread(target=handles[0].send, args=("from a thread",))
     thread.start()
     assert await ask == "from a thread"
@@ -207,5 +207,5 @@ async def test_a_deferred_reply_that_is_never_used_is_forgotten_with_its_ask(
     ref: Any = system.spawn(Scripted, lambda me, message, sender: me.defer_reply() and None)
     with pytest.raises(AskTimeout):
         await ref.ask(1, timeout=0.001)
-    await turns()
+    await iterations()
     assert not ref._rare.deferred

@@ -138,7 +138,7 @@ async def test_a_started_hook_that_asks_a_later_sibling_lets_it_start_at_once(
 
 
 @everywhere
-async def test_children_that_wait_for_their_turn_are_never_built_if_the_supervisor_stops(
+async def test_children_that_wait_to_start_are_never_built_if_the_supervisor_stops(
     scene: Scene, dispatcher: str
 ) -> None:
     top = scene.supervise(

@@ -21,7 +21,7 @@ from holon_actors import (
     Terminated,
     Unbounded,
 )
-from tests.actors.kit import Boom, Echo, Ping, Scripted, ended, turns, turns_until
+from tests.actors.kit import Boom, Echo, Ping, Scripted, ended, iterate_until, iterations
 
 
 class Watching:
@@ -54,7 +54,7 @@ async def test_the_end_of_a_watched_actor_is_told_once(system: ActorSystem) -> N
         await watcher.ref.ask(("watch", other))
     other.stop()
     await ended(system, other)
-    await turns()
+    await iterations()
     assert watcher.seen == [Terminated(other, "stopped")]
     assert isinstance(watcher.seen[0], Signal)
 
@@ -71,7 +71,7 @@ async def test_the_reason_says_how_it_ended(reason: str) -> None:
             other.kill()
         else:
             other.tell(Boom())
-        await turns_until(lambda: watcher.seen)
+        await iterate_until(lambda: watcher.seen)
         assert watcher.seen == [Terminated(other, reason)]
 
 
@@ -80,14 +80,14 @@ async def test_watching_an_actor_that_has_ended_tells_at_once(system: ActorSyste
     other.kill()
     await ended(system, other)
     await watcher.ref.ask(("watch", other))
-    await turns_until(lambda: watcher.seen)
+    await iterate_until(lambda: watcher.seen)
     assert watcher.seen == [Terminated(other, "killed")]
 
 
 async def test_watching_an_unknown_address_tells_at_once(system: ActorSystem) -> None:
     watcher, nobody = Watching(system), system.ref("holon://test/user/nobody")
     await watcher.ref.ask(("watch", nobody))
-    await turns_until(lambda: watcher.seen)
+    await iterate_until(lambda: watcher.seen)
     assert [signal.ref for signal in watcher.seen] == [nobody]
 
 
@@ -97,7 +97,7 @@ async def test_nothing_is_told_after_unwatch(system: ActorSystem) -> None:
     await watcher.ref.ask(("unwatch", other))
     other.stop()
     await ended(system, other)
-    await turns()
+    await iterations()
     assert watcher.seen == []
 
 
@@ -131,9 +131,9 @@ async def test_watching_anew_tells_once_for_the_end(system: ActorSystem) -> None
     await watcher.ref.ask(("both", other))
     other.stop()
     await ended(system, other)
-    await turns()
+    await iterations()
     await watcher.ref.ask(("both", other))
-    await turns()
+    await iterations()
     assert watcher.seen == [Terminated(other, "stopped")] * 2
 
 
@@ -148,7 +148,7 @@ async def test_an_end_comes_between_the_messages_before_and_after_it(system: Act
     await ended(system, other)
     watcher.ref.tell("later")
     watcher.hold.set()
-    await turns_until(lambda: len(watcher.seen) == 102)
+    await iterate_until(lambda: len(watcher.seen) == 102)
     assert watcher.seen == [*range(100), Terminated(other, "stopped"), "later"]
 
 
@@ -166,7 +166,7 @@ async def test_other_signals_go_ahead_of_the_unread_messages(system: ActorSystem
 
     stop = OneForOne(decide=lambda error: Directive.STOP)
     system.spawn(Scripted, handle, supervision=stop).tell("go")
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert isinstance(seen[0], ChildFailed)
     assert seen[1] == "unread"
 
@@ -201,7 +201,7 @@ async def test_what_a_child_has_sent_comes_before_its_end(
 ) -> None:
     seen: list[Any] = []
     system.spawn(Parent, dispatcher, seen, dispatcher=own, mailbox=mailbox).tell("go")
-    await turns_until(lambda: len(seen) == 101)
+    await iterate_until(lambda: len(seen) == 101)
     assert seen[:100] == list(range(100))
     assert isinstance(seen[100], Terminated)
 
@@ -219,14 +219,14 @@ async def test_a_dropped_message_takes_no_end_along(system: ActorSystem) -> None
     other = system.spawn(Echo)
     ref = system.spawn(Scripted, handle, mailbox=Bounded(2, "drop-old"))
     ref.tell("watch")
-    await turns()
+    await iterations()
     ref.tell(1)
     other.stop()
     await ended(system, other)
     for n in (2, 3, 4, 5):
         ref.tell(n)
     hold.set()
-    await turns_until(lambda: len(seen) == 3)
+    await iterate_until(lambda: len(seen) == 3)
     assert seen == [Terminated(other, "stopped"), 4, 5]
 
 
@@ -246,7 +246,7 @@ async def test_an_end_among_the_messages_is_dropped_by_unwatch(system: ActorSyst
 
     other = system.spawn(Echo)
     system.spawn(Scripted, handle).tell("watch")
-    await turns_until(lambda: "last" in seen)
+    await iterate_until(lambda: "last" in seen)
     assert seen == ["watch", "unwatch", "last"]
 
 
@@ -255,7 +255,7 @@ async def test_two_actors_that_watch_each_other_end_in_peace(system: ActorSystem
     await one.ref.ask(("watch", two.ref))
     await two.ref.ask(("watch", one.ref))
     one.ref.stop()
-    await turns_until(lambda: two.seen)
+    await iterate_until(lambda: two.seen)
     two.ref.stop()
     await ended(system, two.ref)
     assert two.seen == [Terminated(one.ref, "stopped")]
@@ -285,6 +285,6 @@ async def test_a_handler_that_fails_over_a_signal_is_supervised(system: ActorSys
     ref = system.spawn(Scripted, handle)
     await ref.ask("watch")
     other.stop()
-    await turns_until(lambda: system.statistics().failures == 1)
+    await iterate_until(lambda: system.statistics().failures == 1)
     assert await ref.ask("well") == "well"
     assert await system.spawn(Echo).ask(Ping()) == "pong"

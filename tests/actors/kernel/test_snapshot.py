@@ -18,7 +18,7 @@ from holon_actors import (
     Priority,
     Unbounded,
 )
-from tests.actors.kit import Boom, Echo, Note, Ping, Scripted, turns, turns_until, virtual
+from tests.actors.kit import Boom, Echo, Note, Ping, Scripted, iterate_until, iterations, virtual
 
 
 def of(system: ActorSystem, path: str) -> ActorSnapshot:
@@ -204,14 +204,14 @@ async def test_the_message_of_a_thread_shows_while_it_is_handled(system: ActorSy
     assert seen.current_age is not None
     assert seen.oldest_age is not None
     await ref.ask("done")
-    await turns_until(lambda: of(system, "/user/ada").current_message is None)
+    await iterate_until(lambda: of(system, "/user/ada").current_message is None)
     assert of(system, "/user/ada").processed == 3
 
 
 async def test_an_ended_actor_is_not_listed(system: ActorSystem) -> None:
     ref = system.spawn(Echo)
     ref.stop()
-    await turns()
+    await iterations()
     assert system.snapshot() == []
 
 

@@ -16,7 +16,7 @@ from holon_actors import (
     InvalidAddress,
     NameTaken,
 )
-from tests.actors.kit import Boom, Echo, Ping, Scripted, ended, turns_until
+from tests.actors.kit import Boom, Echo, Ping, Scripted, ended, iterate_until
 
 
 async def test_a_name_is_the_last_part_of_the_path(system: ActorSystem) -> None:
@@ -103,7 +103,7 @@ async def test_an_actor_that_spawns_without_end_is_stopped_at_the_limit() -> Non
             await rabbit.ask("go")
         assert (caught.value.path, caught.value.limit) == (rabbit.path, 50)
         assert await other.ask(Ping()) == "pong"
-        await turns_until(lambda: system.statistics().actors == 2)
+        await iterate_until(lambda: system.statistics().actors == 2)
         assert system.spawn(Echo).is_alive
 
 
@@ -114,7 +114,7 @@ async def test_an_actor_that_spawns_itself_without_end_is_stopped_at_the_limit()
 
     async with ActorSystem("test", max_actors=30) as system:
         system.spawn(Endless)
-        await turns_until(lambda: system.statistics().failures > 0)
+        await iterate_until(lambda: system.statistics().failures > 0)
         assert system.statistics().actors <= 30
 
 

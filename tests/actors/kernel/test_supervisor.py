@@ -22,7 +22,7 @@ from holon_actors import (
     RestForOne,
     Supervisor,
 )
-from tests.actors.kit import Boom, Heard, Recorder, ended, turns, turns_until, virtual
+from tests.actors.kit import Boom, Heard, Recorder, ended, iterate_until, iterations, virtual
 from tests.support.waiting import until
 
 
@@ -50,8 +50,8 @@ def paths(system: ActorSystem) -> list[str]:
 
 async def idle(system: ActorSystem) -> None:
     """Wait until all children are running and idle."""
-    await turns(50)
-    await turns_until(
+    await iterations(50)
+    await iterate_until(
         lambda: all(s.state == "running" and not s.mailbox_depth for s in system.snapshot())
     )
 
@@ -73,7 +73,7 @@ async def test_children_stop_one_after_the_other() -> None:
     class Slow(Recorder):
         async def stopped(self) -> None:
             self._note("stopping")
-            await turns(5)
+            await iterations(5)
             self._note("stopped")
 
     async with ActorSystem("test") as system:
@@ -192,7 +192,7 @@ async def test_a_supervisor_that_is_restarted_starts_fresh_children(system: Acto
     await idle(system)
     old = [child(system, name) for name in "abc"]
     old[0].tell(Boom())
-    await turns_until(lambda: system.snapshot()[0].restarts == 1)
+    await iterate_until(lambda: system.snapshot()[0].restarts == 1)
     await idle(system)
     new = [child(system, name) for name in "abc"]
     assert all(new)
@@ -271,7 +271,7 @@ async def test_children_beside_the_specified_ones_stay_children(system: ActorSys
     assert first is not None
     first.stop()
     await ended(system, first)
-    await turns_until(lambda: system.lookup("/user/s/one") is not None)
+    await iterate_until(lambda: system.lookup("/user/s/one") is not None)
     assert system.lookup("/user/s/more") is not None
 
 
@@ -284,16 +284,16 @@ async def test_a_child_that_is_stopping_is_still_waited_for(system: ActorSystem)
 
     children = [Child(Slow, name="slow", restart="temporary"), Child(Worker, [], name="one")]
     supervisor = system.spawn(Supervisor, children=children, name="s")
-    await turns()
+    await iterations()
     slow, one = system.lookup("/user/s/slow"), system.lookup("/user/s/one")
     assert slow is not None
     assert one is not None
     slow.stop()
     one.stop()
     await ended(system, one)
-    await turns_until(lambda: system.lookup("/user/s/one") is not None)
+    await iterate_until(lambda: system.lookup("/user/s/one") is not None)
     supervisor.stop()
-    await turns()
+    await iterations()
     assert system.lookup("/user/s") is not None
     let_go.set()
     await ended(system, supervisor)

@@ -1,4 +1,4 @@
-"""Handlers that begin without a turn, their tasks, and cancellations at difficult moments."""
+"""Handlers that begin at once, their tasks, and cancellations at difficult moments."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 
 from holon_actors import ActorStopped, ActorSystem
 from holon_actors.util.loops.eager_tasks import steps_in
-from tests.actors.kit import Scripted, ended, turns
+from tests.actors.kit import Scripted, ended, iterations
 
 
 async def answer_later(me: Any, message: Any, sender: Any) -> Any:
@@ -70,7 +70,7 @@ async def test_handlers_go_on_after_everything_was_cancelled(system: ActorSystem
     assert await system.spawn(Scripted, answer_now).ask(1) == 1
     for task in asyncio.all_tasks() - {asyncio.current_task()}:
         task.cancel()
-    await turns()
+    await iterations()
     assert await system.spawn(Scripted, answer_later).ask(2, timeout=30) == 2
 
 
@@ -86,8 +86,8 @@ async def test_nested_handlers_leave_no_task_behind() -> None:
         outer = system.spawn(Scripted, ask_inner)
         for n in range(5):
             assert await outer.ask(n) == n
-            await turns()
-    await turns()
+            await iterations()
+    await iterations()
     gc.collect()
     assert complaints == []
     assert asyncio.all_tasks() == {asyncio.current_task()}

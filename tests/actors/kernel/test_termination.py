@@ -13,7 +13,7 @@ from holon_actors import Actor, ActorStopped, ActorSystem, DeadLetter, Directive
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.lifecycle.termination import finish
-from tests.actors.kit import Boom, Collector, Heard, HowMany, Scripted, ended, turns
+from tests.actors.kit import Boom, Collector, Heard, HowMany, Scripted, ended, iterations
 from tests.actors.process.kit import Unstartable
 
 
@@ -97,7 +97,7 @@ async def test_an_ended_actor_begins_nothing(system: ActorSystem) -> None:
     actors[0].pipe_to_self(work())
     actors[0].set_receive_timeout(1)
     actors[0].watch(other)
-    await turns()
+    await iterations()
     gc.collect()  # a coroutine that was never awaited would complain now
     assert not begun
     assert ref._rare is None or ref._rare.receive_timeout is None
@@ -137,7 +137,7 @@ async def test_a_shutdown_ends_the_asks_of_a_handler_that_does_not_end() -> None
     system = ActorSystem("test")
     ref = system.spawn(Scripted, stubborn)
     asks = [asyncio.create_task(ref.ask(n, timeout=1e6)) for n in range(2)]
-    await turns()
+    await iterations()
     report = await system.shutdown(timeout=0.01)
     assert report.abandoned == (ref.path,)
     for ask in asks:
@@ -145,7 +145,7 @@ async def test_a_shutdown_ends_the_asks_of_a_handler_that_does_not_end() -> None
             await asyncio.wait_for(ask, 30)
     assert system.statistics().actors == 0
     over.set()
-    await turns()
+    await iterations()
 
 
 async def test_a_shutdown_waits_for_pipes_that_it_cancelled() -> None:
@@ -158,7 +158,7 @@ async def test_a_shutdown_waits_for_pipes_that_it_cancelled() -> None:
     async with ActorSystem("test") as system:
         ref = system.spawn(Scripted, lambda me, message, sender: me.pipe_to_self(work()))
         await ref.ask(1)
-        await turns()
+        await iterations()
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 

@@ -33,9 +33,9 @@ from tests.actors.kit import (
     Latch,
     Ping,
     ended,
+    iterate_until,
+    iterations,
     on_thread,
-    turns,
-    turns_until,
 )
 
 
@@ -110,7 +110,7 @@ async def test_the_verbs_of_an_actor_work_from_its_thread(system: ActorSystem) -
     assert children == (child,)
     assert itself == ref
     assert await child.ask(Ping()) == "pong"
-    await turns_until(lambda: len(seen) == 2)
+    await iterate_until(lambda: len(seen) == 2)
     assert seen == ["told", ("to oneself", "scheduled")] or seen[::-1] == [
         "told",
         ("to oneself", "scheduled"),
@@ -138,7 +138,7 @@ async def test_a_deferred_answer_may_be_given_from_the_thread(system: ActorSyste
 
     ref = on_thread(system, handle)
     ask = asyncio.ensure_future(ref.ask("later"))
-    await turns_until(lambda: kept)
+    await iterate_until(lambda: kept)
     await ref.ask("answer")
     assert await ask == "now"
 
@@ -157,7 +157,7 @@ async def test_stash_and_become_work_from_the_thread(system: ActorSystem) -> Non
 
     ref = system.spawn(Door, dispatcher="thread")
     asks = [asyncio.ensure_future(ref.ask(n)) for n in range(3)]
-    await turns()
+    await iterations()
     await ref.ask("open")
     assert await asyncio.gather(*asks) == [("opened", n) for n in range(3)]
 
@@ -181,7 +181,7 @@ async def test_signals_are_handled_in_the_thread_too(system: ActorSystem) -> Non
 
     system.spawn(Listener, dispatcher="thread")
     other.stop()
-    await turns_until(lambda: len(handled) == 3)
+    await iterate_until(lambda: len(handled) == 3)
     assert set(handled) == {Terminated, ReceiveTimeout, PipeFailed}
     assert LOOP not in handled.values()
 
@@ -293,7 +293,7 @@ async def test_what_the_thread_has_not_begun_is_unread_when_the_actor_stops(
     await latch.wait_reached()
     ref.tell("unread")
     unread = asyncio.ensure_future(ref.ask("unread ask"))
-    await turns()
+    await iterations()
     ref.stop()
     latch.let_go.set()
     assert await current == "current"
@@ -314,7 +314,7 @@ async def test_bounded_mailboxes_bound_thread_actors_too(system: ActorSystem, ma
     with pytest.raises(MailboxFull):
         await ref.ask("too much")
     send = asyncio.ensure_future(ref.send("waits"))
-    await turns()
+    await iterations()
     assert not send.done()
     latch.let_go.set()
     await send
@@ -366,6 +366,6 @@ async def test_a_restart_happens_after_the_failing_batch_and_keeps_the_rest(
     ref = on_thread(system, handle)
     for item in (1, 2, Boom(), 3, Boom(), 4):
         ref.tell(item)
-    await turns_until(lambda: len(seen) == 4)
+    await iterate_until(lambda: len(seen) == 4)
     assert seen == [1, 2, 3, 4]
     assert len(restarts) == 2

@@ -14,7 +14,7 @@ from holon_actors import (
     ActorStopped,
     ActorSystem,
 )
-from tests.actors.kit import Boom, Echo, Latch, Ping, ended, on_thread, turns
+from tests.actors.kit import Boom, Echo, Latch, Ping, ended, iterations, on_thread
 
 
 async def test_a_kill_leaves_the_thread_behind_and_ends_the_actor(system: ActorSystem) -> None:
@@ -159,9 +159,9 @@ async def test_an_answer_is_not_lost_to_the_reply_of_the_next_message(system: Ac
 
     ref = on_thread(system, handle)
     asks = [asyncio.create_task(ref.ask(n, timeout=30)) for n in (1, 2)]
-    await turns()
+    await iterations()
     # The second message has deferred its answer when the event loop answers the first one.
     assert deferred.wait(30)
-    await turns()
+    await iterations()
     let_go.set()
     assert await asyncio.gather(*asks) == ["one", "two"]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holon_actors import Actor, ActorSystem, OneForOne, ReceiveTimeout
-from tests.actors.kit import Boom, Echo, Scripted, turns, virtual
+from tests.actors.kit import Boom, Echo, Scripted, iterations, virtual
 
 
 class Clockwork(Actor):
@@ -220,6 +220,6 @@ async def test_a_timer_that_is_cancelled_from_another_thread_stays_silent(
     ref = system.spawn(Clockwork, seen)
     timer: Any = await ref.ask(("schedule", 0.0, "x", 1000.0))
     await asyncio.to_thread(timer.cancel)
-    await turns()
+    await iterations()
     assert timer.cancelled
     assert await system.spawn(Echo).ask(1) == 1

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from holon_actors import ActorSystem, BlockingHandler, LateAnswer, MailboxHighWater
-from tests.actors.kit import Echo, Heard, Note, Ping, Scripted, ended, turns
+from tests.actors.kit import Echo, Heard, Note, Ping, Scripted, ended, iterations
 
 
 class Told(logging.Handler):
@@ -75,7 +75,7 @@ async def test_warnings_name_a_listener_that_blocks_and_not_our_actor(
 
     system.events.subscribe(LateAnswer, on_event)
     await system._spawn_own(Scripted, publish, name="ours").ask(Note("x"), timeout=30)
-    await turns()
+    await iterations()
     stuck, slow = told.lines
     assert "on_event in test has blocked the event loop for" in stuck
     assert "on_event in test blocked the event loop for" in slow
@@ -94,11 +94,11 @@ async def test_nothing_is_said_of_our_own_actors(
     system._dispatcher._watchdog.period_s = 0.01
     ours = system._spawn_own(Scripted, block, name="ours")
     ours.tell(Note("x"))
-    await turns()
+    await iterations()
     quick: Any = system._spawn_own(Echo, name="quick")
     for _ in range(10_001):
         quick.tell(Note("x"))
-    await turns()
+    await iterations()
     quick.stop()
     await ended(system, quick)
     quick.tell(Note("late"))

@@ -9,7 +9,7 @@ import pytest
 
 from holon_actors import ActorSystem, Directive, OneForOne
 from holon_actors.testing import explore
-from tests.actors.kit import Boom, Echo, turns
+from tests.actors.kit import Boom, Echo, iterations
 
 
 @pytest.mark.parametrize("reason", ["stopped", "failed", "killed"])
@@ -18,7 +18,7 @@ async def test_it_returns_how_the_actor_has_ended(reason: str) -> None:
     async with ActorSystem("test", supervision=policy) as system:
         ref = system.spawn(Echo)
         waiting = [asyncio.ensure_future(ref.wait_stopped()) for _ in range(3)]
-        await turns()
+        await iterations()
         if reason == "failed":
             ref.tell(Boom())
         else:
@@ -46,7 +46,7 @@ async def test_another_event_loop_can_wait(system: ActorSystem) -> None:
         return await ref.wait_stopped(30)
 
     waiting = asyncio.create_task(asyncio.to_thread(asyncio.run, elsewhere()))
-    await turns()
+    await iterations()
     ref.stop()
     assert await waiting == "stopped"
 

@@ -239,7 +239,7 @@ def test_siblings_can_ask_each_other_during_a_move(asker, second):
     run(scenario)
 
 
-def test_the_turns_of_slow_siblings_do_not_add_up_beyond_the_timeout():
+def test_the_times_of_slow_siblings_do_not_add_up_beyond_the_timeout():
     async def scenario(scene):
         refs = await siblings_on_a(scene, *[Remote()] * 4)
         assert await deploy_while_asking(scene, refs, Do("fetch", 12.0), 1.0) < 24

@@ -32,7 +32,7 @@ from holon_actors import (
 )
 from holon_actors import Child as Spec
 from holon_actors.actors.process.actor_process import OomKills
-from tests.actors.kit import PATIENT, Heard, Scripted, ended, ends_seen, on_process, turns_until
+from tests.actors.kit import PATIENT, Heard, Scripted, ended, ends_seen, iterate_until, on_process
 from tests.actors.process.kit import (
     Add,
     Blocking,
@@ -182,7 +182,7 @@ async def test_watchers_hear_of_an_end_but_not_of_a_restart(system: ActorSystem)
     await ref.ask(Add(1))
     assert seen == []
     ref.stop()
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     assert seen == [Terminated(ref, "stopped")]
 
 
@@ -202,7 +202,7 @@ async def test_stashed_messages_survive_the_process(system: ActorSystem) -> None
     ref = on_process(system, Busybody)
     for item in ("become", "a", "b"):
         ref.tell(item)
-    await turns_until(lambda: ref._processed == 3 and not ref.load)
+    await iterate_until(lambda: ref._processed == 3 and not ref.load)
     os.kill(ref.pid, signal.SIGKILL)
     await Heard(system, ActorRestarted).wait()
     assert await ref.ask("notes") == ["a", "b"]
@@ -316,7 +316,7 @@ async def test_a_supervisor_restarts_its_group_of_processes(system: ActorSystem)
     specs = [Spec(Counter, name="a", dispatcher="process"), Spec(Counter, name="b")]
     restarts = Heard(system, ActorRestarted)
     system.spawn(Supervisor, children=specs, strategy=OneForAll(), name="top")
-    await turns_until(lambda: system.lookup("/user/top/b"))
+    await iterate_until(lambda: system.lookup("/user/top/b"))
     a: Any = system.lookup("/user/top/a")
     with pytest.raises(ProcessDied):
         await a.ask(Die("kill"))
@@ -338,7 +338,7 @@ async def test_stop_for_good_tells_the_parent(system: ActorSystem) -> None:
     ref: Any = await parent.ask("go")
     with pytest.raises(ProcessDied):
         await ref.ask(Die("kill"))
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     assert isinstance(seen[0].error, ProcessDied)
 
 
@@ -346,7 +346,7 @@ async def test_kill_cancels_a_handler_that_waits(system: ActorSystem, tmp_path: 
     ref = on_process(system, Sleeper)
     path = tmp_path / "sleeping"
     asked = asyncio.ensure_future(ref.ask(str(path), timeout=30))
-    await turns_until(path.exists)
+    await iterate_until(path.exists)
     pid = ref.pid
     ref.kill()
     with pytest.raises(ActorStopped, match="killed"):
@@ -363,7 +363,7 @@ async def test_kill_ends_a_process_that_does_not_react(
     ref = on_process(system, Blocking)
     path = tmp_path / "never"
     asked = asyncio.ensure_future(ref.ask([str(path), deaf], timeout=30))
-    await turns_until(path.with_suffix(".reached").exists)
+    await iterate_until(path.with_suffix(".reached").exists)
     pid = ref.pid
     ref.kill()
     with pytest.raises(ActorStopped, match="killed"):

@@ -14,7 +14,7 @@ import pytest
 from holon_actors import ActorSystem, blocking
 from holon_actors.actors.process import forkserver_process
 from holon_actors.actors.process.forkserver_process import end_idle
-from tests.actors.kit import PATIENT, turns_until
+from tests.actors.kit import PATIENT, iterate_until
 from tests.actors.process.kit import Add, Counter, Looking, Pid
 from tests.support.forks import in_fork
 
@@ -45,7 +45,7 @@ async def test_it_ends_by_itself_when_no_system_needs_it(monkeypatch: pytest.Mon
     monkeypatch.setattr(forkserver_process, "_IDLE_S", 0.0)
     former = await forkserver_used()
     process = psutil.Process(former)
-    await turns_until(lambda: process.status() == psutil.STATUS_ZOMBIE)
+    await iterate_until(lambda: process.status() == psutil.STATUS_ZOMBIE)
     assert await forkserver_used() != former
     assert not psutil.pid_exists(former)
 

@@ -12,7 +12,7 @@ import signal
 from typing import Any
 
 from holon_actors import ActorSystem, DeadLetter, OneForOne, ProcessDied
-from tests.actors.kit import PATIENT, Collector, Heard, turns_until
+from tests.actors.kit import PATIENT, Collector, Heard, iterate_until
 from tests.actors.process.kit import Add, Counter, Tell
 
 KILLS = 25
@@ -50,7 +50,7 @@ async def test_every_ask_ends_and_order_holds_when_processes_are_killed_under_lo
                 with contextlib.suppress(ProcessLookupError):  # its end has not been heard of yet
                     os.kill(pid, signal.SIGKILL)
             wanted = before + rng.randrange(5)
-            await turns_until(lambda: len(outcomes) > wanted)  # noqa: B023
+            await iterate_until(lambda: len(outcomes) > wanted)  # noqa: B023
         over.set()
         await asyncio.gather(*loads)
         for ref in refs:

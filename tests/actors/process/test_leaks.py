@@ -17,7 +17,7 @@ import psutil
 import pytest
 
 from holon_actors import ActorRestarted, ActorSystem
-from tests.actors.kit import PATIENT, Heard, ended, turns_until
+from tests.actors.kit import PATIENT, Heard, ended, iterate_until
 from tests.actors.process.kit import Add, Blocking, Counter, Pid, Starting
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -65,7 +65,7 @@ async def test_a_shutdown_ends_a_process_that_blocks(children: Any, tmp_path: Pa
     ref: Any = system.spawn(Blocking, dispatcher="process")
     path = tmp_path / "never"
     ref.tell([str(path), True])
-    await turns_until(path.with_suffix(".reached").exists)
+    await iterate_until(path.with_suffix(".reached").exists)
     pid = ref.pid
     await system.shutdown(timeout=0.05)
     assert not psutil.pid_exists(pid)
@@ -84,7 +84,7 @@ async def test_programs_that_an_actor_has_started_end_with_its_process(system: A
     assert psutil.pid_exists(program)
     ref.stop()
     await ended(system, ref)
-    await turns_until(lambda: not alive(program))
+    await iterate_until(lambda: not alive(program))
 
 
 def alive(pid: int) -> bool:
@@ -102,7 +102,7 @@ async def test_a_fork_server_that_dies_is_replaced(system: ActorSystem) -> None:
     os.kill(forkserver, signal.SIGKILL)
     await restarts.wait()
     assert await ref.ask(Add(1)) == 1
-    await turns_until(lambda: not alive(pid))
+    await iterate_until(lambda: not alive(pid))
 
 
 _PROGRAM = """
@@ -134,10 +134,10 @@ async def test_the_death_of_the_system_ends_all_its_processes(tmp_path: Path) ->
         idle = await asyncio.to_thread(lines.readline)
         others = await asyncio.to_thread(lines.readline)
         pids = [int(idle.split()[0]), *map(int, others.split())]
-        await turns_until(path.with_suffix(".reached").exists)
+        await iterate_until(path.with_suffix(".reached").exists)
         program.kill()
         program.wait()
-        await turns_until(lambda: not any(map(alive, pids)))
+        await iterate_until(lambda: not any(map(alive, pids)))
 
 
 _SCRIPT = """

@@ -9,7 +9,7 @@ from typing import Any
 import psutil
 
 from holon_actors import ActorRestarted, ActorSystem, Terminated
-from tests.actors.kit import PATIENT, Heard, ended, ends_seen, on_process, turns_until
+from tests.actors.kit import PATIENT, Heard, ended, ends_seen, iterate_until, on_process
 from tests.actors.process.kit import Add, Pid
 from tests.actors.process.tree import Ask, Branch, grown
 
@@ -50,7 +50,7 @@ async def test_the_end_of_an_actor_in_a_nested_process_is_reported_to_all_its_wa
     await cousin.ask(["watch", leaf])
     seen = await ends_seen(system, leaf)
     leaf.stop()
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     assert seen == [Terminated(leaf, "stopped")]
     while not (told := await cousin.ask("ended")):
         pass
@@ -62,7 +62,7 @@ async def test_nested_processes_end_with_the_outermost(system: ActorSystem) -> N
     pids: Any = [await branch.ask("pid") for branch in branches]
     branches[0].stop()
     await ended(system, branches[0])
-    await turns_until(lambda: not any(map(psutil.pid_exists, pids)))
+    await iterate_until(lambda: not any(map(psutil.pid_exists, pids)))
 
 
 async def test_the_death_of_a_process_ends_those_below_it(system: ActorSystem) -> None:
@@ -71,5 +71,5 @@ async def test_the_death_of_a_process_ends_those_below_it(system: ActorSystem) -
     pids: Any = [await branch.ask("pid") for branch in branches]
     os.kill(pids[0], signal.SIGKILL)
     await restarts.wait()
-    await turns_until(lambda: not any(map(psutil.pid_exists, pids)))
+    await iterate_until(lambda: not any(map(psutil.pid_exists, pids)))
     assert await (await grown(branches[0], 1))[-1].ask("pid") not in pids

@@ -32,9 +32,9 @@ from tests.actors.kit import (
     Scripted,
     ended,
     ends_seen,
+    iterate_until,
+    iterations,
     on_process,
-    turns,
-    turns_until,
 )
 from tests.actors.process.arrays import Numbers
 from tests.actors.process.kit import (
@@ -78,7 +78,7 @@ async def test_messages_are_handled_in_order(system: ActorSystem) -> None:
     for n in range(100):
         ref.tell(Tell(collector, n))
     await ref.ask(Add(0))
-    await turns_until(lambda: len(seen) == 100)
+    await iterate_until(lambda: len(seen) == 100)
     assert seen == list(range(100))
 
 
@@ -96,7 +96,7 @@ async def test_its_messages_have_it_as_sender(system: ActorSystem) -> None:
     other = system.spawn(Scripted, lambda me, message, sender: senders.append(sender))
     ref = on_process(system, Counter)
     await ref.ask(Tell(other, "x"))
-    await turns_until(lambda: senders)
+    await iterate_until(lambda: senders)
     assert senders == [ref]
 
 
@@ -163,7 +163,7 @@ async def test_stashed_messages_come_back_in_order(system: ActorSystem) -> None:
     for item in ("become", "a", "b"):
         ref.tell(item)
     asked = asyncio.ensure_future(ref.ask("notes"))
-    await turns(1)
+    await iterations(1)
     ref.tell("open")
     ref.tell("c")
     assert await asked == ["a", "b"]
@@ -185,7 +185,7 @@ async def test_timers_pipes_and_receive_timeouts_work(system: ActorSystem) -> No
         while note not in await ref.ask("notes"):
             pass
     await ref.ask("quiet")
-    await turns_until(lambda: seen == ["quiet"])  # to ask would keep it from being quiet
+    await iterate_until(lambda: seen == ["quiet"])  # to ask would keep it from being quiet
 
 
 async def test_it_is_notified_of_the_end_of_an_actor_that_it_watches(system: ActorSystem) -> None:
@@ -212,7 +212,7 @@ async def test_watchers_are_notified_of_its_end(system: ActorSystem) -> None:
     ref = on_process(system, Counter)
     seen = await ends_seen(system, ref)
     ref.tell("stop")
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     assert seen == [Terminated(ref, "stopped")]
 
 
@@ -253,7 +253,7 @@ async def test_a_handler_that_blocks_its_process_blocks_nobody_else(
     ref = on_process(system, Blocking)
     path = tmp_path / "go"
     blocked = asyncio.ensure_future(ref.ask([str(path), False], timeout=30))
-    await turns_until(path.with_suffix(".reached").exists)
+    await iterate_until(path.with_suffix(".reached").exists)
     assert await system.spawn(Echo).ask("x") == "x"
     with pytest.raises(AskTimeout):
         await ref.ask("hello", timeout=0.01)
@@ -267,7 +267,7 @@ async def test_mailboxes_are_bounded_and_sorted_as_for_other_actors(
     bounded = on_process(system, Blocking, mailbox=Bounded(1))
     path = tmp_path / "go"
     blocked = asyncio.ensure_future(bounded.ask([str(path), False], timeout=30))
-    await turns_until(path.with_suffix(".reached").exists)
+    await iterate_until(path.with_suffix(".reached").exists)
     bounded.tell("hello")
     with pytest.raises(MailboxFull):
         await bounded.ask("hello")
@@ -280,7 +280,7 @@ async def test_mailboxes_are_bounded_and_sorted_as_for_other_actors(
     sorting = on_process(system, Counter, mailbox=first)
     for n in (3, 1, 2):
         sorting.tell(Tell(collector, n))
-    await turns_until(lambda: len(seen) == 3)
+    await iterate_until(lambda: len(seen) == 3)
     assert seen == [1, 2, 3]
 
 
@@ -302,7 +302,7 @@ async def test_the_end_of_its_child_is_reported_in_both_processes(system: ActorS
     kid: Any = await ref.ask("kid")
     seen = await ends_seen(system, kid)
     kid.stop()
-    await turns_until(lambda: seen)
+    await iterate_until(lambda: seen)
     assert seen == [Terminated(kid, "stopped")]
     while not (told := await ref.ask("ended")):
         pass
@@ -321,7 +321,7 @@ async def test_stop_lets_the_current_message_finish(system: ActorSystem, tmp_pat
     ref = on_process(system, Blocking)
     path = tmp_path / "go"
     current = asyncio.ensure_future(ref.ask([str(path), False], timeout=30))
-    await turns_until(path.with_suffix(".reached").exists)
+    await iterate_until(path.with_suffix(".reached").exists)
     ref.tell("unread")
     ref.stop()
     path.touch()
@@ -355,7 +355,7 @@ async def test_a_process_actor_can_have_process_actors(system: ActorSystem) -> N
     assert answer == 1
     ref.stop()
     await ended(system, ref)
-    await turns_until(lambda: not psutil.pid_exists(inner))
+    await iterate_until(lambda: not psutil.pid_exists(inner))
 
 
 async def test_process_actors_and_other_nodes_reach_each_other() -> None:

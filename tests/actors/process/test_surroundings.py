@@ -17,7 +17,7 @@ import pytest
 from holon_actors import ActorRestarted, ActorSystem
 from holon_actors.actors.admin import Inspect
 from holon_actors.actors.process import ProcessDied
-from tests.actors.kit import PATIENT, Heard, turns, turns_until
+from tests.actors.kit import PATIENT, Heard, iterate_until, iterations
 from tests.actors.process.kit import (
     PLACE,
     Blocking,
@@ -145,7 +145,7 @@ async def test_the_stack_of_a_blocked_process_can_be_read(
     ref = seen.spawn(Blocking, dispatcher="process", name="stuck")
     path = tmp_path / "go"
     asked = asyncio.ensure_future(ref.ask([str(path), True], timeout=30))
-    await turns_until(path.with_suffix(".reached").exists)
+    await iterate_until(path.with_suffix(".reached").exists)
     for detail in await asyncio.gather(*(inspected(seen, "/user/stuck") for _ in range(2))):
         assert detail.stack.where == "process"
         assert detail.stack.frames[0].function == "receive"
@@ -162,7 +162,7 @@ async def test_a_suspended_process_is_reported_as_not_answering(seen: ActorSyste
     assert pid is not None
     os.kill(pid, signal.SIGSTOP)
     ref.tell("surroundings")
-    await turns()
+    await iterations()
     try:
         detail = await inspected(seen, "/user/stopped")
     finally:

@@ -21,7 +21,7 @@ from holon_actors import (
     NameTaken,
     UnpicklableActor,
 )
-from tests.actors.kit import Collector, Echo, Scripted, ended, on_process, turns_until
+from tests.actors.kit import Collector, Echo, Scripted, ended, iterate_until, on_process
 from tests.actors.process.kit import Add, Counter, Pid
 from tests.actors.process.tree import Calling, Member, grown
 
@@ -103,7 +103,7 @@ async def test_events_of_the_system_are_heard(system: ActorSystem, depth: int) -
     assert heard[1][0] == "DeadLetter"
     assert "<lambda>" in heard[1][1], "what cannot be pickled is sent as text"
     await member.ask("listen no more")
-    await turns_until(lambda: not system.events.heard)
+    await iterate_until(lambda: not system.events.heard)
 
 
 async def test_an_actor_in_a_process_can_be_sent_events(system: ActorSystem) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holon_actors import Actor, ActorSystem, DeadLetter, Terminated
-from tests.actors.kit import Collector, Heard, on_process, turns_until
+from tests.actors.kit import Collector, Heard, iterate_until, on_process
 from tests.actors.process.kit import Add, Counter, Tell
 
 
@@ -58,7 +58,7 @@ async def test_it_handles_what_came_before_the_stop(system: ActorSystem) -> None
     ref.stop(drain=True)
     ref.tell(Add(1))
     assert await ref.wait_stopped(30) == "stopped"
-    await turns_until(lambda: len(seen) == 20)
+    await iterate_until(lambda: len(seen) == 20)
     assert seen == list(range(20))
     assert [letter.message for letter in letters] == [Add(1)]
 

@@ -17,7 +17,7 @@ from holon_actors import ActorSystem, LinkDown, NodeUnreachable
 from holon_actors.actors.remote import packets
 from holon_actors.actors.remote.packets import Greeting
 from holon_actors.actors.remote.settings import LinkSettings
-from tests.actors.kit import PATIENT, Heard, turns_until
+from tests.actors.kit import PATIENT, Heard, iterate_until
 from tests.actors.remote.kit import Account, Listener, Total, sizes
 from tests.support.soak import runs
 
@@ -48,7 +48,7 @@ class Stranger:
 
     async def greet(self) -> None:
         self.channel.send([packets.head(packets.HELLO, 0, 7) + self.greeting.pack()])
-        await turns_until(lambda: self.heard)
+        await iterate_until(lambda: self.heard)
 
     def data(self, body: bytes, *buffers: bytes) -> None:
         self.number += 1
@@ -108,7 +108,7 @@ async def test_bad_envelopes_drop_the_link_with_a_reason(node: ActorSystem, body
     stranger.data(body)
     await downs.wait()
     assert downs[0].reason.startswith("protocol violation")
-    await turns_until(lambda: packets.GONE in stranger.kinds())
+    await iterate_until(lambda: packets.GONE in stranger.kinds())
     await works(node)
 
 
@@ -121,7 +121,7 @@ async def test_values_that_no_node_puts_in_a_run_are_messages_like_any_other(
     await stranger.greet()
     odd = [(1, None, None), None, [], "text", (2, 2, 2)]
     stranger.data(Encoder().pack((5, 1, "/user/ear"), None) + Encoder().pack((12, 1, 0), odd) * 2)
-    await turns_until(lambda: len(seen) == 10)
+    await iterate_until(lambda: len(seen) == 10)
     assert seen == [(value, None) for value in odd * 2]
 
 
@@ -131,11 +131,11 @@ async def test_an_answer_that_cannot_be_read_ends_the_ask_with_the_session(
     stranger = Stranger(node)
     await stranger.greet()
     stranger.data(Encoder().pack((5, 1, "/user/ada"), None))
-    await turns_until(lambda: sizes(node)["conversations"])
+    await iterate_until(lambda: sizes(node)["conversations"])
     asking = asyncio.create_task(
         node.ref("holon://stranger@client:0/user/x").ask(Total(), timeout=math.inf)
     )
-    await turns_until(lambda: sizes(node)["asks"])
+    await iterate_until(lambda: sizes(node)["asks"])
     stranger.data(Encoder().pack((3, 1), None)[:-1] + b"\xa1")  # a value that ends early
     with pytest.raises(NodeUnreachable):
         await asking
@@ -257,7 +257,7 @@ async def test_handshakes_that_are_not_completed_are_forgotten(node: ActorSystem
         )  # as if the time had passed
         conversation.session.wake_at = node.clock()
     node._remote._tick()
-    await turns_until(lambda: not any(sizes(node).values()))
+    await iterate_until(lambda: not any(sizes(node).values()))
     await works(node)
 
 
@@ -277,7 +277,7 @@ async def test_packets_for_sessions_of_other_nodes_change_nothing(
             name="other", endpoint=other._remote.addresses.endpoint, incarnation=9, heartbeat_ms=0
         )
         stranger.channel.send([packets.head(packets.HELLO, 0, 7) + hello.pack()])
-        await turns_until(lambda: packets.WELCOME in stranger.kinds())
+        await iterate_until(lambda: packets.WELCOME in stranger.kinds())
         assert await ref.ask(Total()) == 3
         assert conversation in node._remote._by_nonce.values()
 

@@ -16,7 +16,7 @@ from holon_actors.actors.remote.datagrams import DatagramRoute
 from holon_actors.actors.remote.packet_receiver import PacketReceiver
 from holon_actors.actors.remote.settings import LinkSettings
 from holon_actors.testing import FaultPlan, Simulation, eventually
-from tests.actors.kit import PATIENT, Heard, turns_until
+from tests.actors.kit import PATIENT, Heard, iterate_until
 from tests.actors.remote.kit import TRANSPORTS, Listener, two
 from tests.actors.remote.test_bad_bytes import Stranger, node, works
 
@@ -53,7 +53,7 @@ class Line:
     async def open(self) -> None:
         """Send the first message, by `tell`, which opens the link."""
         self.route.send(b"first")
-        await turns_until(lambda: self.seen)
+        await iterate_until(lambda: self.seen)
         self.seen.clear()
 
     def texts(self) -> list[bytes]:
@@ -71,7 +71,7 @@ async def test_a_datagram_arrives_as_bytes_with_its_sender(line: Line, kinds: li
     await line.open()
     kinds.clear()
     line.route.send(b"hello")
-    await turns_until(lambda: line.seen)
+    await iterate_until(lambda: line.seen)
     [(message, sender)] = line.seen
     assert (message, type(message)) == (b"hello", bytes)
     assert sender == line.sender
@@ -83,13 +83,13 @@ async def test_without_a_link_a_datagram_is_sent_by_tell_which_opens_one(
     line: Line, kinds: list[int]
 ) -> None:
     line.route.send(b"hello")
-    await turns_until(lambda: line.seen)
+    await iterate_until(lambda: line.seen)
     assert line.texts() == [b"hello"]
     assert kinds == [packets.DATA]
 
 
 @pytest.mark.system
-async def test_datagrams_of_one_turn_share_a_packet_and_keep_their_order(
+async def test_datagrams_of_one_iteration_share_a_packet_and_keep_their_order(
     line: Line, kinds: list[int]
 ) -> None:
     await line.open()
@@ -97,7 +97,7 @@ async def test_datagrams_of_one_turn_share_a_packet_and_keep_their_order(
     texts = [b"%d" % number for number in range(100)]
     for text in texts:
         line.route.send(text)
-    await turns_until(lambda: len(line.seen) == len(texts))
+    await iterate_until(lambda: len(line.seen) == len(texts))
     assert line.texts() == texts
     assert kinds == [packets.DATAGRAM] * 2  # the first does not wait
 
@@ -111,7 +111,7 @@ async def test_large_datagrams_are_sent_by_tell_and_not_overtaken(
     texts = [b"a", b"b" * 300_000, b"c", b"d" * 300_000, b"e"]
     for text in texts:
         line.route.send(text)
-    await turns_until(lambda: len(line.seen) == len(texts))
+    await iterate_until(lambda: len(line.seen) == len(texts))
     assert line.texts() == texts
     assert packets.DATA in kinds
 
@@ -121,7 +121,7 @@ async def test_queued_messages_are_not_overtaken_by_datagrams(line: Line) -> Non
     await line.open()
     line.ref.tell(b"told", line.sender)
     line.route.send(b"sent")
-    await turns_until(lambda: len(line.seen) == 2)
+    await iterate_until(lambda: len(line.seen) == 2)
     assert line.texts() == [b"told", b"sent"]
 
 
@@ -137,7 +137,7 @@ async def test_over_a_full_channel_datagrams_are_sent_by_tell(line: Line, kinds:
     assert conversation.blocked
     conversation.channel.send = send
     line.ref.system._remote.packet_receiver.drained(conversation.channel)
-    await turns_until(lambda: len(line.seen) == 2)
+    await iterate_until(lambda: len(line.seen) == 2)
     assert line.texts() == [b"one", b"two"]
     assert packets.DATAGRAM not in kinds
 
@@ -146,14 +146,14 @@ async def test_over_a_full_channel_datagrams_are_sent_by_tell(line: Line, kinds:
 async def test_after_the_link_is_lost_the_next_datagram_opens_another(line: Line) -> None:
     await line.open()
     line.route.send(b"before")
-    await turns_until(lambda: line.seen)
+    await iterate_until(lambda: line.seen)
     system = line.ref.system
     downs = Heard(system, LinkDown)
     system._remote.hang_up(line.ref.address.endpoint, "the test says so")
     await downs.wait()
     line.route.send(b"after")
     line.route.send(b"at last")
-    await turns_until(lambda: len(line.seen) == 3)
+    await iterate_until(lambda: len(line.seen) == 3)
     assert line.texts() == [b"before", b"after", b"at last"]
 
 
@@ -162,7 +162,7 @@ async def test_to_a_local_actor_a_datagram_is_sent_by_tell() -> None:
         seen: list[Any] = []
         sender = system.spawn(Listener, [])
         DatagramRoute(system.spawn(Listener, seen), sender).send(b"hello")
-        await turns_until(lambda: seen)
+        await iterate_until(lambda: seen)
         assert seen == [(b"hello", sender)]
 
 
@@ -176,7 +176,7 @@ async def test_a_datagram_for_an_actor_that_has_ended_becomes_a_dead_letter(tmp_
         letters = Heard(other, DeadLetter)
         route = DatagramRoute(one.ref(other.spawn(Stopping).address), one.spawn(Listener, []))
         route.send(b"stop")
-        await turns_until(lambda: not other.lookup("/user/stopping-1"))
+        await iterate_until(lambda: not other.lookup("/user/stopping-1"))
         route.send(b"late")
         await letters.wait()
         assert letters[0].message == b"late"
@@ -191,7 +191,7 @@ async def test_the_table_of_names_is_bounded(tmp_path: Any) -> None:
             route = DatagramRoute(ref, one.spawn(Listener, []))
             for _ in range(2):
                 route.send(b"%d" % number)
-                await turns_until(lambda: len(seen) == 1)
+                await iterate_until(lambda: len(seen) == 1)
                 seen.clear()
         [conversation] = other._remote.conversations()
         assert 0 < len(conversation.datagrams._ends) <= 4

@@ -410,7 +410,7 @@ async def test_a_node_is_known_by_what_it_advertises_and_by_where_it_listens(
 
 
 @virtual_pair
-async def test_a_packet_that_is_full_does_not_wait_for_the_end_of_the_turn(pair: Any) -> None:
+async def test_a_packet_that_is_full_does_not_wait_for_the_end_of_the_iteration(pair: Any) -> None:
     one, two = pair
     seen: list[Any] = []
     ref = one.ref(two.spawn(Listener, seen).address)
@@ -455,7 +455,7 @@ async def test_a_tell_to_a_pool_does_not_overtake_an_earlier_ask(pair: Any) -> N
     one, two = pair
     pool = one.ref(two.spawn_pool(Account, 4, size=1).address)
     await pool.ask(Total())
-    # In one turn: the first goes at once, the other and what is told follow in one packet.
+    # In one iteration: the first goes at once, the other and what is told follow in one packet.
     asking = [asyncio.ensure_future(pool.ask(Total())) for _ in range(2)]
     asyncio.get_running_loop().call_soon(pool.tell, Add(1))
     assert await asyncio.gather(*asking) == [4, 4]

@@ -28,16 +28,16 @@ def reply() -> ReplyFuture:
 async def from_the_loop(*answers: tuple[asyncio.Future[Any], Any]) -> None:
     """Call `deliver` as transports do: in a callback of the loop, outside of all tasks."""
     loop = asyncio.get_running_loop()
-    turn = loop.create_future()
+    iteration = loop.create_future()
 
     def read() -> None:
         try:
             deliver(list(answers), AT_ONCE)
         finally:
-            turn.set_result(None)
+            iteration.set_result(None)
 
     loop.call_soon(read)
-    await turn
+    await iteration
 
 
 async def test_the_asking_task_is_resumed_at_once_in_its_own_context() -> None:
@@ -304,7 +304,7 @@ def test_a_task_cancelled_while_it_is_resumed_is_cancelled_at_its_next_await(run
     run(main())
 
 
-def test_a_time_limit_that_is_over_in_the_turn_of_the_answer_takes_nothing_back(run: Run) -> None:
+def test_a_time_limit_that_ends_in_the_iteration_of_the_answer_takes_nothing_back(run: Run) -> None:
     async def main() -> None:
         future, loop = reply(), asyncio.get_running_loop()
 

@@ -26,7 +26,7 @@ def test_the_first_sends_of_a_row_wait_for_their_acceptance() -> None:
     assert _waits_before_first_ahead(SendPipeline(), "ada") == 8
 
 
-def test_a_row_ends_when_the_event_loop_turns() -> None:
+def test_a_row_ends_with_the_iteration_of_the_event_loop() -> None:
     pipeline = SendPipeline()
     _waits_before_first_ahead(pipeline, "ada")
     pipeline.turn_over()

@@ -96,7 +96,7 @@ async def test_all_kinds_from_all_senders_keep_their_order(pair: Any, seed: int)
     assert all(pair in told for pair in beside[:-1])
 
 
-async def test_more_than_a_run_holds_arrives_in_one_turn(pair: Any) -> None:
+async def test_more_than_a_run_holds_arrives_in_one_iteration(pair: Any) -> None:
     one, other = pair
     ref, seen = listener(one, other)
     for number in range(5_000):

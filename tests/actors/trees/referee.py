@@ -176,7 +176,7 @@ class Referee:
         if instance.is_starting:
             yield instance
         elif instance.plan.kind == "supervisor":
-            # The time of a child may have run out while it waited for its turn.
+            # The time of a child may have run out while it waited for its siblings.
             if self.now() - instance.built_at >= instance.plan.start_timeout_s - ROUNDING_S:
                 return
             for child in instance.children:

@@ -9,7 +9,7 @@ import pytest
 from holon_actors import ActorSystem, Engine, GetStats, MailboxHighWater, Unbounded
 from holon_actors.distributed import Worker
 from holon_actors.distributed.worker.worker_actor import FlowsChanged
-from tests.actors.kit import Echo, Heard, turns
+from tests.actors.kit import Echo, Heard, iterations
 
 BURST = Unbounded().high_water + 500
 
@@ -27,7 +27,7 @@ async def test_the_actors_of_a_worker_and_its_engine_are_not_reported(
                 worker._tell(FlowsChanged())
                 engine.ref.tell(GetStats())
                 mine.tell("x")
-            await turns()
+            await iterations()
     assert [mark.ref for mark in marks] == [mine]
     (warning,) = (text for text in caplog.messages if "unread messages" in text)
     assert "/user/mine" in warning

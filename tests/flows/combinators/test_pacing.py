@@ -96,11 +96,11 @@ def test_a_rate_limit_lets_a_burst_begin_and_then_keeps_the_order(
     assert [at for _, at in starts] == pytest.approx(expected)
 
 
-def test_only_the_first_that_waits_for_a_turn_asks_the_store() -> None:
+def test_only_the_first_that_waits_for_a_permit_asks_the_store() -> None:
     asked = 0
 
     class Store:
-        """Has a turn each second."""
+        """Has a permit each second."""
 
         free_at = 0.0
 

@@ -44,12 +44,12 @@ def test_what_was_drawn_becomes_a_tape_of_its_own() -> None:
 def test_each_step_draws_from_its_own_seed() -> None:
     choices = SteppedChoices()
     assert draws(choices, "sched", 5) == [0] * 5
-    choices.turn(7)
+    choices.reseed(7)
     odd = draws(choices, "sched", 5)
     assert any(odd)
-    choices.turn(0)
+    choices.reseed(0)
     assert draws(choices, "sched", 5) == [0] * 5
-    choices.turn(7)
+    choices.reseed(7)
     assert draws(choices, "sched", 5) == odd
 
 

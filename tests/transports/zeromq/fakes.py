@@ -94,8 +94,8 @@ class Loop:
     def is_idle(self) -> bool:
         return not self.due and not (self.reader and self.socket.is_signalled)
 
-    def turn(self) -> None:
-        """Run one turn. Exceptions of callbacks are dropped."""
+    def iterate(self) -> None:
+        """Run one iteration. Exceptions of callbacks are dropped."""
         callbacks, self.due = list(self.due), deque()
         if self.reader is not None and self.socket.is_signalled:
             callbacks.append(self.reader)

@@ -207,7 +207,7 @@ class Blocked:
 
     def settle(self) -> None:
         while not self.loop.is_idle:
-            self.loop.turn()
+            self.loop.iterate()
 
     def _send(self, frame, flags, copy) -> None:
         if not self.socket.send():

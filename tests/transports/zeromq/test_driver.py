@@ -61,12 +61,14 @@ class Channel:
         for _ in range(10_000):
             if self.loop.is_idle:
                 return
-            self.loop.turn()
+            self.loop.iterate()
         pytest.fail("it is never done")
 
 
 happenings = st.lists(
-    st.sampled_from(["message", "send", "turn", "room", "lazy", "eager"]), min_size=4, max_size=40
+    st.sampled_from(["message", "send", "iterate", "room", "lazy", "eager"]),
+    min_size=4,
+    max_size=40,
 )
 doings = st.lists(st.sampled_from(["", "", "send", "fail"]), max_size=30)
 
@@ -81,8 +83,8 @@ def test_nothing_is_left_unread_and_no_room_unused(
     for what in happened:
         if what == "send":
             channel.send()
-        elif what == "turn":
-            channel.loop.turn()
+        elif what == "iterate":
+            channel.loop.iterate()
         elif what in ("lazy", "eager"):
             setattr(channel.socket, what, not getattr(channel.socket, what))
         else:
@@ -98,28 +100,28 @@ def test_a_channel_that_is_closed_while_it_takes_is_left_alone(
 ) -> None:
     channel = Channel(["close", *[""] * number])
     for what in happened:
-        if what == "turn":
-            channel.loop.turn()
+        if what == "iterate":
+            channel.loop.iterate()
         elif what == "message":
             channel.socket.happens(what)
     channel.settle()
     assert channel.taken == min(happened.count("message"), number + 1)
 
 
-def turns_for(messages: int, size: int) -> int:
+def iterations_for(messages: int, size: int) -> int:
     channel = Channel([])
     channel.size = size
     channel.settle()
     for _ in range(messages):
         channel.socket.happens("message")
-    turns = 0
-    while channel.taken < messages and turns < messages:
-        channel.loop.turn()
-        turns += 1
-    return turns
+    iterations = 0
+    while channel.taken < messages and iterations < messages:
+        channel.loop.iterate()
+        iterations += 1
+    return iterations
 
 
-def test_a_turn_takes_so_many_messages_and_bytes_at_most() -> None:
-    assert turns_for(32, 1) == 1
-    assert turns_for(320, 1) == 10
-    assert turns_for(10, 300_000) == 10
+def test_an_iteration_takes_so_many_messages_and_bytes_at_most() -> None:
+    assert iterations_for(32, 1) == 1
+    assert iterations_for(320, 1) == 10
+    assert iterations_for(10, 300_000) == 10

@@ -155,7 +155,7 @@ class Driver:
             self.wake_later()
 
     def wake_later(self) -> None:
-        """Schedule a wake-up in a later turn of the loop, whatever the descriptor reports."""
+        """Schedule a wake-up in a later iteration of the loop, whatever the descriptor reports."""
         if not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._wake_by_loop, context=self._context)

@@ -394,7 +394,7 @@ class CellBase(ActorRef[Any]):
 
     @property
     def awaits_restart(self) -> bool:
-        """True while the actor waits for its turn in an ordered start or restart."""
+        """True while the actor waits for others in an ordered start or restart."""
         return bool(self._flags & WAITING)
 
     @property

@@ -3,7 +3,7 @@
 Tools show the age of the oldest unread message, but a timestamp on each message would slow down
 every `tell`. Instead, messages are numbered by their position. If a turn leaves messages unread,
 the cell records a *mark*: the number of the newest message, and the time. A message's arrival time
-is that of the first mark that covers it, which is exact to within one turn of the event loop.
+is that of the first mark that covers it, which is exact to within one iteration of the event loop.
 
 A *cell* is the kernel's object for one actor. A *turn* is one run of an actor on the event loop, in
 which it handles a batch of messages. An *envelope* is the mailbox entry `(message, sender, reply)`,
@@ -50,8 +50,8 @@ def watch_depth(cell: Cell, unread: Sized) -> None:
 
 
 def oldest_arrival(cell: Cell) -> float | None:
-    """Return the arrival time of the oldest unread message, exact to one turn of the event loop, or
-    None without unread messages.
+    """Return the arrival time of the oldest unread message, exact to one iteration of the event
+    loop, or None without unread messages.
     """
     queue = cell._queue
     if not queue:

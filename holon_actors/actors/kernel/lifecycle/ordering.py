@@ -295,7 +295,7 @@ def _note_request_of(caller: Cell, target: Cell) -> None:
     """Do the work of `note_request`, for a caller that is known to be a local actor."""
     is_ending = caller.is_ending
     if _restarts_with(caller, target):
-        if target._state is State.RUNNING:  # The old instance can reply until its turn to stop.
+        if target._state is State.RUNNING:  # The old instance can reply until it has to stop.
             target.system._on_loop(_continue, target)
         elif is_ending:
             raise target._restarted_error()

@@ -154,7 +154,7 @@ def _release_waiting(rare: Rare, ended: ActorStopped) -> None:
 def leave_instance(cell: Cell) -> None:
     """End all that the instance owns, before a new one replaces it. Its children stop afterwards.
 
-    Messages of its timers and pipes that are still unread are dropped when their turn comes.
+    Messages of its timers and pipes that are still unread are dropped when the actor reaches them.
     """
     rare = cell._uncommon()
     _cancel_work(cell, rare)

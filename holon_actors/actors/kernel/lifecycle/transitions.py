@@ -328,7 +328,7 @@ def restart_group(
     cells = [
         cell
         for cell in siblings
-        if cell._state is not State.STOPPED and (cell in affected or _waits_for_its_turn(cell))
+        if cell._state is not State.STOPPED and (cell in affected or _waits_to_start(cell))
     ]
     if not cells:
         return
@@ -344,7 +344,7 @@ def restart_group(
     restart(cells, delay_s, after=previous)
 
 
-def _waits_for_its_turn(cell: Cell) -> bool:
+def _waits_to_start(cell: Cell) -> bool:
     """Return whether an actor is still waiting to be started by an earlier `OrderedRestart`.
 
     Such an actor joins the next restart of its siblings. Otherwise two restarts would each start
