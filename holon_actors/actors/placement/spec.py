@@ -26,55 +26,27 @@ if TYPE_CHECKING:
 class Remote:
     """A dispatcher that runs an actor's instance on another node, its host.
 
-    Use it as `system.spawn(Transcriber, dispatcher=Remote(requires="gpu"))`. The reference, the
-    mailbox and the supervision stay in the spawning system, so they survive the loss of the host.
+    The reference, the mailbox and the supervisor stay in the spawning system, so they survive the
+    loss of the host. The actor's class must be `@remotable`, and the host must have imported it.
+    Pass a `Remote` as `dispatcher=` to `spawn`, `spawn_pool` or `Child`.
 
-    The eligible hosts are the endpoints in `nodes`, or without them the alive members of the
-    cluster, but never the spawning system. A host must have imported the class, which must be
-    `@remotable`, and have all labels of `requires` in its `ActorSystem(labels=...)`. `dispatcher`
-    is how the instance runs there. The actor goes to the host with the fewest actors of its class
-    from this system. Without a host it waits, and keeps its messages.
+    Example:
+        from holon_actors import Remote
 
-    That wait delays a stop only with `drain=True`. A `Supervisor` starts its next child after its
-    `start_timeout`. A host that leaves the cluster but keeps running keeps its actors.
+        Remote()  # On any other member of the cluster.
+        Remote(requires="gpu", rebalance=True)  # On members with a label, also as they join.
+        Remote("tcp://10.0.0.5:7400", dispatcher="process")  # On that node, in its own process.
 
-    **On the host.** `self.system` is the host's system. Children run there too, unless they are
-    `Remote`, and the actor's shutdown time includes them. With `dispatcher="process"` it can have
-    no children. Each host gets the arguments as they were at the spawn. Arrays are not copied, so
-    do not modify them.
-
-    **Messages.** A tell that cannot be serialized becomes a dead letter, and such an ask raises.
-    `Bounded` and `Priority` apply only to the mailbox, which messages from the host may bypass.
-    `Terminated` may overtake the actor's last messages to a third node, or to a `Remote` parent. If
-    two scripts on one host define messages of the same name, neither is decoded, so define those in
-    a module.
-
-    **Failures.** `spawn` returns at once. An actor that fails to start is tried on each other host,
-    before the parent's strategy decides. So is a `Supervisor` whose children fail to start. Any
-    other restart stays on the host. If the actor asks one that can restart only after it, such as
-    its parent, that restart waits for the ask's timeout or the shutdown time.
-
-    If the link to the host is lost, the actor fails with `NodeUnreachable`, and `RESUME` restarts
-    it too. Its messages in flight (at most 256) or stashed become dead letters with the reason
-    "node-lost". Under `OneForAll` and `RestForOne`, one loss counts once. The old instance may
-    still send messages for a while, but answers no ask.
-
-    **Moves.** If the host shuts down, the actor and its descendants finish the work that they have
-    begun, and what that work causes among them. The actor then restarts elsewhere without a
-    failure, or stops if it is "temporary". Timers and the pipes from `started` are cancelled. New
-    messages wait meanwhile, unless a deferred reply makes no progress without them. Up to 10,000
-    may then wait on the host, where they count as stashed. The children of a descendant with
-    `dispatcher="process"` are not waited for.
-
-    A sibling that restarts with the actor, but is on another host, has its declared shutdown time,
-    or else two thirds of the timeout. A local one has its shutdown time, but delays asks by at most
-    half of `ask_timeout`. If their work is cancelled, their own system logs that.
-
-    With `rebalance=True`, actors also move to a host that joins or returns, until the numbers of
-    their class differ by at most one. A move that would stop a "temporary" child is left out. A
-    pool with `PerNode` is balanced anyway.
+    Args:
+        nodes: The endpoints of the possible hosts. By default, the alive members of the cluster.
+        requires: The labels that a host must have in its `ActorSystem(labels=...)`.
+        dispatcher: How the instance runs on its host: "loop", "thread" or "process".
+        rebalance: Whether running actors move to a host that joins or returns.
 
     Raises `InvalidAddress` for an invalid endpoint, and `ConfigError` for other invalid values.
+
+    [Remote children and pools](../remote-children.md) in the manual explains how a host is chosen,
+    and what happens when it fails or shuts down.
     """
 
     nodes: tuple[str, ...]
