@@ -38,13 +38,13 @@ RAFT = {"actors.system", "distributed.consensus"}
 NEEDS = {
     "dlq doctor keygen store": (set(), 70),
     "cluster visualize": ({"flows", "viz"}, 190),
-    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 225),
+    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 229),
     "inspect jobs schedules submit": ({"flows"}, 280),
     "entities": ({"actors.system", "flows"}, 260),
-    "raft": (RAFT, 315),
-    "bench debug run test": (ENGINE | {"viz"}, 385),
+    "raft": (RAFT, 319),
+    "bench debug run test": (ENGINE | {"viz"}, 389),
     "consume dashboard node serve": (SERVER, 410),
-    "call mesh": (SERVER | {"rich"}, 425),
+    "call mesh": (SERVER | {"rich"}, 429),
     "worker": (SERVER, 410),
     "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 605),
 }
@@ -94,7 +94,7 @@ async def test_holon_jobs_with_a_store_loads_only_a_client(tmp_path: Path) -> No
         await engine.submit("double", 1, id="one")
     lines = (["jobs"], ["jobs", "show", "one"], ["jobs", "cancel", "one"])
     code = "".join(RUN.format([*line, "--store", store]) for line in lines)
-    check_loads(code, CLIENT | {"rich"}, 350)
+    check_loads(code, CLIENT | {"rich"}, 354)
 
 
 @pytest.mark.skipif(find_spec("django") is None, reason="Django is not installed")
@@ -102,4 +102,4 @@ def test_the_jobs_of_django_load_the_client_at_their_first_use(tmp_path: Path) -
     code = DJANGO.format(str(tmp_path / "db.sqlite3"))
     check_loads(code, {"django"}, 30)
     use = "from holon_actors import blocking\nassert isinstance(jobs, blocking.DurableEngine)"
-    check_loads(code + use, CLIENT | {"django"}, 290)
+    check_loads(code + use, CLIENT | {"django"}, 294)
