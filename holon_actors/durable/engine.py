@@ -404,7 +404,7 @@ class DurableEngine(ScheduleClient):
         # If the store has just had an outage, the other engines could not renew their leases
         # either. They get time to do so before they count as dead.
         if self._jobs.connection.had_outage:
-            runner.leases.note_outage()
+            runner.lease.note_outage()
 
         scheduler = self._make_scheduler(runner)
         runner.poller.watchers.append(StagedWatcher(jobs.staged, runner))
@@ -416,13 +416,13 @@ class DurableEngine(ScheduleClient):
 
         await self._entities.start(runner, jobs, self.system)
         async with jobs.connection.time_limit():
-            await runner.leases.renew(has_caller=True)
-            if runner.leases.can_have_keeper:
-                runner.tasks.spawn(runner.leases.run_keeper())
+            await runner.lease.renew(has_caller=True)
+            if runner.lease.can_have_keeper:
+                runner.tasks.spawn(runner.lease.run_keeper())
             await scheduler.start()
         self._own_jobs = jobs
         self._pid = os.getpid()
-        _log.info("engine %s has started", runner.leases.engine_id)
+        _log.info("engine %s has started", runner.fleet.engine_id)
         await self._start_periodic_tasks(runner, jobs, context)
 
     async def _system_for_runner(self) -> ActorSystem:
@@ -470,7 +470,8 @@ class DurableEngine(ScheduleClient):
             self._schedules,
             connection=runner.connection,
             context=runner.context,
-            leases=runner.leases,
+            lease=runner.lease,
+            fleet=runner.fleet,
             capacity=runner.capacity,
             report=runner.report,
             on_created=runner.poll_if_on_duty,
@@ -478,7 +479,7 @@ class DurableEngine(ScheduleClient):
         stored = StoredScheduler(
             connection=runner.connection,
             registry=self._registry,
-            leases=runner.leases,
+            fleet=runner.fleet,
             capacity=runner.capacity,
             report=runner.report,
             on_created=runner.poll_if_on_duty,
@@ -576,7 +577,7 @@ class DurableEngine(ScheduleClient):
         await runner.wait_for_tasks()
         try:
             async with asyncio.timeout(min(_LEASE_DELETE_S, runner.last_writes_s())):
-                await runner.leases.release()
+                await runner.lease.release()
         except (TimeoutError, ConfigError):
             _log.warning("the store is unavailable: others take over when this lease has expired")
         jobs.connection.close()

@@ -195,7 +195,7 @@ class EngineMetrics:
                 readings.add(metric, value, label)
 
         readings.add(COMMIT_SECONDS, Distribution(BOUNDS_S, tuple(self._commits), self._commit_s))
-        is_available = self._connection.failure is None and self._runner.leases.is_current
+        is_available = self._connection.failure is None and self._runner.lease.is_current
         readings.add(UNAVAILABLE, int(not is_available))
         if self._entities.host is not None:
             self._read_entities(self._entities.host, readings)

@@ -10,7 +10,7 @@ import pytest
 from holon_actors import current_call, flow, flows
 from holon_actors.cli.servers.durable_file import DurableFile, load_durable
 from holon_actors.durable import DurableEngine, Schedule
-from holon_actors.durable.claiming import leases
+from holon_actors.durable.claiming import own_lease
 from holon_actors.durable.inspection import check_jobs
 from holon_actors.util.flow_warnings import warn_once
 from tests.durable.kit import simulated
@@ -72,7 +72,7 @@ async def test_a_child_job_waits_for_that_worker_too(world):
 @simulated
 async def test_a_declaration_ends_with_the_retention(world, leaves_rows, monkeypatch):
     if not leaves_rows:
-        monkeypatch.setattr(leases, "declaration_rows", lambda lease, now: [])
+        monkeypatch.setattr(own_lease, "declaration_rows", lambda lease, now: [])
     bill = world.step("bill")
     node = await world.start(bill, retention="60s")
     await start_importer(world, bill)
@@ -210,7 +210,7 @@ async def test_a_variant_that_no_worker_can_know_is_reported(is_in_a_file, caplo
 async def test_an_engine_logs_the_id_by_which_others_name_it(caplog):
     caplog.set_level(logging.INFO, "holon_actors.durable")
     async with DurableEngine(":memory:", [fetch]) as engine:
-        assert f"engine {engine._runner.leases.engine_id} has started" in caplog.text
+        assert f"engine {engine._runner.fleet.engine_id} has started" in caplog.text
 
 
 @simulated

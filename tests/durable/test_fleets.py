@@ -97,7 +97,7 @@ async def test_all_engines_know_a_new_one_within_a_poll(world):
     nodes = await start_fleet(world, world.step("step"))
     await world.start(world.step("new"))
     await asyncio.sleep(ROUND_S + 0.05)
-    assert all(world.engines[node]._runner.leases.peers.has("new") for node in nodes)
+    assert all(world.engines[node]._runner.fleet.peers.has("new") for node in nodes)
 
 
 @pytest.mark.slow

@@ -74,7 +74,7 @@ def block_until(condition):
 
 
 def block_for_extensions(engine, count):
-    times = engine._runner.leases._keeper._times
+    times = engine._runner.lease._keeper._times
     for _ in range(count):
         last = times[program.EXTENDED_AT]
         block_until(lambda last=last: times[program.EXTENDED_AT] > last)
@@ -97,18 +97,18 @@ def test_a_late_lease_is_extended_until_the_engine_has_been_silent_for_five_minu
 
 async def test_only_the_expiry_changes_while_the_event_loop_is_blocked(store_url, caplog):
     async with DurableEngine(store_url, [add], lease=0.4) as engine:
-        leases = engine._runner.leases
-        async with leases._lock:  # so that the event loop does not renew it
+        lease = engine._runner.lease
+        async with lease._lock:  # so that the event loop does not renew it
             (before,) = await lease_rows(engine._store)
             block_for_extensions(engine, 5)
-            assert leases._age_s() < time.monotonic() - leases._renewed_at - 0.3
+            assert lease._age_s() < time.monotonic() - lease._renewed_at - 0.3
             (after,) = await lease_rows(engine._store)
         expected = Lease.of(before.value)
         assert Lease.of(after.value).until > expected.until
         expected.until = Lease.of(after.value).until
         assert after.value == expected.packed()
         assert after.stamp != before.stamp
-        await leases.renew()
+        await lease.renew()
         assert await engine.execute(add, 1) == 2
         assert str(store_url) not in " ".join((await the_keeper()).cmdline())
     assert "had expired" not in caplog.text
@@ -117,11 +117,11 @@ async def test_only_the_expiry_changes_while_the_event_loop_is_blocked(store_url
 async def test_only_the_engine_creates_a_deleted_lease_again(tmp_path, caplog):
     async with DurableEngine(tmp_path / "store.db", [add], lease=0.2) as engine:
         store = engine._store
-        async with engine._runner.leases._lock:
+        async with engine._runner.lease._lock:
             block_for_extensions(engine, 1)
             while rows := await lease_rows(store):
                 await store.commit([Write(rows[0].key, rows[0].stamp, 1, None)])
-            await until(lambda: engine._runner.leases._age_s() > 0.5)
+            await until(lambda: engine._runner.lease._age_s() > 0.5)
             assert not await lease_rows(store)
         assert await engine.execute(add, 1) == 2
     assert caplog.text.count("had expired") == 1
@@ -129,15 +129,15 @@ async def test_only_the_engine_creates_a_deleted_lease_again(tmp_path, caplog):
 
 async def test_an_outage_that_the_keeper_has_ended_is_known_to_the_engine(tmp_path):
     async with DurableEngine(tmp_path / "store.db", [add], lease=0.2) as engine:
-        leases = engine._runner.leases
-        async with leases._lock:
+        lease = engine._runner.lease
+        async with lease._lock:
             block_for_extensions(engine, 1)
             with (tmp_path / "store.db-lock").open() as lock:
                 fcntl.flock(lock, fcntl.LOCK_EX)
-                block_until(lambda: not leases.is_held)
+                block_until(lambda: not lease.is_held)
                 ended_at = time.monotonic()
             block_for_extensions(engine, 2)
-            assert leases._keeper.since_outage_s < time.monotonic() - ended_at
+            assert lease._keeper.since_outage_s < time.monotonic() - ended_at
 
 
 async def test_a_keeper_that_dies_is_replaced_and_ignores_requests_to_stop(tmp_path):
@@ -158,7 +158,7 @@ async def test_a_shutdown_leaves_no_process_descriptor_or_lease(tmp_path):
     async with DurableEngine(store, [add], lease=0.2) as engine:
         keeper = await the_keeper()
         block_for_extensions(engine, 1)
-        memory = engine._runner.leases._keeper._times.obj
+        memory = engine._runner.lease._keeper._times.obj
     assert not keeper.is_running()
     assert memory.closed
     assert not await lease_rows(store)

@@ -3,7 +3,7 @@
 import os
 import socket
 
-from holon_actors.durable.claiming.leases import engine_in_words, this_process
+from holon_actors.durable.claiming.engine_process import engine_in_words, this_process
 from holon_actors.durable.rows.layouts import Lease
 
 

@@ -138,7 +138,7 @@ class StoreWorker(Lifecycle):
         for name, labels in sorted(registry.missing_labels.items()):
             text += f"; {name} requires --label {','.join(labels)}"
         runner = self.engine._runner
-        engine_id = None if runner is None else runner.leases.engine_id
+        engine_id = None if runner is None else runner.fleet.engine_id
         if engine_id is not None:
             text += f"; engine {engine_id}"
         fields: dict[str, Any] = {

@@ -4,13 +4,16 @@ Engines have no coordinator. Each polls the store, and *claims* a job by writing
 job's row. It then *owns* the job until it finishes or releases it, or until its lease expires.
 
 Start with `next_jobs.Poller`, which makes one read for each poll and passes the rows to the other
-parts. `plan` and `sharing` hold the pure decisions.
+parts. `fleet`, `plan` and `sharing` hold the pure decisions.
 """
 
 from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob
-from holon_actors.durable.claiming.leases import Leases, is_gone
+from holon_actors.durable.claiming.engine_process import is_gone
+from holon_actors.durable.claiming.fleet import Fleet
+from holon_actors.durable.claiming.fleet_watch import FleetWatch
 from holon_actors.durable.claiming.limits import LIMIT_WAIT_S, JobLimits, Reservations
 from holon_actors.durable.claiming.next_jobs import NextJobs, Poller
+from holon_actors.durable.claiming.own_lease import OwnLease
 from holon_actors.durable.claiming.plan import IDLE_POLL_S, next_spread
 from holon_actors.durable.claiming.queues import FlowRanges, WaitListJobs
 from holon_actors.durable.claiming.read_ahead import ORDER_VALID_S
@@ -38,11 +41,13 @@ __all__ = [
     "Capacity",
     "Claimer",
     "CrashedCode",
+    "Fleet",
+    "FleetWatch",
     "FlowRanges",
     "JobLimits",
     "JobSpans",
-    "Leases",
     "NextJobs",
+    "OwnLease",
     "OwnedJob",
     "Poller",
     "Release",

@@ -23,7 +23,8 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.fleet import Fleet
+from holon_actors.durable.claiming.own_lease import OwnLease
 from holon_actors.durable.claiming.plan import slots_due
 from holon_actors.durable.client import Unreadable, held_names
 from holon_actors.durable.connection import StoreConnection
@@ -82,13 +83,13 @@ class SuspendedFlows:
 class Capacity:
     """The free slots of an engine. `on_free` is called when a queued job would find one."""
 
-    def __init__(self, max_concurrency: int, leases: Leases, on_free: Callable[[], None]) -> None:
+    def __init__(self, max_concurrency: int, lease: OwnLease, on_free: Callable[[], None]) -> None:
         self.has_backlog = False  # True while the store's queue has jobs for this engine.
         self.is_draining = False
         self.jobs_left = math.inf  # How many more jobs the engine may claim, for `--max-tasks`.
         self.suspended = SuspendedFlows()
         self._max_concurrency = max_concurrency
-        self._leases = leases
+        self._lease = lease
         self._on_free = on_free
         self._used = 0  # The slots that all jobs use together.
         self._used_by_job: dict[str, int] = {}
@@ -110,7 +111,7 @@ class Capacity:
     @property
     def takes_jobs(self) -> bool:
         """False during a shutdown, and until a lease that has expired is written again."""
-        return not self.is_draining and self._leases.is_held and self.jobs_left > 0
+        return not self.is_draining and self._lease.is_held and self.jobs_left > 0
 
     @property
     def takes_stopping_jobs(self) -> bool:
@@ -206,7 +207,8 @@ class Claimer:
 
     connection: StoreConnection
     registry: Registry
-    leases: Leases
+    lease: OwnLease
+    fleet: Fleet
     capacity: Capacity
     owned: Mapping[str, OwnedJob]  # by id
     # Claims a job without an owner. The future is True once the claim is committed. It returns None
@@ -216,15 +218,15 @@ class Claimer:
 
     def flow_names(self) -> tuple[str, ...]:
         """Return the flows of which the engine may run jobs."""
-        return self.registry.names(self.leases.peers)
+        return self.registry.names(self.fleet.peers)
 
     def flow_of(self, head: Head) -> Flow[Any, Any] | None:
         """Return the flow on which a job runs here, or None if it is for another engine."""
-        return self.registry.flow_of(head, self.leases.peers)
+        return self.registry.flow_of(head, self.fleet.peers)
 
     def flow_for(self, name: str, version: bytes) -> Flow[Any, Any] | None:
         """Like `flow_of`, for a name and the version of a key."""
-        return self.registry.flow_for(name, version, self.leases.peers)
+        return self.registry.flow_for(name, version, self.fleet.peers)
 
     async def jobs(self, ids: Iterable[str]) -> list[JobRows | None]:
         """Return the jobs with these ids, and None for each that is missing or unreadable."""

@@ -33,7 +33,7 @@ from typing import NamedTuple, Protocol
 
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.first_jobs import FirstJobs, QueueRange, RankedRow
-from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.fleet_watch import FleetWatch
 from holon_actors.durable.claiming.limits import JobLimits, Reservation, Reservations
 from holon_actors.durable.claiming.plan import (
     IDLE_POLL_S,
@@ -171,8 +171,8 @@ class NextJobs:
         spread = round(self._spread)
         if spread > 1:
             # Other engines take the same jobs, so read further and prefer this engine's share.
-            leases = self._claimer.leases
-            index, engines = leases.peers.position_among(leases.engine_id, names)
+            fleet = self._claimer.fleet
+            index, engines = fleet.peers.position_among(fleet.engine_id, names)
             limit = min(limit * min(spread, engines), _ROWS_MAX)
         skipped = len(self._claimer.unreadable.keys) + len(self.read_ahead.recent_claims)
         return QueueRead(
@@ -233,7 +233,7 @@ class NextJobs:
         return has_more or (may_go_on and is_fruitful)
 
     def _adjust_spread(self, tried: int, lost: int) -> None:
-        engines = len(self._claimer.leases.holders) or 1
+        engines = len(self._claimer.fleet.holders) or 1
         lost += self.read_ahead.take_lost()
         self._spread = next_spread(self._spread, tried, lost, engines)
 
@@ -540,15 +540,16 @@ class Poller:
 
     def __init__(
         self,
-        connection: StoreConnection,
-        leases: Leases,
+        claimer: Claimer,
         takeover: Takeover,
         timers: Timers,
         next_jobs: NextJobs,
         stopping_jobs: StoppingJobs,
     ) -> None:
-        self._connection = connection
-        self._leases = leases
+        self._connection = claimer.connection
+        self._lease = claimer.lease
+        self._fleet = claimer.fleet
+        self._fleet_watch = FleetWatch(claimer)
         self._takeover = takeover
         self._timers = timers
         self._next_jobs = next_jobs
@@ -567,15 +568,15 @@ class Poller:
     async def poll(self) -> float | Idle:
         """Poll once. Returns the seconds until the next poll."""
         self._connection.watch(_NO_POLL)
-        written_until = self._leases.written_until
-        is_on_duty = self._leases.rotation.take_duty(self._connection.now())
+        written_until = self._lease.written_until
+        is_on_duty = self._fleet.rotation.take_duty(self._connection.now())
         queue = self._next_jobs.plan_read(is_on_duty=is_on_duty)
         job_ranges = [
             self._timers.due_range(is_on_duty=is_on_duty),
             self._stopping_jobs.next_range(),
         ]
         queue_ranges = queue.ranges
-        lease_ranges = self._leases.ranges()
+        lease_ranges = self._fleet_watch.ranges()
         groups = [
             job_ranges,
             queue_ranges,
@@ -592,15 +593,15 @@ class Poller:
         for watcher, rows in zip(self.watchers, watched, strict=True):
             watcher.note_rows(rows)
         timers, stopping = job_rows
-        if self._leases.is_outdated(lease_ranges, fleet_rows):
+        if self._fleet.is_outdated(lease_ranges, fleet_rows, self._connection.now()):
             return 0.0
 
         has_more = False
         _, lease_rows, *orphans = fleet_rows
-        if self._leases.are_read:
-            has_more = await self._leases.observe(lease_rows, snapshot.now, written_until)
+        if self._fleet.has_read_all:
+            has_more = await self._fleet_watch.observe(lease_rows, snapshot.now, written_until)
         if any(orphans):
-            self._leases.expect_orphans()
+            self._fleet.expect_orphans()
             has_more |= await self._takeover.recover([*chain(*orphans)])
         has_more |= await self._timers.wake_jobs(timers)
         has_more |= await self._stopping_jobs.claim_all(stopping)
@@ -620,7 +621,7 @@ class Poller:
             return min(delay_s, refresh_in_s)
         # This poll has not looked at everything, so the engine does not count as idle.
         if not is_on_duty:
-            return min(delay_s, self._leases.rotation.wait_s(self._connection.now()))
+            return min(delay_s, self._fleet.rotation.wait_s(self._connection.now()))
         return self._idle(delay_s)
 
     def _idle(self, delay_s: float) -> Idle:
@@ -631,7 +632,9 @@ class Poller:
         # The demands of other engines expire without a write, so the poll has to look again.
         max_idle_s = DEMAND_S if self._next_jobs.limited.ranges() else math.inf
         # So do the declarations of flows.
-        max_idle_s = min(max_idle_s, self._leases.declarations.next_end - self._connection.now())
+        max_idle_s = min(
+            max_idle_s, self._fleet_watch.declarations.next_end - self._connection.now()
+        )
         return Idle(delay_s, max_idle_s, timers=timer_prefixes, watches_leases=True)
 
     def _outlook_ranges(self) -> list[Range]:
@@ -646,7 +649,7 @@ class Poller:
             return POLL_S
         has_staged_calls, *first_timers = outlook
         now = self._connection.now()
-        is_newest = not self._leases.peers.newer_than(self._leases.engine_id)
+        is_newest = not self._fleet.peers.newer_than(self._fleet.engine_id)
         self.applies_staged_calls = is_newest and bool(has_staged_calls)
         delay_s = POLL_S if has_work or has_staged_calls else IDLE_POLL_S
         for row in chain(*first_timers):
@@ -654,8 +657,8 @@ class Poller:
             timer_s = POLL_S if due_s < 0 else max(due_s + 1e-3, _TIMER_MIN_S)
             delay_s = min(delay_s, timer_s)
         if delay_s < IDLE_POLL_S:
-            delay_s = min(delay_s + self._leases.rotation.wait_s(now + delay_s), IDLE_POLL_S)
+            delay_s = min(delay_s + self._fleet.rotation.wait_s(now + delay_s), IDLE_POLL_S)
         # A long interval must not delay work that only this engine does, or a takeover.
         is_left_to_this = self.applies_staged_calls or self._next_jobs.has_blocked_flow
-        limit_s = 0.0 if is_left_to_this else self._leases.next_expiry - now
+        limit_s = 0.0 if is_left_to_this else self._fleet.next_expiry - now
         return min(delay_s, max(limit_s, POLL_S))

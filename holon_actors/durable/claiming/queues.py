@@ -371,10 +371,10 @@ class WaitListJobs:
         limit = self._limits.by_name.get(first.limit)
         if limit is None:  # The engine learns the limit by running one of its jobs.
             return [*map(Chosen, ready[: min(room, 1)])]
-        leases = self._claimer.leases
+        fleet = self._claimer.fleet
         version = None if flow is None else flow.meta.version
-        if limit.is_global and leases.peers.is_better_elsewhere(
-            leases.engine_id, first.flow, version
+        if limit.is_global and fleet.peers.is_better_elsewhere(
+            fleet.engine_id, first.flow, version
         ):
             return []
 
@@ -440,8 +440,8 @@ class LimitedJobs:
         """Return the flow for a name and a version. Returns None if only few engines run the same
         jobs as this one, or none has the flow registered.
         """
-        leases = self._claimer.leases
-        if len(leases.rotation.engines) <= SMALL_FLEET or not leases.peers.has(name):
+        fleet = self._claimer.fleet
+        if len(fleet.rotation.engines) <= SMALL_FLEET or not fleet.peers.has(name):
             return None
         return self._claimer.flow_for(name, version)
 
@@ -474,16 +474,14 @@ class LimitedJobs:
         self._needed[demands] = None
         if demands not in self._rows:
             (self._rows[demands],) = (await self._claimer.read([demands])).rows
-        leases = self._claimer.leases
+        fleet = self._claimer.fleet
         now = self._claimer.connection.now()
         equals: list[Demand] = []
         for row in self._rows[demands]:
             equals += (
-                demand
-                for demand in demands_in(row, now)
-                if demand.engine in leases.rotation.engines
+                demand for demand in demands_in(row, now) if demand.engine in fleet.rotation.engines
             )
-        return priority <= priority_left_to_others(leases.engine_id, waiters, equals)
+        return priority <= priority_left_to_others(fleet.engine_id, waiters, equals)
 
     def is_behind(self, limits: Iterable[Limit], priority: int, firsts: Iterable[Row]) -> bool:
         """Return whether earlier jobs are coming back from the wait list of a quick limit. A queue
@@ -609,7 +607,7 @@ class KeyedJobs:
         """
         claimer = self._claimer
         flows = claimer.flow_names()
-        engines = set(claimer.leases.holders)
+        engines = set(claimer.fleet.holders)
         if flows != self._flows or self._engines - engines:
             self._unchecked = keys.KEY_QUEUES
         self._flows = flows

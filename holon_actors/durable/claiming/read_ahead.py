@@ -74,7 +74,7 @@ class ReadAhead:
     def is_worthwhile(self) -> bool:
         """True while the engine works quickly through a backlog."""
         freed_min = _FREED_MIN
-        if len(self._claimer.leases.rotation.engines) > SMALL_FLEET:
+        if len(self._claimer.fleet.rotation.engines) > SMALL_FLEET:
             # A poll then also reads the rows of many other engines, so it must serve more jobs.
             freed_min = min(max(_JOBS_PER_SLOT_IN_FLEET * self._slots, freed_min), _JOBS_MAX)
         if len(self._freed_at) < freed_min or not self._claimer.capacity.has_backlog:

@@ -180,7 +180,7 @@ class StartOrder:
         """
         if limit.rate is not None:
             return limit.rate.distance_s < QUICK_RATE_S
-        has_peers = len(self._claimer.leases.rotation.engines) > 1
+        has_peers = len(self._claimer.fleet.rotation.engines) > 1
         is_shared = limit.is_global and has_peers and limit.size > 1
         return is_shared and self._limits.recent_grants(limit) >= QUICK_GRANTS
 

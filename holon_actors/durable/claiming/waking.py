@@ -117,12 +117,12 @@ class Takeover:
 
     def __init__(self, claimer: Claimer) -> None:
         self._claimer = claimer
-        self._own_prefix = keys.owned(claimer.leases.engine_id)
+        self._own_prefix = keys.owned(claimer.fleet.engine_id)
 
     async def recover(self, rows: Sequence[Row]) -> bool:
         """Queue the lost jobs among these rows of ownership. Returns whether there were any."""
         connection = self._claimer.connection
-        other_owners = {keys.owned(engine) for engine in self._claimer.leases.holders} - {
+        other_owners = {keys.owned(engine) for engine in self._claimer.fleet.holders} - {
             self._own_prefix
         }
         job_ids = {
@@ -148,7 +148,7 @@ class Takeover:
         async for rows in self._claimer.connection.scan(owned_rows):
             await self.recover(rows)
         max_idle_s = _IDLE_WITH_JOBS_S if self._claimer.owned else math.inf
-        return Idle(self._claimer.leases.lease_s, max_idle_s)
+        return Idle(self._claimer.lease.lease_s, max_idle_s)
 
     def _runs_here(self, ownership_key: bytes, job_id: str) -> bool:
         return job_id in self._claimer.owned and ownership_key.startswith(self._own_prefix)
@@ -267,7 +267,7 @@ class Timers:
         head = job.head
         if head.owner is not None or self._is_other_engine(head.last_owner):
             return []
-        peers = self._claimer.leases.peers
+        peers = self._claimer.fleet.peers
         retention_s = peers.retention_s(head.flow, self._retention_s)
         if head.status not in FINISHED and termination is not None:
             stopped = await read_records(connection, head.id)
@@ -304,8 +304,7 @@ class Timers:
     def _is_other_engine(self, engine_id: str | None) -> bool:
         """Return whether an id is that of another engine which still has a lease."""
         return (
-            engine_id != self._claimer.leases.engine_id
-            and engine_id in self._claimer.leases.holders
+            engine_id != self._claimer.fleet.engine_id and engine_id in self._claimer.fleet.holders
         )
 
 
@@ -367,7 +366,7 @@ class UnknownChildren:
 
     def ranges(self) -> list[Range]:
         """Return ranges that are empty while only jobs of known flows wait."""
-        peers = self._claimer.leases.peers
+        peers = self._claimer.fleet.peers
         own_flows = self._claimer.flow_names()
         prefixes = [
             prefix for prefix, flow in self._known.items() if peers.has(flow) or flow in own_flows
@@ -381,7 +380,7 @@ class UnknownChildren:
         parents: set[bytes] = set()
         unknown: list[Head] = []
         registered = []
-        for lease in self._claimer.leases.peers.leases:
+        for lease in self._claimer.fleet.peers.leases:
             registered += [name for name, _ in lease.flows]
         known_flows = {keys.text(name): name for name in (*registered, *self._claimer.flow_names())}
         self._known = {}
@@ -416,7 +415,7 @@ class UnknownChildren:
         now = self._claimer.connection.local_time()
         before, self._first_seen = self._first_seen, {}
         for head in heads:
-            reason = self._claimer.leases.peers.why_queued(head)
+            reason = self._claimer.fleet.peers.why_queued(head)
             if not reason or head.flow in self._warned:
                 continue
             since = self._first_seen[head.nonce] = before.get(head.nonce, now)

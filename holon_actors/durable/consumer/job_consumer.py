@@ -23,8 +23,10 @@ from holon_actors.durable.claiming import (
     IDLE_POLL_S,
     Capacity,
     Claimer,
+    Fleet,
+    FleetWatch,
     JobSpans,
-    Leases,
+    OwnLease,
     Takeover,
     Timers,
     delete_expired,
@@ -43,6 +45,7 @@ from holon_actors.durable.consumer.claimed_job import ClaimedJob
 from holon_actors.durable.consumer.queue_reader import QueueReader
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, Peers, keys, staged_rows, topics
+from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Range, Row, Store
 
 _CLAIMS = 256  # One poll claims at most this many jobs.
@@ -106,25 +109,30 @@ class JobConsumer:
         self._polling = PeriodicTask("poller", self._poll)
         self._retention = PeriodicTask("retention", self._delete_expired)
         self._staging = PeriodicTask("staged-calls", self._apply_staged_calls)
-        self._leases = Leases(
+        self._fleet = Fleet(
+            self.id, connection.local_time, is_search_costly=is_shared(connection.store)
+        )
+        self._lease = OwnLease(
             connection,
-            self.id,
+            self._fleet,
             self._names,
             lease_s,
             on_acquired=self._polling.trigger,
             on_expired=self._confirm_ownership,
             running_steps=tuple,
         )
-        self._leases.capabilities |= {Peers.RETENTION: retention_s, Peers.CONSUMER: True}
-        self._leases.capabilities[Peers.FAILED_RETENTION] = failed_retention_s
+        self._lease.capabilities |= {Peers.RETENTION: retention_s, Peers.CONSUMER: True}
+        self._lease.capabilities[Peers.FAILED_RETENTION] = failed_retention_s
         self._claimer = Claimer(
             connection=connection,
             registry=self._names,
-            leases=self._leases,
-            capacity=Capacity(1, self._leases, lambda: None),
+            lease=self._lease,
+            fleet=self._fleet,
+            capacity=Capacity(1, self._lease, lambda: None),
             owned=self._owned,
             claim=lambda job: None,
         )
+        self._fleet_watch = FleetWatch(self._claimer)
         self._takeover = Takeover(self._claimer)
         spans = JobSpans(connection, lambda: None)
         self._timers = Timers(
@@ -143,14 +151,14 @@ class JobConsumer:
         self.tasks.spawn(self._run(needs_keeper=needs_keeper))
 
     async def _run(self, *, needs_keeper: bool) -> None:
-        await self._leases.renew()
+        await self._lease.renew()
         if self.connection.had_outage:
-            self._leases.note_outage()
-        if needs_keeper and self._leases.can_have_keeper:
-            self.tasks.spawn(self._leases.run_keeper())
+            self._lease.note_outage()
+        if needs_keeper and self._lease.can_have_keeper:
+            self.tasks.spawn(self._lease.run_keeper())
         ownership = PeriodicTask("ownership", self._takeover.recover_own)
         for task in (
-            self._leases.renewal,
+            self._lease.renewal,
             self._polling,
             self._retention,
             self._staging,
@@ -193,7 +201,7 @@ class JobConsumer:
                     await asyncio.sleep(_BATCH_S)
                 self.tasks.cancel()
                 await self.tasks.wait(_LAST_WRITES_S)
-                await self._leases.release()
+                await self._lease.release()
         except TimeoutError:
             _log.warning("the store is unavailable: others take over when this lease has expired")
         finally:
@@ -205,13 +213,13 @@ class JobConsumer:
     @property
     def has_lease(self) -> bool:
         """False well before others may take the jobs over. No job should start then."""
-        return self._leases.is_held and self._leases.is_current
+        return self._lease.is_held and self._lease.is_current
 
     def serve(self, groups: Mapping[str, Sequence[str]], *, takes_turns: bool) -> None:
         """Claim the jobs of these groups of flows from now on: see `QueueReader`."""
         self._queues = QueueReader(groups, takes_turns=takes_turns)
         self._names.declared = list(chain(*groups.values()))
-        self._call_soon(self._leases.renew_soon)
+        self._call_soon(self._lease.renew_soon)
         self._call_soon(self._polling.trigger)
 
     def poll_soon(self) -> None:
@@ -277,9 +285,9 @@ class JobConsumer:
         queues = self._queues
         room = self._room()
         limit = self._candidates_for(2 * room)  # Quick jobs make further room during the read.
-        written_until = self._leases.written_until
+        written_until = self._lease.written_until
         has_upkeep = self._is_upkeep_due or not self._has_backlog
-        lease_ranges = self._leases.ranges() if has_upkeep else []
+        lease_ranges = self._fleet_watch.ranges() if has_upkeep else []
         upkeep_ranges = self._upkeep_ranges() if has_upkeep else []
         queue_ranges = [keys.under(keys.SUSPENDED), *queues.ranges(limit)] if room else []
         groups = [lease_ranges, upkeep_ranges, queue_ranges]
@@ -291,7 +299,7 @@ class JobConsumer:
 
         delay_s = _BUSY_POLL_S
         if has_upkeep:
-            if self._leases.is_outdated(lease_ranges, lease_rows):
+            if self._fleet.is_outdated(lease_ranges, lease_rows, self.connection.now()):
                 return 0.0
             delay_s = await self._do_upkeep(upkeep_rows)
             if await self._take_over(lease_rows, snapshot.now, written_until):
@@ -334,7 +342,7 @@ class JobConsumer:
 
         claimed = [job for job in jobs if job.is_owned]
         lost = len(jobs) - len(claimed)
-        self._spread = next_spread(self._spread, len(jobs), lost, len(self._leases.holders) or 1)
+        self._spread = next_spread(self._spread, len(jobs), lost, len(self._fleet.holders) or 1)
         if claimed:
             self._program.take(claimed)
         return len(job_ids) == limit or len(jobs) < len(ready)
@@ -354,7 +362,7 @@ class JobConsumer:
         return [
             self._timers.due_range(is_on_duty=True),
             keys.under(keys.TIMERS, 1),
-            expired_range(self.connection, self._leases, 1),
+            expired_range(self.connection, self._fleet, 1),
             self._staged_range()._replace(limit=1),
             keys.only(staged_rows.IN_USE),
         ]
@@ -380,21 +388,23 @@ class JobConsumer:
     async def _take_over(
         self, rows_by_range: Sequence[Sequence[Row]], now: float, written_until: float
     ) -> bool:
-        """Act on the rows of `Leases.ranges`. Returns whether to poll again at once."""
+        """Act on the rows of `FleetWatch.ranges`. Returns whether to poll again at once."""
         _, leases, *orphans = rows_by_range
-        has_more = self._leases.are_read and await self._leases.observe(leases, now, written_until)
+        has_more = False
+        if self._fleet.has_read_all:
+            has_more = await self._fleet_watch.observe(leases, now, written_until)
         if any(orphans):
-            self._leases.expect_orphans()
+            self._fleet.expect_orphans()
             has_more |= await self._takeover.recover(list(chain(*orphans)))
         return has_more
 
     async def _delete_expired(self) -> float:
-        delay = await delete_expired(self.connection, self._claimer.unreadable, self._leases)
+        delay = await delete_expired(self.connection, self._claimer.unreadable, self._fleet)
         return math.inf if isinstance(delay, Idle) else delay
 
     def _staged_range(self) -> Range:
         calls = self._jobs.staged.next_range()
-        newer_count = self._leases.peers.newer_than(self.id)
+        newer_count = self._fleet.peers.newer_than(self.id)
         if not newer_count:
             return calls
         until = self.connection.now() - newer_count * _STAGED_S

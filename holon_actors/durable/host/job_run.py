@@ -420,13 +420,13 @@ class JobRun:
 
     def leave_full_engine(self, held_by: str) -> None:
         """Release the job if none of its steps runs, and another engine has a free slot."""
-        leases = self._services.leases
+        fleet = self._services.fleet
         head = self.head
         is_running = any(step.has_started for step in self.operations.steps.values())
         is_within_limit = head.has_started and any(permit.release for permit in self.permits)
         if is_running or is_within_limit or "release" not in self._possible:
             return
-        if leases.peers.is_better_elsewhere(leases.engine_id, head.flow, self._flow.meta.version):
+        if fleet.peers.is_better_elsewhere(fleet.engine_id, head.flow, self._flow.meta.version):
             self.release(held_by)
 
     def release_now(self) -> None:
@@ -811,7 +811,7 @@ class JobRun:
         has_work = operations.has_work or operations.is_busy
         if self._services.capacity.is_draining:
             # The next owner learns the flows of unregistered children by a replay.
-            peers = self._services.leases.peers
+            peers = self._services.fleet.peers
             has_work |= not all(map(peers.has, waits.flows_of_children))
         is_held = not (is_behind or waits.peek() or operations.results)
         if self._held_by is not None and is_held:

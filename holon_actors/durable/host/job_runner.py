@@ -32,11 +32,12 @@ from holon_actors.durable.claiming import (
     Capacity,
     Claimer,
     CrashedCode,
+    Fleet,
     FlowRanges,
     JobSpans,
-    Leases,
     NextJobs,
     OwnedJob,
+    OwnLease,
     Poller,
     Reservations,
     StoppingJobs,
@@ -78,6 +79,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
 from holon_actors.runtime.monitoring.flow_spans import tracer_of
+from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
@@ -133,7 +135,7 @@ class ChangedJobs:
         """Try the jobs that have paused since the last call. Returns the seconds until the next."""
         connection = self._claimer.connection
         versions: set[tuple[object, ...]] = set()
-        for lease in self._claimer.leases.peers.leases:
+        for lease in self._claimer.fleet.peers.leases:
             versions.update(map(tuple, lease.flows))
         if versions != self._versions:  # older jobs may now be for this engine
             self._versions = versions
@@ -224,20 +226,23 @@ class JobRunner:
         self.crashed_code = CrashedCode()
         self.tasks = BackgroundTasks(connection.loop, context, self.id)
         self.time_slice = TimeSlice(connection.loop, connection.local_time, context)
-        self.leases = Leases(
+        self.fleet = Fleet(
+            self.id, connection.local_time, is_search_costly=is_shared(connection.store)
+        )
+        self.lease = OwnLease(
             connection,
-            self.id,
+            self.fleet,
             registry,
             lease_s,
             on_acquired=self.poll_soon,
             on_expired=self._confirm_ownership,
             running_steps=self._running_steps,
         )
-        self.leases.capabilities[Peers.RETENTION] = retention_s
-        self.leases.capabilities[Peers.FAILED_RETENTION] = failed_retention_s
-        self.capacity = Capacity(max_concurrency, self.leases, self._fill_free_slot)
+        self.lease.capabilities[Peers.RETENTION] = retention_s
+        self.lease.capabilities[Peers.FAILED_RETENTION] = failed_retention_s
+        self.capacity = Capacity(max_concurrency, self.lease, self._fill_free_slot)
         self.capacity.suspended.with_other_names = registry.with_other_names
-        self.leases.is_full = lambda: self.capacity.free_slots <= 0 < len(self.runs)
+        self.lease.is_full = lambda: self.capacity.free_slots <= 0 < len(self.runs)
         steps = self.steps = StepSlots(
             connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency
         )
@@ -249,7 +254,8 @@ class JobRunner:
             tasks=self.tasks,
             time_slice=self.time_slice,
             registry=registry,
-            leases=self.leases,
+            lease=self.lease,
+            fleet=self.fleet,
             capacity=self.capacity,
             steps=steps,
             crashed_code=self.crashed_code,
@@ -265,7 +271,7 @@ class JobRunner:
         self._is_empty = asyncio.Event()  # Set when the last job leaves memory.
         self._last_write_deadline: float | None = None  # See `last_writes_s`.
         self._make_periodic_tasks(claimer)
-        registry.on_change = self.leases.renew_soon
+        registry.on_change = self.lease.renew_soon
         self.tasks.spawn(self._unwind_on_loop_stop())
         if not can_find_cleanup():
             _log.warning(
@@ -277,7 +283,8 @@ class JobRunner:
         return Claimer(
             connection=self.connection,
             registry=self.registry,
-            leases=self.leases,
+            lease=self.lease,
+            fleet=self.fleet,
             capacity=self.capacity,
             owned=self.runs,
             claim=self.claim,
@@ -286,7 +293,6 @@ class JobRunner:
     def _make_periodic_tasks(self, claimer: Claimer) -> None:
         """Create the poller with its parts, and the list of all periodic work for jobs."""
         connection = self.connection
-        leases = self.leases
         takeover = Takeover(claimer)
         timers = Timers(
             claimer,
@@ -301,16 +307,16 @@ class JobRunner:
         next_jobs = NextJobs(claimer, limits, reservations, wait_list_jobs, self._trigger_poll)
         self._read_ahead = next_jobs.read_ahead
         children = UnknownChildren(claimer)
-        self.poller = Poller(connection, leases, takeover, timers, next_jobs, StoppingJobs(claimer))
+        self.poller = Poller(claimer, takeover, timers, next_jobs, StoppingJobs(claimer))
         self.changed_jobs = ChangedJobs(claimer, self.report, self.engine, self.context)
         self._polling = PeriodicTask("poller", self.poller.poll, topics.JOBS)
         self._polling.wait_s = self._notification_wait_s
         upkeep = self.poller.upkeep
-        retention = partial(delete_expired, connection, claimer.unreadable, leases)
+        retention = partial(delete_expired, connection, claimer.unreadable, self.fleet)
         self.periodic_tasks = [
-            leases.renewal,
+            self.lease.renewal,
             self._polling,
-            upkeep("retention", retention, lambda: [expired_range(connection, leases, 1)]),
+            upkeep("retention", retention, lambda: [expired_range(connection, self.fleet, 1)]),
             upkeep("paused-jobs", self.changed_jobs.retry, self.changed_jobs.ranges),
             PeriodicTask("ownership", takeover.recover_own),
             upkeep("children", children.check, children.ranges),
@@ -348,7 +354,9 @@ class JobRunner:
         It does not wait if one of its jobs waits for a message, because only the owner can pass
         that on. Nor does it wait if the others leave the staged calls to it.
         """
-        wait_s = 0.0 if self.poller.applies_staged_calls else self.leases.notification_wait_s()
+        wait_s = 0.0
+        if not self.poller.applies_staged_calls:
+            wait_s = self.fleet.notification_wait_s(self.connection.now())
         if self.capacity.has_backlog and self.capacity.free_slots <= 0:
             # A full engine can start no new job, so a poll for each submit would be wasted.
             wait_s = max(wait_s, ORDER_VALID_S - self._read_ahead.poll_age_s)
@@ -357,7 +365,7 @@ class JobRunner:
 
     def poll_if_on_duty(self) -> None:
         """Poll for jobs that this engine has stored, unless that has woken another one."""
-        if not self.leases.rotation.wait_s(self.connection.now()):
+        if not self.fleet.rotation.wait_s(self.connection.now()):
             self.poll_soon()
 
     def note_suspended(self, flow: str) -> None:
@@ -407,7 +415,7 @@ class JobRunner:
         """
         head = job.head
         connection = self.connection.foreground if has_caller else self.connection
-        flow = self.registry.flow_of(head, self.leases.peers)
+        flow = self.registry.flow_of(head, self.fleet.peers)
         is_next = self.capacity.may_start_now(head.flow) and head.key is None
         if flow is None or not is_next or head.ready_at is None or head.id in self.runs:
             # The job gets its span now, because it may be cancelled before it starts.
@@ -443,7 +451,7 @@ class JobRunner:
         """Take a job without an owner, if it is for this engine. The future is True if the claim
         has succeeded.
         """
-        flow = self.registry.flow_of(job.head, self.leases.peers)
+        flow = self.registry.flow_of(job.head, self.fleet.peers)
         if flow is None or job.head.id in self.runs or not self.capacity.takes_jobs:
             return None
         head = job.head
@@ -576,8 +584,8 @@ class JobRunner:
         """
         self.capacity.is_draining = True
         if self.runs:
-            self.leases.capabilities[Peers.DRAINING] = True
-            self.leases.renew_soon()
+            self.lease.capabilities[Peers.DRAINING] = True
+            self.lease.renew_soon()
         for run in tuple(self.runs.values()):
             run.release()
         if not await self._wait_empty(timeout_s):
@@ -632,7 +640,7 @@ class StagedWatcher:
     def __init__(self, calls: StagedCalls, runner: JobRunner) -> None:
         self._connection = runner.connection
         self._calls = calls
-        self._leases = runner.leases
+        self._fleet = runner.fleet
         self._last_keys: set[bytes] = set()  # The keys of the calls that the last poll has found.
         self._tasks = runner.tasks
         self._on_applied = runner.poll_soon
@@ -642,7 +650,7 @@ class StagedWatcher:
     def ranges(self) -> list[Range]:
         """Return what the next poll reads for it."""
         calls = self._calls.next_range()
-        newer = self._leases.peers.newer_than(self._leases.engine_id)
+        newer = self._fleet.peers.newer_than(self._fleet.engine_id)
         if newer:
             until = self._connection.now() - newer * _STAGED_S
             calls = calls._replace(end=calls.start + keys.time(until))

@@ -177,7 +177,7 @@ class Children:
         if head.key is None:
             return
         registry = self._services.registry
-        flow = registry.flow_of(head, self._services.leases.peers)
+        flow = registry.flow_of(head, self._services.fleet.peers)
         siblings = () if flow is None else registry.siblings_of(head.flow, flow)
         if siblings:
             head.shared_places = sorted({*siblings, *(head.shared_places or ())})

@@ -31,10 +31,11 @@ from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming import (
     Capacity,
     CrashedCode,
+    Fleet,
     JobLimits,
     JobSpans,
-    Leases,
     OwnedJob,
+    OwnLease,
     WaitListJobs,
 )
 from holon_actors.durable.client import NewJob
@@ -313,7 +314,8 @@ class JobServices:
     tasks: BackgroundTasks
     time_slice: TimeSlice
     registry: Registry
-    leases: Leases
+    lease: OwnLease
+    fleet: Fleet
     capacity: Capacity
     steps: StepSlots
     crashed_code: CrashedCode

@@ -160,7 +160,7 @@ class SingleStepRun:
         self._step.output.call = None
         self._free_slots()
         services.capacity.note_use(head, 0)
-        services.leases.finished_steps.add(record.name)
+        services.lease.finished_steps.add(record.name)
 
         now = record.finished_at = services.connection.now()
         record.status = "done"

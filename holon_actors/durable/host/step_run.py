@@ -663,7 +663,7 @@ class StepRun:
         if self._output is not None:
             self._output.call = None
         self._free_slot()
-        self._services.leases.finished_steps.add(self._step.name)
+        self._services.lease.finished_steps.add(self._step.name)
         self._run.step_finished(self)
 
     def _succeed(self, result: Any) -> None:

@@ -400,7 +400,7 @@ class Lease(Layout):
     started_at: float
     until: float
     lease_s: float
-    process: list[Any] | None  # The engine's process: see `claiming.leases.this_process`.
+    process: list[Any] | None  # The engine's process: see `claiming.engine_process`.
     # The name and the version of each flow that the engine may run, in order of registration.
     flows: list[list[Any]]
     labels: list[str]

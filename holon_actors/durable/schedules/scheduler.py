@@ -24,7 +24,7 @@ from functools import partial
 from itertools import takewhile
 from typing import Any
 
-from holon_actors.durable.claiming import IDLE_POLL_S, Capacity, FlowRanges, Leases
+from holon_actors.durable.claiming import IDLE_POLL_S, Capacity, Fleet, FlowRanges, OwnLease
 from holon_actors.durable.client import NewJob, SubmitOptions
 from holon_actors.durable.codec import encode_input
 from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
@@ -86,10 +86,10 @@ def _delay_s(newer: int) -> float:
     return min(newer * 0.2, 1.0)
 
 
-async def _alive(connection: StoreConnection, leases: Leases, now: float) -> Peers:
+async def _alive(connection: StoreConnection, fleet: Fleet, now: float) -> Peers:
     """Return the running engines. The last poll's list is used unless a lease may have expired."""
-    if leases.engine_id in leases.holders and leases.next_expiry > now:
-        return leases.peers
+    if fleet.engine_id in fleet.holders and fleet.next_expiry > now:
+        return fleet.peers
     snapshot = await connection.read([keys.under(keys.LEASES)])
     return Peers.of(snapshot.rows[0], snapshot.now)
 
@@ -122,7 +122,7 @@ class StoredScheduler:
         *,
         connection: StoreConnection,
         registry: Registry,
-        leases: Leases,
+        fleet: Fleet,
         capacity: Capacity,
         report: Report,
         on_created: Callable[[], None],
@@ -131,7 +131,7 @@ class StoredScheduler:
         self.timers: Sequence[bytes] = ()
         self._connection = connection
         self._registry = registry
-        self._leases = leases
+        self._fleet = fleet
         self._capacity = capacity
         self._report = report
         self._on_created = on_created
@@ -162,7 +162,7 @@ class StoredScheduler:
         """Return what a poll reads: the due schedules of the flows that have had any, and the gaps
         between those flows.
         """
-        self._flows.set_flows(self._registry.names(self._leases.peers))
+        self._flows.set_flows(self._registry.names(self._fleet.peers))
         gaps = self._flows.gaps()
         self._gaps = len(gaps)
         return [*gaps, *self._due_ranges(1).values()]
@@ -199,7 +199,7 @@ class StoredScheduler:
         ranges = {}
         in_use = {} if self._capacity.is_draining else self._flows.in_use
         for flow, prefix in in_use.items():
-            newer = self._leases.peers.newer_than(self._leases.engine_id, flow)
+            newer = self._fleet.peers.newer_than(self._fleet.engine_id, flow)
             self._delays[prefix] = _delay_s(newer)
             until = soon if newer < 2 else connection.now()
             ranges[prefix] = keys.until(prefix, until - self._delays[prefix], limit)
@@ -275,7 +275,7 @@ class StoredScheduler:
         self._last_batch_at = now
         batch = self._due_among(names, snapshot.rows, now)
         await self._find_waiting(batch)
-        self._plan(batch, await _alive(self._connection, self._leases, snapshot.now), now)
+        self._plan(batch, await _alive(self._connection, self._fleet, snapshot.now), now)
         changed = []
         for group in _groups([due for due in batch if _needs_write(due, now)]):
             changed += await self._write(group, now)
@@ -459,7 +459,8 @@ class Scheduler:
         *,
         connection: StoreConnection,
         context: Context,
-        leases: Leases,
+        lease: OwnLease,
+        fleet: Fleet,
         capacity: Capacity,
         report: Report,
         on_created: Callable[[], None],
@@ -467,10 +468,10 @@ class Scheduler:
         self._declared: list[_Declared] = []
         for number, (schedule, flow) in enumerate(flows.items()):
             declared = _Declared(
-                schedule, flow, connection, context, leases, capacity, report, on_created
+                schedule, flow, connection, context, fleet, capacity, report, on_created
             )
             declared.periodic_task = PeriodicTask(f"schedule-{number}", declared.check)
-            leases.capabilities.setdefault(SCHEDULING, {})[declared.name] = astuple(declared.times)
+            lease.capabilities.setdefault(SCHEDULING, {})[declared.name] = astuple(declared.times)
             report.missed[declared.name] = 0
             self._declared.append(declared)
         self._connection = connection
@@ -515,7 +516,7 @@ class _Declared:
         flow: NamedFlow,
         connection: StoreConnection,
         context: Context,
-        leases: Leases,
+        fleet: Fleet,
         capacity: Capacity,
         report: Report,
         on_created: Callable[[], None],
@@ -534,7 +535,7 @@ class _Declared:
         # The time of the first check on this engine.
         self._since: int | None = None
         self._logged = 0  # the last time that was logged as waiting
-        self._leases = leases
+        self._fleet = fleet
         # While the schedule is left to newer engines: the time from which polls read its row.
         self._watch_at: float | None = None
         # The running engines, as of the last call of `_declared_in`.
@@ -544,8 +545,8 @@ class _Declared:
 
     def is_watched(self, now: float) -> bool:
         """Return whether a poll has to read the row."""
-        if self._watch_at is not None and self._peers is not self._leases.peers:
-            self._declared_in(self._leases.peers)
+        if self._watch_at is not None and self._peers is not self._fleet.peers:
+            self._declared_in(self._fleet.peers)
             if self._newer < 2:
                 self.wake()
         return self._watch_at is not None and self._watch_at <= now
@@ -576,7 +577,7 @@ class _Declared:
             if times:
                 by_engine[lease.engine] = times
         self._peers = peers
-        newer = takewhile(lambda engine: engine != self._leases.engine_id, reversed(by_engine))
+        newer = takewhile(lambda engine: engine != self._fleet.engine_id, reversed(by_engine))
         self._newer = len([*newer])
         return [*by_engine.values()]
 
@@ -603,7 +604,7 @@ class _Declared:
         is_changed = row is None or (row.times, row.flow) != (self.times, self._flow.name)
         # Before a definition is written, `math.inf` forces a fresh read of the leases.
         fresh_at = math.inf if is_changed else snapshot.now
-        declared = self._declared_in(await _alive(connection, self._leases, fresh_at))
+        declared = self._declared_in(await _alive(connection, self._fleet, fresh_at))
         is_outdated = bool(declared) and declared[-1] != self.times
         if self._capacity.is_draining or is_outdated:
             return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply

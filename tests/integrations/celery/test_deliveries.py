@@ -8,7 +8,7 @@ from celery import _state, chord, exceptions
 from kombu import Queue
 from kombu.common import Broadcast
 
-from holon_actors.durable.claiming import Leases
+from holon_actors.durable.claiming import OwnLease
 from holon_actors.durable.consumer import JobConsumer
 from holon_actors.integrations.celery.task_store import DISCARDED, REVOKED, TaskStore
 from holon_actors.storage.store import Range
@@ -59,7 +59,7 @@ def app(app_with, ran, monkeypatch, tmp_path):
 
 @pytest.fixture
 def new_worker(app, monkeypatch):
-    monkeypatch.setattr(Leases, "can_have_keeper", False)  # The keeper is a process.
+    monkeypatch.setattr(OwnLease, "can_have_keeper", False)  # The keeper is a process.
     with ExitStack() as stack:
         yield lambda **options: stack.enter_context(closing(SteppedWorker(app, **options)))
 

@@ -28,7 +28,7 @@ from typing import Any
 from holon_actors.actors import Actor, ActorRef, ActorSystem, OneForOne
 from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.kernel.reply import DeferredReply
-from holon_actors.durable.claiming import CrashedCode, Leases
+from holon_actors.durable.claiming import CrashedCode, Fleet, OwnLease
 from holon_actors.durable.connection import (
     POLL_S,
     BackgroundTasks,
@@ -133,7 +133,8 @@ class EntityHost:
         connection: StoreConnection,
         tasks: BackgroundTasks,
         time_slice: TimeSlice,
-        leases: Leases,
+        lease: OwnLease,
+        fleet: Fleet,
         crashed_code: CrashedCode,
         resources: CommonResources,
         name_of_flow: Callable[[object], str | None],
@@ -142,7 +143,8 @@ class EntityHost:
         self.owner = owner
         self.tasks = tasks
         self.time_slice = time_slice
-        self.leases = leases
+        self.lease = lease
+        self.fleet = fleet
         self.crashed_code = crashed_code
         # Equal for hosts that can decode the same messages.
         self.code = message_classes_digest()
@@ -150,7 +152,7 @@ class EntityHost:
         self.common_resources = resources
         self._resources = resources.instances
         self.types = types
-        self.id = leases.engine_id
+        self.id = fleet.engine_id
         self.connection = connection
         self.context = tasks.context
         self.retention_s = owner._retention_s
@@ -191,7 +193,7 @@ class EntityHost:
         self._address: str | None = None
         self._hosts = Hosts(())
         # The peers from which `_hosts` was computed.
-        self._hosts_of = leases.peers
+        self._hosts_of = fleet.peers
         # The other hosts as `_rebalance` saw them last.
         self._balanced_for: object = None
         # The activations that `_rebalance` still has to consider for a handover.
@@ -223,12 +225,12 @@ class EntityHost:
         capability = placement.capability(
             self._address, versions, self.code, is_draining=self.is_draining
         )
-        self.leases.capabilities[placement.ENTITY_HOSTING] = capability
+        self.lease.capabilities[placement.ENTITY_HOSTING] = capability
 
     @property
     def hosts(self) -> Hosts:
         """All entity hosts, as of the last poll."""
-        peers = self.leases.peers
+        peers = self.fleet.peers
         if peers is not self._hosts_of:
             self._hosts = Hosts(peers.leases)
             self._hosts_of = peers
@@ -390,7 +392,7 @@ class EntityHost:
             await asyncio.wait([stopping])
         kind = self.types.get(name.type)
         is_refused = self.is_draining and not is_for_turn
-        if kind is None or is_refused or not self.leases.is_held:
+        if kind is None or is_refused or not self.lease.is_held:
             return MOVED
 
         rows = map(keys.only, (name.head, name.large_state, name.last_deleted_event))
@@ -608,7 +610,7 @@ class EntityHost:
         if timeout_s is not None:
             self._last_start_at = self.connection.local_time() + max(timeout_s, POLL_S) / 2
         self._announce()
-        self.leases.renew_soon()
+        self.lease.renew_soon()
         limit_s = None if timeout_s is None else max(timeout_s, POLL_S)
         with suppress(TimeoutError):
             async with asyncio.timeout(limit_s):

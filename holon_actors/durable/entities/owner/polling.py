@@ -96,7 +96,7 @@ class EntityPoller:
 
         types = [] if host.is_draining else list(host.types)
         ranges = [keys.under(entity_layouts.OUTBOX, _ROWS), *map(self._due_timers, types)]
-        orphans = host.leases.orphan_ranges(entity_layouts.EMPTY_HEADS)
+        orphans = host.fleet.orphan_ranges(entity_layouts.EMPTY_HEADS)
         snapshot = await connection.read([*ranges, *orphans])
         outbox, *other_rows = snapshot.rows
         orphan_rows = [row for rows in other_rows[len(types) :] for row in rows]
@@ -130,7 +130,7 @@ class EntityPoller:
             self.paused_until = self._paced_until - _BURST_S
 
         if orphan_rows:
-            host.leases.expect_orphans()
+            host.fleet.expect_orphans()
         await self._delete_empty_heads(orphan_rows)
 
         if self._due is not None and self._due < snapshot.now:

@@ -1,0 +1,91 @@
+"""Keeps an engine's view of the other engines current, and deletes the leases of dead ones.
+
+A *lease* is a row that says until when its engine counts as alive, and a *poll* is an engine's
+periodic read of the store. `Fleet` makes the decisions, and this module does the I/O for them.
+
+Any engine that finds an expired lease deletes it. The jobs that the dead engine owned are then
+*orphans*, which `waking.Takeover` puts back into the queue.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Sequence
+
+from holon_actors.actors.system import is_simulated
+from holon_actors.durable.claiming.claimer import Claimer
+from holon_actors.durable.claiming.declarations import Declarations
+from holon_actors.durable.claiming.engine_process import engine_in_words, is_gone
+from holon_actors.durable.rows import Lease
+from holon_actors.storage.store import Range, Row
+
+_RECONNECT_S = 1.0  # An engine renews its lease within this time after an outage.
+_STALE_READS = "reads have not shown the engine's own writes: do they go to another server?"
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+class FleetWatch:
+    """The part of each poll that concerns leases."""
+
+    def __init__(self, claimer: Claimer) -> None:
+        self._fleet = claimer.fleet
+        self.declarations = Declarations(claimer.connection, claimer.registry)
+        self._connection = claimer.connection
+        self._lease = claimer.lease
+        self._registry = claimer.registry
+        self._is_simulated = is_simulated(claimer.connection.loop)
+        self._created_at = claimer.connection.local_time()
+
+    def ranges(self) -> list[Range]:
+        """Return what the next poll reads: `keys.LEASES_CHANGED`, leases and orphans."""
+        if not self._lease.is_held:
+            return self._fleet.all_ranges()
+        return self._fleet.ranges(self._connection.now(), self._has_exited)
+
+    async def observe(self, rows: Sequence[Row], now: float, written_until: float) -> bool:
+        """Record all leases, and delete those of dead engines. Returns whether any were dead.
+
+        `written_until` is this engine's own expiry as of before the read. A read that shows an
+        earlier one is stale.
+        """
+        fleet = self._fleet
+        survey = fleet.survey(rows, now, self._reachable_s(), self._has_exited)
+        self._check_freshness(survey.leases.values(), written_until)
+        # The declarations change before the peers do, or the flows of an engine that has just
+        # stopped would be free for a moment.
+        departed = [*survey.dead.values(), *survey.stopped]
+        if self._registry.imported and await self.declarations.update(departed, now):
+            self._lease.renew_soon()
+
+        has_engine_left = fleet.apply(survey)
+        self._lease.note_read(is_missing=fleet.engine_id not in fleet.holders)
+        for row, lease in survey.dead.items():
+            if await self._connection.write(self._lease.deletion_of(row)):
+                fleet.note_deleted(lease)
+                _log.warning("engine %s is gone: its work is taken over", engine_in_words(lease))
+        if has_engine_left:
+            fleet.expect_orphans()
+        return bool(survey.dead)
+
+    def _check_freshness(self, leases: Iterable[Lease], written_until: float) -> None:
+        """Report to the connection whether a read shows this engine's last renewal."""
+        engine_id = self._fleet.engine_id
+        if any(lease.engine == engine_id and lease.until >= written_until for lease in leases):
+            self._connection.note_success(_STALE_READS)
+        else:
+            self._connection.watch(_STALE_READS)
+
+    def _reachable_s(self) -> float:
+        """Return for how long the store is known to have taken renewals."""
+        if not self._lease.is_current:
+            return 0.0
+        if self._connection.local_time() - self._created_at < _RECONNECT_S:
+            return 0.0  # A new engine cannot know whether an outage has just ended.
+        return self._lease.since_outage_s
+
+    def _has_exited(self, lease: Lease) -> bool:
+        """Return True if an engine ran on this machine, and its process is known to have exited."""
+        if self._is_simulated or not lease.process:
+            return False
+        return is_gone(lease.process)
