@@ -203,7 +203,7 @@ class EngineMetrics:
     def _read_entities(self, host: EntityHost, readings: Readings) -> None:
         readings.declare(*ENTITY_METRICS)
         for name in host.types:
-            readings.add(ACTIVE, len(host.active[name]), name)
+            readings.add(ACTIVE, len(host.active.by_type[name]), name)
             for outcome in ("ok", "failed"):
                 readings.add(TURNS, host.counts[name, outcome], name, outcome)
         for name, number in {**dict.fromkeys(host.types, 0), **host.dead_letters}.items():

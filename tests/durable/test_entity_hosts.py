@@ -11,7 +11,7 @@ from tests.durable.kit import LEASE_S, durable, simulated
 
 
 def active(world, node):
-    return set(world.engines[node]._entities.host.active["Account"])
+    return set(world.engines[node]._entities.host.active.by_type["Account"])
 
 
 async def two_hosts(world):
@@ -51,7 +51,8 @@ async def test_stored_messages_and_reminders_go_on_without_a_caller_after_a_cras
     await account.send(Deposit(100))
     await asyncio.sleep(LEASE_S + 2)
     assert (
-        world.engines[other]._entities.host.find(account._name).turns._instance.state.amount == 111
+        world.engines[other]._entities.host.active.find(account._name).turns._instance.state.amount
+        == 111
     )
 
 

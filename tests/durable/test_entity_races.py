@@ -78,7 +78,7 @@ async def test_more_callers_than_max_active_do_not_displace_each_other(world):
     assert await asyncio.gather(*asks) == [1] * 40
     await asyncio.sleep(0.5)
     host = engine._entities.host
-    assert (host._actor_count, host.active_count) == (40, 2)
+    assert (host.activator._actor_count, host.active.count) == (40, 2)
 
 
 @simulated
@@ -122,7 +122,7 @@ async def test_a_host_with_an_older_version_sends_the_caller_on(world):
     await account.ask(Deposit(1))
     older = await host_of(world)
     await asyncio.sleep(2)
-    assert await older._entities.host.activate(account._name) == MOVED
+    assert await older._entities.host.activator.activate(account._name) == MOVED
 
 
 @simulated
@@ -233,7 +233,7 @@ async def test_the_last_host_creates_the_submitted_jobs_before_it_stops(world):
     await world.start(double)
     engine = await host_of(world)
     submit = action(lambda self: self.submit(double, 21, id="late"))
-    engine._entities.host._polling.work = lambda: asyncio.sleep(100, 100)  # a slow poll
+    engine._entities.host.poller.task.work = lambda: asyncio.sleep(100, 100)  # a slow poll
     await asyncio.sleep(1)
     account = engine.ref(Account, "ada")
     await account.send(submit)
@@ -351,7 +351,7 @@ async def test_a_task_that_outlives_its_turn_cannot_join_a_later_one(world):
 @simulated
 async def test_a_coroutine_from_a_plain_handler_starts_after_the_earlier_commits(world):
     async def is_durable(self):
-        return host.find(account._name).commits.is_durable
+        return host.active.find(account._name).commits.is_durable
 
     engine = await host_of(world)
     host, account = engine._entities.host, engine.ref(Account, "ada")

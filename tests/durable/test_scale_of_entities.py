@@ -41,7 +41,7 @@ async def test_a_host_reads_as_many_rows_with_many_stored_entities_as_with_few(w
         async with DurableEngine(store, entities=[Account]) as engine:
             assert await ask_all(engine, range(active), Deposit(1)) == [amount] * active
             await asyncio.sleep(3)
-            assert engine._entities.host.active_count == active
+            assert engine._entities.host.active.count == active
 
     for amount, first, last in ((2, 0, active), (3, active, 100 * active)):
         await fill(store, first, last)
@@ -68,8 +68,8 @@ async def test_entities_beyond_max_active_leave_the_memory():
         host, seen = engine._entities.host, weakref.WeakSet()
         for first in range(0, 60, 5):
             await ask_all(engine, range(first, first + 5), Deposit(1))
-            seen.update(host.active["Account"].values())
-        await until(lambda: host.active_count == 10)
+            seen.update(host.active.by_type["Account"].values())
+        await until(lambda: host.active.count == 10)
         gc.collect()
         assert len(seen) <= 15
 
@@ -85,5 +85,5 @@ async def test_reminders_that_are_often_replaced_come_in_order_and_take_little_m
         ref, message = engine.ref(Account, "ada"), action(remind)
         for _ in range(10):
             await ref.ask(message)
-        assert len(engine._entities.host.active["Account"]["ada"].buffer._times) < 100
+        assert len(engine._entities.host.active.by_type["Account"]["ada"].buffer._times) < 100
         assert await log_of(ref, 29) == [f"{n} from ada" for n in range(29, -1, -1) if n != 7]

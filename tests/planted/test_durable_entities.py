@@ -3,9 +3,15 @@
 from dataclasses import replace
 
 import pytest
+from tests.durable.simulation.selfs import (
+    new_message_class,
+    poison_asks,
+    poison_messages,
+    rolling_upgrade,
+)
 
 from holon_actors.durable import CodecError
-from holon_actors.durable.entities.owner import asks, host
+from holon_actors.durable.entities.owner import activator, asks, drain
 from holon_actors.durable.entities.owner.activation import Activation, CrashGuard
 from holon_actors.durable.entities.owner.asks import Asks
 from holon_actors.durable.entities.owner.commits import Commits
@@ -14,12 +20,6 @@ from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.rows.entity_layouts import Stored, delivery
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.simulation.entities import takeovers
-from tests.durable.simulation.entity_hosts import (
-    new_message_class,
-    poison_asks,
-    poison_messages,
-    rolling_upgrade,
-)
 from tests.planted.kit import assert_found, mutant
 
 scenario = takeovers
@@ -71,7 +71,7 @@ def test_a_send_outside_of_the_transaction_is_found(monkeypatch):
 
 
 def test_a_crash_that_is_not_counted_is_found(monkeypatch):
-    monkeypatch.setattr(host, "count_activation", lambda head, **_: None)
+    monkeypatch.setattr(activator, "count_activation", lambda head, **_: None)
     assert_found(poison_messages, AssertionError, "it has crashed", **OPTIONS)
 
 
@@ -136,9 +136,9 @@ def test_an_old_host_that_keeps_a_new_message_is_found(monkeypatch, deploy, erro
 
 
 def test_a_shutdown_that_cancels_turns_is_found(monkeypatch):
-    async def drop_at_once(entity_host, timeout_s):
-        entity_host.abort()
+    async def drop_at_once(self, timeout_s):
+        self._host.abort()
 
-    monkeypatch.setattr(host.EntityHost, "drain", drop_at_once)
+    monkeypatch.setattr(drain.Drain, "run", drop_at_once)
     scenario = mutant(rolling_upgrade, turn_seconds=[1])
     assert_found(scenario, AssertionError, "have run twice", **OPTIONS)

@@ -60,39 +60,36 @@ class Entities:
         """Host the entities, if there are any. Call this before the lease is written."""
         if self.types:
             from holon_actors.durable.entities.owner.host import EntityHost  # noqa: PLC0415
-
-            self.host = EntityHost(
-                self._engine,
-                self.types,
-                self._max_active,
-                connection=runner.connection,
-                tasks=runner.tasks,
-                time_slice=runner.time_slice,
-                lease=runner.lease,
-                fleet=runner.fleet,
-                crashed_code=runner.crashed_code,
-                resources=runner.engine._workload.common_resources,
-                name_of_flow=runner.registry.name_of,
-                create_job=runner.create,
+            from holon_actors.durable.entities.owner.turn_services import (  # noqa: PLC0415
+                TurnServices,
             )
+
+            turn_services = TurnServices(
+                owner=self._engine,
+                types=self.types,
+                connection=runner.connection,
+                common_resources=runner.engine._workload.common_resources,
+                name_of_flow=runner.registry.name_of,
+            )
+            self.host = EntityHost(runner, turn_services, self._max_active)
             self.host_router = self._router_of(jobs)
             self.host_router.host = self.host
-            runner.periodic_tasks += self.host.periodic_tasks
+            runner.periodic_tasks += self.host.make_periodic_tasks()
             await self.host.start(system)
 
     async def drain(self, runner: JobRunner, timeout_s: float | None) -> None:
         """Release the jobs and the entities of an engine."""
         if self.host is None:
             await runner.drain(timeout_s)
-        elif self.host.has_successors:
-            await asyncio.gather(runner.drain(timeout_s), self.host.drain(timeout_s))
+        elif self.host.drain.has_successors:
+            await asyncio.gather(runner.drain(timeout_s), self.host.drain.run(timeout_s))
         else:
             # No other host can take the entities, and the steps in flight may still need them.
             started = runner.connection.local_time()
             await runner.drain(timeout_s)
             took_s = runner.connection.local_time() - started
             left_s = None if timeout_s is None else timeout_s - took_s
-            await self.host.drain(left_s)
+            await self.host.drain.run(left_s)
 
     async def close(self) -> None:
         """Close the router of the running event loop, if it has one."""

@@ -166,7 +166,7 @@ class Router:
         host = self.host
         if host is None:
             return await self._ask(name, message, options, marks)
-        caller = host.find(asking)
+        caller = host.active.find(asking)
         if caller is not None:
             mark = caller.sends.mark(name)
             if mark is not None:
@@ -201,7 +201,7 @@ class Router:
         )
         try:
             reply = MOVED
-            local = None if self.host is None else self.host.find(name)
+            local = None if self.host is None else self.host.active.find(name)
             if local is not None:
                 # The usual case shares one timer with other asks, instead of setting its own.
                 first_reply = local.asks.add(self._next_attempt(search, local.number))
@@ -240,14 +240,14 @@ class Router:
         """Make attempts until one has a reply."""
         name = search.name
         attempts = 0
-        if self.host is not None and self.host.rejects_asks_of(asking_entity()):
+        if self.host is not None and self.host.drain.rejects_asks_of(asking_entity()):
             return _deadlock_of_hooks(name)
         lookup = self._lookups.get(name)
         if lookup is not None:
             # The route that another ask is looking up is likely to serve this one too.
             await lookup.wait()
         while True:
-            local = None if self.host is None else self.host.find(name)
+            local = None if self.host is None else self.host.active.find(name)
             if local is not None:
                 reply = await local.asks.add(self._next_attempt(search, local.number))
                 if reply.status != "moved":
@@ -480,7 +480,7 @@ class Router:
         finally:
             self._note_send(name, stored.sent_at, options)
         if self.host is not None:
-            self.host.poll_soon()
+            self.host.poller.poll_soon()
 
     async def _store(
         self, name: Name, stored: Stored, message_id: str | None, used: UsedId
@@ -511,7 +511,7 @@ class Router:
             sent.note(sent_at)
         sender = asking_entity()
         if sender is not None and self.host is not None:
-            activation = self.host.find(sender)
+            activation = self.host.active.find(sender)
             if activation is not None:
                 activation.note_send(name, sent_at)
 

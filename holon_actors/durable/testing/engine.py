@@ -192,9 +192,9 @@ class DrivenEngine(DurableEngine):
         self._observed.on_wait = faults.at_wait
         host = self._entities.host
         if host is not None:
-            host.on_turn = faults.at_turn
-            host.on_failure = self._note_entity_failure
-            host.after_turn = compare_with_load
+            host.turn_services.on_turn = faults.at_turn
+            host.turn_services.on_failure = self._note_entity_failure
+            host.turn_services.after_turn = compare_with_load
         driver = self._running_driver = RunningDriver(
             runner, jobs, self._entities, self._observed, self._clock, self._steps
         )

@@ -124,7 +124,7 @@ class Hosts(Cluster):
 class _HostsWithTakeover(Hosts):
     async def disturb(self, seconds):
         await asyncio.sleep(1)
-        node = max(self.running, key=lambda each: self.engines[each]._entities.host.active_count)
+        node = max(self.running, key=lambda each: self.engines[each]._entities.host.active.count)
         await self.pick(self._cut, self._hold, self._pause)(node, seconds - 1.5)
 
 

@@ -180,7 +180,7 @@ class Activation:
         self.name = buffer.name
         self.number = buffer.head.activation
         self.commits = Commits(host, buffer, self.drop)
-        self.turns = Turns(host, kind, self.name, loaded, self.commits.durable)
+        self.turns = Turns(host.turn_services, kind, self.name, loaded, self.commits.durable)
         # Whether the load has given the state something that the store lacks, such as the default
         # of a new field. The next load might give it another value.
         self._differs_from_store = self.turns.state != stored
@@ -251,7 +251,7 @@ class Activation:
         """Wait until the next turn may start. Returns False if the entity is lost."""
         if self.turns.is_async and not await self.commits.durable():
             return False
-        await self.host.time_slice.wait()
+        await self.host.runner.time_slice.wait()
         return not self.commits.is_fenced
 
     async def start(self) -> Exception | None:
@@ -295,7 +295,9 @@ class Activation:
 
     def use_id(self, key: bytes, used: UsedId, at_least_until: float = 0.0) -> None:
         """Remember an id for the retention of this host."""
-        expires_at = max(self.host.connection.in_seconds(self.host.retention_s), at_least_until)
+        expires_at = max(
+            self.host.connection.in_seconds(self.host.runner.retention_s), at_least_until
+        )
         for row in id_rows(key, used, expires_at):
             self.buffer.put(*row)
         self.used_ids.add(key, used)
@@ -359,7 +361,7 @@ class Activation:
         """Return whether an ask is left to the next owner."""
         if self._wanted is not None:
             return True
-        return self.host.is_leaving(self.buffer.head, is_for_turn=turn.is_for_turn)
+        return self.host.drain.is_leaving(self.buffer.head, is_for_turn=turn.is_for_turn)
 
     @property
     def takes_stored_messages(self) -> bool:
@@ -376,7 +378,7 @@ class Activation:
             self.asks.send_reply(turn, MOVED)
         if self._wanted is not None:
             return True
-        return self.host.is_draining and not self.held_asks
+        return self.host.drain.has_started and not self.held_asks
 
     async def release(self) -> None:
         """Call `stopped`, and release the entity."""
@@ -404,7 +406,7 @@ class Activation:
             return
         self.is_closing = True
         self.closed.set_result(None)
-        self.host.forget(self)
+        self.host.active.forget(self)
         self.commits.fence()
         self.held_asks.take(lambda turn: True)
         for turn in tuple(self.asks.by_token.values()):

@@ -199,7 +199,7 @@ class Asks:
     def _enqueue(self, ask: AskEntity, future: asyncio.Future[Reply]) -> None:
         """Hold a new ask if it has to wait for stored messages, and else admit it."""
         activation = self._activation
-        activation.used_at = now = self._host.touch(activation)
+        activation.used_at = now = self._host.active.touch(activation)
         deadline = None if ask.timeout_s is None else now + ask.timeout_s
         turn = Turn(ask, deadline, [future], asking_entity() is not None)
         self.by_token[ask.token] = turn
@@ -231,7 +231,7 @@ class Asks:
         turns = activation.turns
         self.last_taken = turn.number
         is_ready = turn.lookup is None or turn.lookup.done()
-        is_ready = is_ready and not self._host.time_slice.is_over()
+        is_ready = is_ready and not self._host.runner.time_slice.is_over()
         is_usual = not turn.ask.crashes and turn.ask.version <= activation.kind.version
         if turns.is_async or not turns.is_started or not is_ready or not is_usual:
             return self._take_later(turn)

@@ -245,7 +245,7 @@ class Inbox:
         guard = activation.crash_guard
         if activation.leave_inbox() or await activation.moves_to_version(due.stored.version):
             return False
-        activation.used_at = self._host.touch(activation)
+        activation.used_at = self._host.active.touch(activation)
         if due.stored.id is not None and self._skip_if_applied(due, SendId(*due.stored.id), page):
             return True
         if not guard.isolates:

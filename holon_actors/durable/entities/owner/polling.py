@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.durable.client import NewJob
 from holon_actors.durable.codec import dump_error
-from holon_actors.durable.connection import POLL_S, Idle
+from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask
 from holon_actors.durable.rows import (
     DeadLetter,
     EntityHead,
@@ -33,6 +33,7 @@ from holon_actors.durable.rows import (
     Submitted,
     entity_layouts,
     keys,
+    topics,
     unpack,
 )
 from holon_actors.jobs import FINISHED
@@ -63,6 +64,7 @@ class EntityPoller:
 
     def __init__(self, host: EntityHost) -> None:
         self._host = host
+        self.task = PeriodicTask("entities", self.poll, topics.ENTITIES)
         self._connection = host.connection
         # By entity type: the key at which the next poll continues after a full page. The rows
         # before it may be for other engines.
@@ -75,7 +77,12 @@ class EntityPoller:
         # Each poll that finds nothing moves this local time ahead by a fixed step. Polls are paused
         # while it is more than `_BURST_S` in the future.
         self._paced_until = 0.0
-        self.paused_until = 0.0  # by the local clock
+        self._paused_until = 0.0  # by the local clock
+
+    def poll_soon(self) -> None:
+        """Poll for stored messages without waiting for the next poll."""
+        self._paused_until = 0.0
+        self.task.trigger()
 
     def note_due(self, due_at: float) -> None:
         """Poll at a time, if that is before the next regular poll."""
@@ -83,18 +90,18 @@ class EntityPoller:
         is_first = self._due is None or due_at < self._due
         if is_before_poll and is_first:
             self._due = due_at
-            self._host.poll_soon()
+            self.poll_soon()
 
     async def poll(self) -> float | Idle:
         """Poll once. Returns the seconds until the next poll."""
         host = self._host
         connection = self._connection
         started = connection.local_time()
-        pause_s = self.paused_until - started
+        pause_s = self._paused_until - started
         if 1e-3 < pause_s <= POLL_S:
             return pause_s
 
-        types = [] if host.is_draining else list(host.types)
+        types = [] if host.drain.has_started else list(host.types)
         ranges = [keys.under(entity_layouts.OUTBOX, _ROWS), *map(self._due_timers, types)]
         orphans = host.fleet.orphan_ranges(entity_layouts.EMPTY_HEADS)
         snapshot = await connection.read([*ranges, *orphans])
@@ -109,7 +116,7 @@ class EntityPoller:
 
         def is_due_here(row: Row, name: Name) -> bool:
             is_late = abs(started - first_seen[row.key]) >= POLL_S
-            if takes_all or is_late or host.find(name) is not None:
+            if takes_all or is_late or host.active.find(name) is not None:
                 return True
             return self._is_for_this_host(name, None)
 
@@ -127,7 +134,7 @@ class EntityPoller:
         if not (takes_all or has_work or self._due):
             paced = min(max(self._paced_until, started), started + _BURST_S)
             self._paced_until = paced + min(host_count / 100, POLL_S)
-            self.paused_until = self._paced_until - _BURST_S
+            self._paused_until = self._paced_until - _BURST_S
 
         if orphan_rows:
             host.fleet.expect_orphans()
@@ -155,16 +162,16 @@ class EntityPoller:
             name = Name(entity_type, unpack(row.value)[0])
             marker = row.key if row.key.startswith(of_inboxes) else None
             by_name.setdefault(name, []).append(marker)
-        absent = [name for name in by_name if host.find(name) is None]
+        absent = [name for name in by_name if host.active.find(name) is None]
         heads = await self._connection.get([name.head for name in absent])
         to_activate = [
             name
             for name, row in zip(absent, heads, strict=True)
             if self._is_for_this_host(name, row)
         ]
-        await asyncio.gather(*map(host.activate, to_activate))
+        await asyncio.gather(*map(host.activator.activate, to_activate))
         for name, timers in by_name.items():
-            activation = host.find(name)
+            activation = host.active.find(name)
             if activation is not None:
                 activation.note_poll()
                 for key in timers:
@@ -177,7 +184,7 @@ class EntityPoller:
         """
         host = self._host
         head = EntityHead(*name) if row is None else EntityHead.of(row.value)
-        if row is not None and host.unreadable.get(name) == row.stamp:
+        if row is not None and host.activator.unreadable.get(name) == row.stamp:
             return False
         if head.owner in host.hosts.by_engine:
             return head.owner == host.id
@@ -215,7 +222,7 @@ class EntityPoller:
         job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
         job.schedule(min(keys.time_of(row.key[1:]), connection.in_seconds(0)))
         job.put(row.key, None)
-        if await self._host.create_job(job):
+        if await self._host.runner.create(job):
             return
 
         # The job was not created, so look at the job that has its id.

@@ -27,14 +27,15 @@ from functools import partial
 from inspect import isasyncgen, isawaitable, iscoroutine, iscoroutinefunction, isgenerator, unwrap
 from math import inf
 from sys import getrefcount
-from typing import Any, Protocol
+from typing import Any
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
 from holon_actors.durable.codec import values
-from holon_actors.durable.connection import StoreConnection, current_engine
+from holon_actors.durable.connection import current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
+from holon_actors.durable.entities.owner.turn_services import TurnServices
+from holon_actors.durable.entities.refs import allow_reply, bound_ref
 from holon_actors.durable.entities.state.attributes import AttributeValues
 from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX, EntityType, Fields, Loaded
 from holon_actors.durable.errors import StateUnreadable
@@ -69,31 +70,6 @@ class Handled:
 
 
 TurnOutcome = Handled | Exception
-# Gets the state after a turn that has succeeded, and a function that loads it from its bytes.
-AfterTurn = Callable[[EntityType, Any, Callable[[], Any]], None]
-
-
-class TurnHost(Protocol):
-    """What the user's code gets from the entity host."""
-
-    owner: EntityEngine
-    types: dict[str, EntityType]
-    connection: StoreConnection
-    common_resources: CommonResources
-    name_of_flow: Callable[[object], str | None]
-    # Called with the class of each message that is handled.
-    on_turn: Callable[[Name, type], None] | None
-    after_turn: AfterTurn | None
-    # Called with each message, before its handler.
-    on_message: Callable[[Name, object], None] | None
-    # Called with the name of a message's class or of a hook, and the error that it has caused.
-    on_failure: Callable[[Name, str, Exception], None] | None
-
-    async def resources_of(self, kind: EntityType, hook: str) -> dict[str, Any]:
-        """Open the resources of a hook, and return them by parameter."""
-
-    def open_resources(self, kind: EntityType) -> dict[str, Any]:
-        """Return the resources of `receive`, which are open."""
 
 
 class _Marker:
@@ -164,7 +140,7 @@ class Turns:
 
     def __init__(
         self,
-        host: TurnHost,
+        services: TurnServices,
         kind: EntityType,
         name: Name,
         loaded: Loaded,
@@ -175,7 +151,7 @@ class Turns:
         self.is_stopping = False
         # The bytes of the state after the last turn that succeeded.
         self.state = kind.dump(*loaded, max_bytes=inf)
-        self._host = host
+        self._services = services
         self._kind = kind
         self._name = name
         self._function = RunningFunction(kind.name)
@@ -222,10 +198,10 @@ class Turns:
                 instance.state = loaded.state
                 self._expected = self.state
             await self._hook(
-                instance, "started", await self._host.resources_of(self._kind, "started")
+                instance, "started", await self._services.resources_of(self._kind, "started")
             )
             # Open these resources now, so that a plain handler gets them without waiting.
-            await self._host.resources_of(self._kind, "receive")
+            await self._services.resources_of(self._kind, "receive")
             self._attributes = self._kind.attributes.values_in(instance.state)
         except BaseException as error:  # noqa: BLE001
             return self._report("started()", self._error_of(error, "started"))
@@ -275,7 +251,7 @@ class Turns:
         self._mark(effects)
         # The integrations for Django and Sentry apply to hooks too. Resources that are opened for
         # each call are only for messages, so they are left out.
-        calls = CommonResources((), self._host.common_resources.instances).function_calls()
+        calls = CommonResources((), self._services.common_resources.instances).function_calls()
         method = partial(getattr(instance, hook), **resources)
         try:
             result = self._call(calls, method)
@@ -340,14 +316,14 @@ class Turns:
                 self._undo_change(instance, "code outside a turn")
             message = load()
             self._message_class = type(message)
-            if self._host.on_message is not None:
-                self._host.on_message(self._name, message)
+            if self._services.on_message is not None:
+                self._services.on_message(self._name, message)
             allow_reply(message.__class__)
-            ref = bound_ref(sender[0], sender[1], self._host.owner) if sender else None
+            ref = bound_ref(sender[0], sender[1], self._services.owner) if sender else None
             resources = {}
             if self._kind.needs["receive"]:
-                resources = self._host.open_resources(self._kind)
-            calls = self._host.common_resources.function_calls()
+                resources = self._services.open_resources(self._kind)
+            calls = self._services.common_resources.function_calls()
             if calls is PLAIN_CALLS:
                 reply = instance.receive(message, ref, **resources)
             else:
@@ -367,18 +343,20 @@ class Turns:
 
     def _start_turn(self, instance: Entity[Any] | None) -> Effects:
         """Set the context variables for a turn, or for a hook if `instance` is None."""
-        host = self._host
-        effects = _Effects(self._name, host.connection.rng, host.name_of_flow, self._version_of)
+        services = self._services
+        effects = _Effects(
+            self._name, services.connection.rng, services.name_of_flow, self._version_of
+        )
         current_turn.set(effects)
         running_function.set(self._function)
-        current_engine.set(host.owner)
-        store_clock.set(host.connection.now)
+        current_engine.set(services.owner)
+        store_clock.set(services.connection.now)
         if instance is not None:
             instance._effects = effects
         return effects
 
     def _version_of(self, entity_type: str) -> int:
-        kind = self._host.types.get(entity_type)
+        kind = self._services.types.get(entity_type)
         return 0 if kind is None else kind.version
 
     async def _finish_later(
@@ -390,7 +368,7 @@ class Turns:
         has_caller: bool,
     ) -> TurnOutcome:
         """Await the result of an async handler, and then finish the turn or roll it back."""
-        warning = self._host.connection.loop.call_later(
+        warning = self._services.connection.loop.call_later(
             _SLOW_TURN_S, self._warn_of_slow_turn, message_class
         )
         try:
@@ -423,8 +401,8 @@ class Turns:
             raise TypeError(f"{self._name}: {reply.__name__}() has not run, as it has a `yield`")
         instance._effects = None
         effects.is_open = False
-        if self._host.on_turn is not None:
-            self._host.on_turn(self._name, message_class)
+        if self._services.on_turn is not None:
+            self._services.on_turn(self._name, message_class)
         reply_data = values.dump(reply if has_caller else None, any_class=True)
         if effects.is_deleted:
             self._loaded = self._kind.new_state()
@@ -439,8 +417,8 @@ class Turns:
         after = self._kind.dump(instance.state, self._unknown, max_bytes=limit)
         if self._kind.attributes.exist:
             self._check_attributes(instance.state, after)
-        if self._host.after_turn is not None:
-            self._host.after_turn(self._kind, instance.state, partial(self._state_in, after))
+        if self._services.after_turn is not None:
+            self._services.after_turn(self._kind, instance.state, partial(self._state_in, after))
         self.state = self._expected = after
         changed_state = None if after == before else after
         return Handled(reply_data, changed_state, effects)
@@ -465,8 +443,8 @@ class Turns:
 
     def _report(self, subject: str, error: Exception) -> Exception:
         """Show an error to the test that runs the engine, if there is one, and return it."""
-        if self._host.on_failure is not None:
-            self._host.on_failure(self._name, subject, error)
+        if self._services.on_failure is not None:
+            self._services.on_failure(self._name, subject, error)
         return error
 
     def _retire(self, instance: Entity[Any]) -> None:
