@@ -53,11 +53,11 @@ async def other_key(kind: str, jobs: int) -> float:
 async def with_keys(kind: str, jobs: int) -> float:
     """Jobs per second, once every queue has its turn."""
     runs: asyncio.Queue[None] = asyncio.Queue()
-    has_turns = asyncio.Event()
+    has_tickets = asyncio.Event()
 
     @flow
     async def work(number: int) -> None:
-        await has_turns.wait()
+        await has_tickets.wait()
         runs.put_nowait(None)
 
     measured = min(MEASURED, jobs // 2)
@@ -67,7 +67,7 @@ async def with_keys(kind: str, jobs: int) -> float:
         async with DurableEngine(url, [work]) as engine:
             while (await engine._store.read([keys.under(keys.KEY_MARKERS, 1)])).rows[0]:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
-            has_turns.set()
+            has_tickets.set()
             began = perf_counter()
             for _ in range(measured):
                 await runs.get()

@@ -223,11 +223,11 @@ async def test_behind_quick_jobs_and_their_notices_another_key_is_in_the_next_ba
 
 async def rows_read_for_claims(key_count):
     """Return the rows that an engine reads for 100 of 1,000 jobs, once each queue has its turn."""
-    store, has_turns, runs = CountingStore(), asyncio.Event(), asyncio.Queue()
+    store, has_tickets, runs = CountingStore(), asyncio.Event(), asyncio.Queue()
 
     @flow
     async def work(number):
-        await has_turns.wait()
+        await has_tickets.wait()
         runs.put_nowait(number)
 
     engine = DurableEngine(store, [work], max_concurrency=10)
@@ -236,7 +236,7 @@ async def rows_read_for_claims(key_count):
         while (await store.read([keys.under(keys.KEY_MARKERS, 1)])).rows[0]:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         store.rows_read = 0
-        has_turns.set()
+        has_tickets.set()
         for _ in range(100):
             await runs.get()
         return store.rows_read

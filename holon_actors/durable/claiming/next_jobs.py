@@ -9,7 +9,7 @@ often. Polls remain the guarantee, so a lost notification costs at most that int
 among them, and claims the chosen jobs. Offers come from three places (see `queues`):
 
 - The queue of each flow has the jobs that are ready to run.
-- A *turn* says that the queue of one key can start a job.
+- A *ticket* says that the queue of one key can start a job.
 - A *wait list* has the jobs that went back to the store to wait for a limit.
 
 While all offers only wait for the next free slot, `read_ahead` gets them instead.
@@ -18,7 +18,7 @@ To *claim* a job is to become its owner. An engine has one *slot* for each step 
 once, and a *reservation* waits in line for the next free slot. A *lease* is the row that shows that
 an engine is alive, and an *orphan* is a job whose owner has no lease. One engine at a time is *on
 duty*, and reacts to notifications and timers at once. A *marker* is a row that announces that the
-queue of a key may have got a turn. *Staged calls* are those that applications have inserted in
+queue of a key may have got a ticket. *Staged calls* are those that applications have inserted in
 their own transactions.
 """
 
@@ -59,13 +59,13 @@ from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.waking import StoppingJobs, Takeover, Timers
 from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.durable.replay import Permit
-from holon_actors.durable.rows import KeyTurn, keys, staged_rows
+from holon_actors.durable.rows import Ticket, keys, staged_rows
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.loops.loop_clock import is_simulated
 
 _CLAIMS = 256  # One poll claims at most this many jobs of a queue.
 _ROWS_MAX = 2_048  # One poll reads at most this many rows of a queue.
-# Even a full engine reads this many rows of a wait list, to see the keys whose turn it is.
+# Even a full engine reads this many rows of a wait list, to see the keys that are next.
 _WAIT_LIST_ROWS_MIN = 16
 
 # The interval of an `_Upkeep` while polls find nothing for it.
@@ -91,8 +91,8 @@ class QueueRead(NamedTuple):
     markers: list[Range]  # The ranges of the markers of keys.
     wait_lists: list[Range]
     gaps: list[Range]  # The queues of all other flows: see `FlowRanges`.
-    # While jobs are quick, the least number of jobs in one turn: see `plan_claims`.
-    quick_turn: int | None = None
+    # While jobs are quick, the least number of jobs that a key starts: see `plan_claims`.
+    quantum: int | None = None
     # This engine's index, and the number of engines: see `own_share_first`.
     share: tuple[int, int] = (0, 1)
 
@@ -109,8 +109,8 @@ class _Offers(NamedTuple):
     """The jobs that a poll has found."""
 
     ready: dict[Source, list[ReadyJob]]  # The jobs from the queues of flows.
-    turns: dict[Source, KeyTurn]  # The queues of keys that can start a job.
-    turn_rows: Mapping[KeyTurn, Sequence[Row]]  # The stored row of each turn, if it was read.
+    tickets: dict[Source, Ticket]  # The queues of keys that can start a job.
+    ticket_rows: Mapping[Ticket, Sequence[Row]]  # The stored row of each ticket, if it was read.
     waiting: dict[bytes, list[Row]]  # by wait list
 
 
@@ -160,11 +160,11 @@ class NextJobs:
         continuing = {flow: keys.in_progress(flow) for flow in suspended if flow in names}
         flows = self._queues.in_use | continuing
 
-        quick_turn = None
+        quantum = None
         now = self._claimer.connection.local_time()
         free = self._claimer.capacity.free_slots
         if self._rate.are_quick(now, free=free, slots=self._limits.of_engine.size):
-            quick_turn = self._keyed_jobs.quick_turn
+            quantum = self._keyed_jobs.quantum
 
         index = 0
         engines = 1
@@ -182,7 +182,7 @@ class NextJobs:
             markers=self._keyed_jobs.ranges() if is_on_duty else [],
             wait_lists=self._wait_lists.ranges(max(limit, _WAIT_LIST_ROWS_MIN)),
             gaps=self._queues.gaps(),
-            quick_turn=quick_turn,
+            quantum=quantum,
             share=(index, engines),
         )
 
@@ -206,7 +206,7 @@ class NextJobs:
             own_rows = rows[1 : -len(read.gaps)]
             offers, is_cut_off, has_more = await self._offers_in(read, own_rows, in_gaps)
 
-        is_batched = has_more or read.quick_turn is not None
+        is_batched = has_more or read.quantum is not None
         is_worthwhile = self.read_ahead.is_worthwhile and not is_batched
         self._may_read_ahead = is_worthwhile and self._need_only_slots(offers)
         if self._may_read_ahead and self.read_ahead.size:
@@ -216,7 +216,7 @@ class NextJobs:
 
         granted = self._reservations.take_granted()
         try:
-            chosen, is_left = await self._choose(offers, granted, read.quick_turn)
+            chosen, is_left = await self._choose(offers, granted, read.quantum)
         finally:
             for reservation, unused_slots in granted.items():
                 for slot in unused_slots:
@@ -229,7 +229,7 @@ class NextJobs:
 
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
         expects_more = bool(chosen) and bool(capacity.has_backlog or offers.waiting)
-        is_fruitful = bool(offers.turns) or expects_more
+        is_fruitful = bool(offers.tickets) or expects_more
         return has_more or (may_go_on and is_fruitful)
 
     def _adjust_spread(self, tried: int, lost: int) -> None:
@@ -242,7 +242,7 @@ class NextJobs:
     def _need_only_slots(self, offers: _Offers) -> bool:
         """Return whether there are jobs, and each free slot would simply go to the next one."""
         capacity = self._claimer.capacity
-        if not offers.ready or offers.turns or offers.waiting or not capacity.takes_jobs:
+        if not offers.ready or offers.tickets or offers.waiting or not capacity.takes_jobs:
             return False
         if self.has_blocked_flow or capacity.has_blocked_jobs or not self._reservations.is_idle:
             return False
@@ -263,7 +263,7 @@ class NextJobs:
     # --- choosing ---
 
     async def _choose(
-        self, offers: _Offers, granted: dict[Reservation, list[Release]], quick_turn: int | None
+        self, offers: _Offers, granted: dict[Reservation, list[Release]], quantum: int | None
     ) -> tuple[list[Chosen], bool]:
         """Return the jobs to claim, and whether others may be left in the store.
 
@@ -273,17 +273,17 @@ class NextJobs:
         capacity = self._claimer.capacity
         if not capacity.takes_jobs:
             self._reservations.set_wanted({})
-            return [], bool(offers.ready or offers.turns)
+            return [], bool(offers.ready or offers.tickets)
 
         chosen, to_reserve = self._wait_list_jobs.choose(offers.waiting, granted)
-        sources = [*offers.ready, *offers.turns]
+        sources = [*offers.ready, *offers.tickets]
         free = capacity.free_slots - len(chosen)
         plan = plan_claims(
             sources,
             capacity.load,
             free=free,
             slots=self._limits.of_engine.size,
-            quick_turn=quick_turn,
+            quantum=quantum,
         )
         reserved_slots = {
             source: granted.get(self._reservation_for(source), []) for source in sources
@@ -296,21 +296,22 @@ class NextJobs:
         # The unary plus of a `Counter` drops the entries that are not positive.
         self._reservations.set_wanted(+to_reserve)
 
-        by_turn = {
-            turn: claim_counts[source]
-            for source, turn in offers.turns.items()
+        by_ticket = {
+            ticket: claim_counts[source]
+            for source, ticket in offers.tickets.items()
             if claim_counts[source]
         }
-        admitted = await self._keyed_jobs.admit(by_turn, offers.turn_rows)
+        admitted = await self._keyed_jobs.admit(by_ticket, offers.ticket_rows)
 
         by_source = []
-        for source in sorted(+claim_counts, key=lambda source: (-source.priority, source.turn_at)):
+        ranked = sorted(+claim_counts, key=lambda source: (-source.priority, source.waiting_since))
+        for source in ranked:
             if source in offers.ready:
                 self._served_at = self._claimer.connection.now()
                 jobs = offers.ready[source][: claim_counts[source]]
             else:
-                turn = offers.turns[source]
-                jobs = admitted.get((turn.flow, turn.key), [])
+                ticket = offers.tickets[source]
+                jobs = admitted.get((ticket.flow, ticket.key), [])
             by_source.append([self._with_slot(job, reserved_slots[source]) for job in jobs])
         # The sources take turns, one job at a time.
         for one_of_each in zip_longest(*by_source):
@@ -318,7 +319,7 @@ class NextJobs:
         has_unclaimed = any(
             claim_counts[source] < len(jobs) for source, jobs in offers.ready.items()
         )
-        return chosen, has_unclaimed or bool(offers.turns)
+        return chosen, has_unclaimed or bool(offers.tickets)
 
     def _reservation_for(self, source: Source) -> Reservation:
         return Reservation(self._limits.of_engine, source.priority, source.queue)
@@ -350,10 +351,10 @@ class NextJobs:
             read.wait_lists, rows[page_count + len(read.markers) :]
         )
         waiting = {}
-        stored_turns: list[Row] = []
+        stored_tickets: list[Row] = []
         for wait_list, list_rows in wait_lists.items():
-            if keys.has_turns(wait_list):
-                stored_turns += list_rows
+            if keys.has_tickets(wait_list):
+                stored_tickets += list_rows
             else:
                 waiting[wait_list] = list_rows
 
@@ -370,18 +371,18 @@ class NextJobs:
         first_waiting = [list_rows[0] for list_rows in waiting.values()]
         ready, is_cut_off = await self._ready_in(read, rows_by_page, first_waiting)
 
-        turn_rows = await self._keyed_jobs.next_turns(
-            markers, stored_turns, is_quick=read.quick_turn is not None
+        ticket_rows = await self._keyed_jobs.next_tickets(
+            markers, stored_tickets, is_quick=read.quantum is not None
         )
         capacity = self._claimer.capacity
-        turns = {}
-        for turn in turn_rows:
-            if capacity.is_blocked(turn.flow) or turn.flow in capacity.suspended:
+        tickets = {}
+        for ticket in ticket_rows:
+            if capacity.is_blocked(ticket.flow) or ticket.flow in capacity.suspended:
                 continue
-            limits = limited.limits_of(turn.flow, turn.version)
-            if not await limited.is_for_others(limits, turn.priority):
-                turns[turn.flow, turn.key] = turn
-        offers = _Offers(ready, _sources_of(turns.values(), read.share), turn_rows, waiting)
+            limits = limited.limits_of(ticket.flow, ticket.version)
+            if not await limited.is_for_others(limits, ticket.priority):
+                tickets[ticket.flow, ticket.key] = ticket
+        offers = _Offers(ready, _sources_of(tickets.values(), read.share), ticket_rows, waiting)
         return offers, is_cut_off, has_more or self._keyed_jobs.has_more
 
     async def _ready_in(
@@ -390,7 +391,7 @@ class NextJobs:
         rows_by_page: Mapping[QueueRange, Sequence[Row]],
         waiting: Sequence[Row],
     ) -> tuple[dict[Source, list[ReadyJob]], bool]:
-        """Return the jobs that need no turn of a key, and whether the queues have more.
+        """Return the jobs that need no ticket of a key, and whether the queues have more.
         `waiting` has the first row of each wait list.
         """
         first_pages = []  # Those of the flows whose jobs this engine takes now.
@@ -440,7 +441,7 @@ class NextJobs:
         ready = {}
         for priority, equals in groupby(ranked, key=lambda pair: keys.priority_of(pair[0])):
             ranks, jobs = zip(*equals, strict=True)
-            turn_at = max(keys.time_of(ranks[0][8:]), self._served_at)
+            waiting_since = max(keys.time_of(ranks[0][8:]), self._served_at)
             # If the read was cut off, this priority may have more jobs than were read. It then asks
             # for all free slots, so that a slot which was freed during the read does not go to a
             # lower priority.
@@ -450,7 +451,7 @@ class NextJobs:
             # they have got as a group, but fill these positions in their original order.
             by_age = (job for job in jobs if job in in_order)
             ordered = [next(by_age) if job in in_order else job for job in shared]
-            ready[Source(priority, turn_at, None, job_count)] = ordered
+            ready[Source(priority, waiting_since, None, job_count)] = ordered
         return ready
 
     def _is_unowned(self, job: ReadyJob) -> bool:
@@ -467,17 +468,17 @@ class NextJobs:
         return not skipped or keys.head(job.id) not in skipped
 
 
-def _sources_of(turns: Iterable[KeyTurn], share: tuple[int, int]) -> dict[Source, KeyTurn]:
-    """Return the turns by their sources. Within a priority, the turns in this engine's share get
-    the earliest times, so that they are served first.
+def _sources_of(tickets: Iterable[Ticket], share: tuple[int, int]) -> dict[Source, Ticket]:
+    """Return the tickets by their sources. Within a priority, the tickets in this engine's share
+    get the earliest times, so that they are served first.
     """
     sources = {}
-    ranked = sorted(turns, key=lambda turn: (turn.priority, turn.at))
-    for priority, group in groupby(ranked, key=lambda turn: turn.priority):
+    ranked = sorted(tickets, key=lambda ticket: (ticket.priority, ticket.at))
+    for priority, group in groupby(ranked, key=lambda ticket: ticket.priority):
         equals = list(group)
-        ordered = own_share_first(equals, lambda turn: zlib.crc32(turn.row_key), *share)
-        for first, turn in zip(equals, ordered, strict=True):
-            sources[Source(priority, first.at, (turn.flow, turn.key), _CLAIMS)] = turn
+        ordered = own_share_first(equals, lambda ticket: zlib.crc32(ticket.row_key), *share)
+        for first, ticket in zip(equals, ordered, strict=True):
+            sources[Source(priority, first.at, (ticket.flow, ticket.key), _CLAIMS)] = ticket
     return sources
 
 

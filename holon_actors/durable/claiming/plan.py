@@ -12,8 +12,9 @@ To *claim* a job is to become its owner. An engine has one *slot* for each step 
 once. The jobs with the same flow and key form a *queue*, and all jobs without a key share one. The
 *fleet* is all engines of a store.
 
-A queue gets one job in its turn, or up to ten above about 250 jobs a second. A rotation needs four
-or more engines with the same flows, which then react up to 30 ms apart.
+Each time that a queue is served, it starts one job. Above about 250 jobs a second, it starts a
+*quantum* of up to ten. A rotation needs four or more engines with the same flows, which then react
+up to 30 ms apart.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from typing import NamedTuple, TypeVar
 # The slots that the jobs of an engine use or wait for, by their priority and their queue.
 Load = Mapping[tuple[int, Hashable], int]
 
-QUICK_TURN = 10  # The most jobs of one key in one turn, while jobs are quick: see `ClaimRate`.
+QUANTUM_MAX = 10  # The most quick jobs that one key starts at a time: see `ClaimRate`.
 SMALL_FLEET = 3  # With up to this many engines, it is cheap that each looks at everything.
 IDLE_POLL_S = 0.9  # This is below the second within which a suspension has to take effect.
 
@@ -45,7 +46,7 @@ class Source(NamedTuple):
     """The next jobs of one queue that have one priority."""
 
     priority: int
-    turn_at: float  # when the queue was last served, or else when its first job was due
+    waiting_since: float  # when the queue was last served, or else when its first job was due
     queue: Hashable  # None for the jobs without a key
     jobs: int  # An upper bound for the number of its jobs.
 
@@ -126,14 +127,14 @@ def next_spread(spread: float, tried: int, lost: int, engines: int) -> float:
     return max(spread * decay, 1.0)
 
 
-def next_quick_turn(last_turns: Sequence[tuple[int, bool]]) -> int:
+def next_quantum(admissions: Sequence[tuple[int, bool]]) -> int:
     """Return the number of quick jobs to expect of a key, so that short queues fill a batch too.
-    `last_turns` has the jobs that each queue gave, and whether it could have given more.
+    `admissions` has the jobs that each queue gave, and whether it could have given more.
     """
     jobs = 0
-    for admitted, has_more in last_turns:
-        jobs += QUICK_TURN if has_more else min(admitted, QUICK_TURN)
-    return max(round(jobs / len(last_turns)), 1)
+    for admitted, has_more in admissions:
+        jobs += QUANTUM_MAX if has_more else min(admitted, QUANTUM_MAX)
+    return max(round(jobs / len(admissions)), 1)
 
 
 def own_share_first(
@@ -146,19 +147,19 @@ def own_share_first(
 
 
 def plan_claims(
-    sources: Iterable[Source], load: Load, *, free: int, slots: int, quick_turn: int | None = None
+    sources: Iterable[Source], load: Load, *, free: int, slots: int, quantum: int | None = None
 ) -> ClaimPlan:
     """Share the `free` slots of an engine's `slots` among sources.
 
-    Sources are served by priority, and then in turns. With `quick_turn`, a turn has at least that
+    Sources are served by priority, and then in turn. With a `quantum`, a source gets at least that
     many jobs. Jobs that are left over get reservations if they outrank steps that the engine has.
     """
     plan = ClaimPlan(Counter(), Counter())
-    ranked = sorted(sources, key=lambda source: (-source.priority, source.turn_at))
+    ranked = sorted(sources, key=lambda source: (-source.priority, source.waiting_since))
     for _, equals in groupby(ranked, key=lambda source: source.priority):
         waiting = list(equals)
         while waiting and free > 0:
-            share = max(free // len(waiting), quick_turn or 1)
+            share = max(free // len(waiting), quantum or 1)
             for source in waiting:
                 taken = min(share, free, source.jobs - plan.claims[source])
                 plan.claims[source] += taken
@@ -168,7 +169,7 @@ def plan_claims(
     planned = Counter(load)
     planned.update({(source.priority, source.queue): jobs for source, jobs in plan.claims.items()})
     # Quick jobs free their slots soon anyway, so they need no reservations.
-    reservations_left = 0 if quick_turn else _RESERVATIONS_MAX
+    reservations_left = 0 if quantum else _RESERVATIONS_MAX
     for source in ranked[:_RESERVATIONS_MAX]:
         left = min(source.jobs - plan.claims[source], reservations_left)
         if left > 0:
@@ -181,7 +182,7 @@ def plan_claims(
 
 def slots_due(load: Load, priority: int, queue: Hashable, slots: int) -> int:
     """Return how many more slots a queue should have than it uses, if steps were served by
-    priority, and queues in turns.
+    priority, and queues in turn.
     """
     ahead = sum(used for (level, _), used in load.items() if level >= priority)
     if ahead < slots:

@@ -6,16 +6,17 @@ A job that may run has a row in one of three places:
 - The *wait list* of a limit has the jobs that went back to the store to wait for it. `WaitListJobs`
   takes them back when the limit has a slot. `LimitedJobs` leaves them to other engines if enough of
   those wait for the same global limit.
-- The *backlog* of a key has the jobs that wait for the *turn* of that key. `KeyedJobs` *admits*
-  them, which moves them into the queue of their flow: see `rows.key_queues`.
+- The *backlog* of a key has the jobs that wait behind that key. If the first can start, the key has
+  a *ticket*, its position in the round robin of keys. `KeyedJobs` *admits* jobs, which moves them
+  into the queue of their flow: see `rows.key_queues`.
 
 `next_jobs` decides how many jobs to take from each place. `ReadyJobs` then reads the chosen jobs
 and claims those that are still ready.
 
 To *claim* a job is to become its owner. A job's *head* is the row with its state, and its *nonce*
 tells it from other jobs with the same id. An admitted job has a *place*, which counts for
-`key_concurrency`. A *marker* is a row that announces that the queue of a key may have got a turn. A
-*demand* is an engine's announcement that its steps wait for a global limit (see `sharing`).
+`key_concurrency`. A *marker* is a row that announces that the queue of a key may have got a ticket.
+A *demand* is an engine's announcement that its steps wait for a global limit (see `sharing`).
 
 A *poll* is an engine's periodic read of the store. One engine at a time is *on duty*: it reacts to
 notifications and timers at once (`plan.Rotation`).
@@ -33,7 +34,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.limits import JobLimits, Reservation
-from holon_actors.durable.claiming.plan import QUICK_TURN, SMALL_FLEET, next_quick_turn
+from holon_actors.durable.claiming.plan import QUANTUM_MAX, SMALL_FLEET, next_quantum
 from holon_actors.durable.claiming.shared_limits import demands_in, demands_key, demands_prefix
 from holon_actors.durable.claiming.sharing import Demand, priority_left_to_others
 from holon_actors.durable.claiming.slots import Release
@@ -44,8 +45,8 @@ from holon_actors.durable.rows import (
     JobRows,
     KeyLimits,
     KeyQueue,
-    KeyTurn,
     QueueState,
+    Ticket,
     key_marker_for,
     keys,
     life_cycle,
@@ -61,7 +62,7 @@ _GAP_ROWS = 32  # One poll reads at most this many rows of a gap: see `FlowRange
 _MARKERS = 256  # One poll reads at most this many key markers of a range.
 _SEARCH_EVERY_S = 30.0  # How often `_free_descendants` may search for the jobs of one queue.
 _STATES = 1_000  # One poll checks at most this many queues of keys for changed limits.
-_MANY_TURNS = 20  # This many turns are enough for a batch of quick jobs.
+_MANY_TICKETS = 20  # This many tickets are enough for a batch of quick jobs.
 _ANY_VERSION = keys.version(None, is_any=True)
 
 
@@ -122,7 +123,7 @@ class FlowRanges:
 
 
 class WaitLists:
-    """Reads the first rows of each wait list: the turns of keys, or the jobs behind one limit.
+    """Reads the first rows of each wait list: the tickets of keys, or the jobs behind one limit.
 
     It finds all lists with one range for each that it knows, and one more. So a long list hides no
     other, and a store without wait lists costs a single range.
@@ -512,20 +513,20 @@ class _Visit(NamedTuple):
     flow: str
     key: str
     limits: KeyLimits
-    read_rows: Sequence[Row]  # The queue's markers and its turn, which the visit deletes.
+    read_rows: Sequence[Row]  # The queue's markers and its ticket, which the visit deletes.
     jobs: int = 0  # How many jobs to admit.
     version: bytes = b""
 
 
 class KeyedJobs:
-    """Gives the queues of keys their turns, and admits their jobs. See `rows.key_queues`."""
+    """Gives the queues of keys their tickets, and admits their jobs. See `rows.key_queues`."""
 
     def __init__(self, claimer: Claimer) -> None:
         self._claimer = claimer
-        self.has_more = False  # the next poll may find further markers or turns
+        self.has_more = False  # the next poll may find further markers or tickets
         # How many queues in the last `admit` were served by another engine meanwhile.
         self.lost = 0
-        self.quick_turn = QUICK_TURN  # see `plan_claims`
+        self.quantum = QUANTUM_MAX  # see `plan_claims`
         # Where the next read of the markers starts: see `_move_starts`.
         self._markers_start = keys.KEY_MARKERS
         self._timed_start = keys.TIMED_KEY_MARKERS  # The same for the markers that have a time.
@@ -558,14 +559,14 @@ class KeyedJobs:
         siblings = self._claimer.registry.siblings_of(flow, runnable)
         return KeyLimits(meta.key_concurrency, rate, meta.global_concurrency or burst, siblings)
 
-    async def next_turns(
-        self, markers: Sequence[Sequence[Row]], turn_rows: Sequence[Row], *, is_quick: bool
-    ) -> dict[KeyTurn, Sequence[Row]]:
-        """Act on the rows of `ranges`. Returns the turns among `turn_rows` and the new ones, each
-        with the row that was read.
+    async def next_tickets(
+        self, markers: Sequence[Sequence[Row]], ticket_rows: Sequence[Row], *, is_quick: bool
+    ) -> dict[Ticket, Sequence[Row]]:
+        """Act on the rows of `ranges`. Returns the tickets among `ticket_rows` and the new ones,
+        each with the row that was read.
 
         Among quick jobs, the markers share the read and the commit of `admit`, unless one of their
-        queues lacks a turn and would be served in this poll.
+        queues lacks a ticket and would be served in this poll.
         """
         by_queue: dict[tuple[str, str], list[Row]] = {}
         for row in chain.from_iterable(markers):
@@ -582,21 +583,29 @@ class KeyedJobs:
             if limits is not None:
                 visits.append(_Visit(flow, key, limits, rows))
 
-        turns: dict[KeyTurn, Sequence[Row]] = {
-            KeyTurn(*unpack(row.value)[:5]): [row] for row in turn_rows
+        tickets: dict[Ticket, Sequence[Row]] = {
+            Ticket(*unpack(row.value)[:5]): [row] for row in ticket_rows
         }
         self._postponed = []
-        if is_quick and visits and _can_wait(visits, turns):
+        if is_quick and visits and _can_wait(visits, tickets):
             self._postponed = visits
             visits = []
             self.has_more = True
 
-        changed = {(queue.flow, queue.key): queue.turn for queue in await self._visit(visits)}
-        turns = {turn: rows for turn, rows in turns.items() if (turn.flow, turn.key) not in changed}
-        turns.update((turn, ()) for turn in changed.values() if turn is not None)
-        versions = {(turn.flow, turn.version) for turn in turns}
+        changed = {(queue.flow, queue.key): queue.ticket for queue in await self._visit(visits)}
+        tickets = {
+            ticket: rows
+            for ticket, rows in tickets.items()
+            if (ticket.flow, ticket.key) not in changed
+        }
+        tickets.update((ticket, ()) for ticket in changed.values() if ticket is not None)
+        versions = {(ticket.flow, ticket.version) for ticket in tickets}
         runnable = {(flow, version) for flow, version in versions if self._limits_of(flow, version)}
-        return {turn: rows for turn, rows in turns.items() if (turn.flow, turn.version) in runnable}
+        return {
+            ticket: rows
+            for ticket, rows in tickets.items()
+            if (ticket.flow, ticket.version) in runnable
+        }
 
     async def _apply_changed_limits(self) -> bool:
         """Visit the next queues that were held back under other limits than this engine has.
@@ -668,21 +677,23 @@ class KeyedJobs:
             self._timed_start = timed[-1].key + b"\x00"
 
     async def admit(
-        self, jobs_by_turn: Mapping[KeyTurn, int], turns: Mapping[KeyTurn, Sequence[Row]]
+        self, jobs_by_ticket: Mapping[Ticket, int], tickets: Mapping[Ticket, Sequence[Row]]
     ) -> dict[tuple[str, str], list[ReadyJob]]:
-        """Admit up to `jobs_by_turn[turn]` jobs in each turn, and return them by flow and key."""
+        """Admit up to the given number of jobs for each ticket. Returns them by flow and key."""
         visits = {(visit.flow, visit.key): visit for visit in self._postponed}
-        for turn, jobs in jobs_by_turn.items():
-            limits = self._limits_of(turn.flow, turn.version)
+        for ticket, jobs in jobs_by_ticket.items():
+            limits = self._limits_of(ticket.flow, ticket.version)
             if limits is not None:
-                name = turn.flow, turn.key
+                name = ticket.flow, ticket.key
                 markers = visits[name].read_rows if name in visits else ()
-                visits[name] = _Visit(*name, limits, [*markers, *turns[turn]], jobs, turn.version)
+                visits[name] = _Visit(
+                    *name, limits, [*markers, *tickets[ticket]], jobs, ticket.version
+                )
         served = [queue for queue in await self._visit([*visits.values()]) if queue.admitted]
-        self.lost = len(jobs_by_turn) - len(served)
+        self.lost = len(jobs_by_ticket) - len(served)
         if served:
-            last_turns = [(len(queue.admitted), queue.turn is not None) for queue in served]
-            self.quick_turn = next_quick_turn(last_turns)
+            admissions = [(len(queue.admitted), queue.ticket is not None) for queue in served]
+            self.quantum = next_quantum(admissions)
         return {
             (queue.flow, queue.key): [
                 ReadyJob(job.id, job.nonce, job.ready_key, None, (queue.flow, queue.key))
@@ -756,10 +767,10 @@ class KeyedJobs:
                 await share_sibling_places(self._claimer.connection, *queue, visit.limits.siblings)
 
 
-def _can_wait(visits: Sequence[_Visit], turns: Collection[KeyTurn]) -> bool:
-    """Return whether visits may be postponed, as they would hardly add to the turns at hand."""
-    if len(turns) >= _MANY_TURNS:
+def _can_wait(visits: Sequence[_Visit], tickets: Collection[Ticket]) -> bool:
+    """Return whether visits may be postponed, as they would hardly add to the tickets at hand."""
+    if len(tickets) >= _MANY_TICKETS:
         return True
     return {(visit.flow, visit.key) for visit in visits} <= {
-        (turn.flow, turn.key) for turn in turns
+        (ticket.flow, ticket.key) for ticket in tickets
     }

@@ -52,7 +52,7 @@ class Waiters(Generic[T]):
         self._all_resumed = asyncio.Event()
 
     def add(self, future: asyncio.Future[T], priority: int, queue: Hashable) -> None:
-        """Put a future behind the others of its queue. A new queue has the last turn."""
+        """Put a future behind the others of its queue. A new queue is served last."""
         queues = self._by_priority.setdefault(priority, OrderedDict())
         queues.setdefault(queue, deque()).append(future)
 
@@ -72,7 +72,7 @@ class Waiters(Generic[T]):
         return None
 
     def pop(self) -> asyncio.Future[T] | None:
-        """Remove and return the next future. Its queue then has the last turn."""
+        """Remove and return the next future. Its queue is then served last."""
         priority = self.top_priority()
         if priority is None:
             return None

@@ -66,7 +66,7 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
         if not rows:
             break
         wait_list = keys.wait_list_of(rows[0].key)
-        if not keys.has_turns(wait_list):
+        if not keys.has_tickets(wait_list):
             held.append(keys.under(wait_list))
         start = keys.after(wait_list)
     snapshot = await connection.read(

@@ -27,7 +27,7 @@ class QueueReader:
 
     def __init__(self, groups: Mapping[str, Sequence[str]], *, takes_turns: bool = True) -> None:
         self._group_of = {flow: group for group, flows in groups.items() for flow in flows}
-        self._order = list(groups)  # The first group has the next turn.
+        self._order = list(groups)  # The first group is served next.
         self._takes_turns = takes_turns
         self._flow_ranges = [FlowRanges(root) for root in _STRINGS_BEFORE_RANK]
         for flow_ranges in self._flow_ranges:
@@ -60,9 +60,9 @@ class QueueReader:
                     flow_ranges.note_empty(prefixes[flow])
                 elif flow not in suspended:
                     rows_by_group.setdefault(self._group_of[flow], []).extend(rows)
-        return self._in_turns(rows_by_group, limit)
+        return self._in_turn(rows_by_group, limit)
 
-    def _in_turns(self, rows_by_group: Mapping[str, list[Row]], limit: int) -> list[str]:
+    def _in_turn(self, rows_by_group: Mapping[str, list[Row]], limit: int) -> list[str]:
         lines = {group: deque(sorted(rows, key=_rank_of)) for group, rows in rows_by_group.items()}
         job_ids: list[str] = []
         while lines and len(job_ids) < limit:

@@ -62,7 +62,7 @@ from holon_actors.flows import Flow
 LINGER_S = 50.0  # A job that only waits stays in memory for this long.
 
 _EXIT_S = 1.0  # Steps that a shutdown has stopped get this long to exit.
-_RESULTS_PER_TURN = 200  # After this many rounds of `_run_code`, other jobs get the event loop.
+_RESULTS_IN_A_ROW = 200  # After this many rounds of `_run_code`, other jobs get the event loop.
 
 _State = Literal["running", "finishing", "releasing", "leaving", "closing", "closed", "gone"]
 _Event = Literal["finish", "release", "close", "write", "drop"]
@@ -372,7 +372,7 @@ class JobRun:
         """Return whether an attempt of a step has not finished."""
         return self.operations.steps.get(step.call) is step
 
-    def note_first_turn(self) -> None:
+    def note_task_started(self) -> None:
         """Note that the task of a step runs."""
         self.new_steps -= 1
         self.wake()
@@ -540,7 +540,7 @@ class JobRun:
         """Advance the code until it has to wait, or until other jobs should get the event loop."""
         operations = self.operations
         is_over = self._services.time_slice.is_over
-        for _ in range(_RESULTS_PER_TURN):
+        for _ in range(_RESULTS_IN_A_ROW):
             event = program.advance(is_over) if "finish" in self._possible else None
             operations.take_changes(program)
             # The string is `BUSY`: the program has more to do, after a break.

@@ -217,7 +217,7 @@ class RunningJob(Protocol):
     def is_running(self, step: StepRun) -> bool:
         """Return whether an attempt of a step has not finished."""
 
-    def note_first_turn(self) -> None:
+    def note_task_started(self) -> None:
         """Note that the task of a step runs."""
 
     def step_finished(self, step: StepRun) -> None:
@@ -419,7 +419,7 @@ class StepRun:
         result.
         """
         self._waiting = self._task
-        self._run.note_first_turn()
+        self._run.note_task_started()
         self._run.journal.rows.has_waited = True
         if self._is_interrupted:
             raise _Interrupted
@@ -458,7 +458,7 @@ class StepRun:
         """Get the permit `pacing`, pass the pacers, and then get the step's own `permits`.
 
         The job may go back to the store only while it waits for `pacing`. If it left later, it
-        would lose the turn that it has got in the pacers.
+        would lose the permits that it has got from the pacers.
         """
         head = self._run.head
         call: AsyncCall = _unchanged

@@ -357,7 +357,7 @@ class Replay:
         return record.status != "done" or call.position.question in (None, record.question)
 
     def request_timers(self, calls: list[JobCall]) -> None:
-        """Register the calls of a turn's `Timer`s. Timers with an unchanged length get their
+        """Register the calls of a reaction's `Timer`s. Timers with an unchanged length get their
         records first, and those with a new length take the records that are left.
         """
         for call in calls:

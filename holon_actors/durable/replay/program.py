@@ -10,8 +10,8 @@ A job whose flow is one plain function needs none of this. For it, `SingleStep` 
 that a `Program` would make, with the same digest and idempotency key.
 
 A call's *record* in the store holds its result, and its *digest* is a hash of its input. A job's
-*head* is the row with its state. A *turn* is all that the code does after one result, until all its
-tasks wait. To *unwind* the code is to end its tasks without starting any further step.
+*head* is the row with its state. A *reaction* is all that the code does after one result, until all
+its tasks wait. To *unwind* the code is to end its tasks without starting any further step.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ from holon_actors.util.loops.asyncio_private import running_loop
 
 BUSY = "busy"  # `advance` returns this if it has more to do.
 # `advance` returns after this many results, so that a long replay does not block the event loop.
-_RESULTS_PER_TURN = 200
+_RESULTS_IN_A_ROW = 200
 # Code that does not wait is interrupted after this many batches of callbacks.
 _BATCHES_PER_BREAK = 200
 # A job's error gets notes for at most this many further errors of its cleanup.
@@ -188,11 +188,11 @@ class Program(Recorder):
         """Run the code and replay results. Returns None if only new results can advance it, and
         `BUSY` after many results or once `must_yield` returns True.
         """
-        for _ in range(_RESULTS_PER_TURN):
+        for _ in range(_RESULTS_IN_A_ROW):
             missing = None if self._unread is None else self._deliver_unread(self._unread)
             if missing is not None:
                 return missing
-            is_waiting = self._run_turn(must_yield)
+            is_waiting = self._run_reaction(must_yield)
             if self._loop.rejected is not None:
                 return self._not_a_step(self._loop.rejected)
             if self._pause is not None:
@@ -217,13 +217,13 @@ class Program(Recorder):
                 break
         return BUSY
 
-    def _run_turn(self, must_yield: Callable[[], bool]) -> bool:
-        """Run the code until it waits, and request its timers. Returns False if the turn is not
+    def _run_reaction(self, must_yield: Callable[[], bool]) -> bool:
+        """Run the code until it waits, and request its timers. Returns False if the reaction is not
         over, because other work should get the event loop first.
         """
         loop = self._loop
         while True:
-            is_waiting = self.code.run_turn()
+            is_waiting = self.code.run_reaction()
             if is_waiting or loop.batches % _BATCHES_PER_BREAK == 0 or must_yield():
                 break
         self.head.needs_0_4 |= loop.needs_0_4

@@ -44,8 +44,8 @@ from holon_actors.durable.rows.job_rows import (
 from holon_actors.durable.rows.key_queues import (
     KeyLimits,
     KeyQueue,
-    KeyTurn,
     QueueState,
+    Ticket,
     key_marker_for,
 )
 from holon_actors.durable.rows.layouts import (
@@ -106,7 +106,6 @@ __all__ = [
     "JobSpan",
     "KeyLimits",
     "KeyQueue",
-    "KeyTurn",
     "Kind",
     "Lease",
     "Name",
@@ -127,6 +126,7 @@ __all__ = [
     "StagedSubmit",
     "Stored",
     "Submitted",
+    "Ticket",
     "Times",
     "UsedId",
     "child_nonce",

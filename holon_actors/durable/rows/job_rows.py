@@ -177,7 +177,7 @@ def _waiting_rows(head: Head) -> dict[bytes, bytes]:
     rows[ready] = pack(head.id, head.nonce, head.ready_at)
     if life_cycle.is_in_progress(head):
         rows[keys.in_progress(head.flow) + version + by_age] = rows[ready]
-    # The job needs no place, but it still waits in the backlog for the turn of its key.
+    # The job needs no place, but it still waits in the backlog until its key is served.
     if head.key is not None and not head.stopping:
         del rows[ready]
         rows.update([backlog_row(head, head.key, version, ready)])

@@ -3,8 +3,8 @@
 A job that is due waits in the queue's *backlog*. It is *admitted* by a write that the queue's row
 guards: that moves it among the jobs that are ready to run, and gives it a *place*, which counts for
 `key_concurrency` and, unlike a slot, is kept during waits. A queue that can start a job has a
-*turn*: its position in the round robin of keys. Engines look at no other queue, so one that a limit
-holds back costs nothing. A write that may give a queue a turn leaves a *key marker*.
+*ticket*: its position in the round robin of keys. Engines look at no other queue, so one that a
+limit holds back costs nothing. A write that may give a queue a ticket leaves a *key marker*.
 
 A backlog has three sections, so that a job which a limit holds back hides none that is exempt:
 jobs that continue after a wait, those that start in the place of an ancestor, and all others.
@@ -71,7 +71,7 @@ class QueueState(Layout):
     rate.
     """
 
-    next_row: bytes | None = None  # the key of its turn, or of the marker for a later time
+    next_row: bytes | None = None  # the key of its ticket, or of the marker for a later time
     held_by: str | None = None  # "key_concurrency", "key_rate", "window" or "sibling"
     # When the queue last admitted a job.
     served_at: float = 0.0
@@ -125,7 +125,7 @@ class _Starting(NamedTuple):
     admitted_at: float
 
 
-class KeyTurn(NamedTuple):
+class Ticket(NamedTuple):
     """A queue that can start a job. Of those with one priority, the earliest goes first."""
 
     flow: str
@@ -138,7 +138,7 @@ class KeyTurn(NamedTuple):
     def row_key(self) -> bytes:
         """The key of its row."""
         rank = keys.priority(self.priority) + keys.time(self.at) + keys.text(self.key)
-        return keys.wait_list(self.flow, self.version, keys.TURNS) + rank
+        return keys.wait_list(self.flow, self.version, keys.TICKETS) + rank
 
 
 class KeyQueue:
@@ -161,7 +161,7 @@ class KeyQueue:
         self.flow = flow
         self.key = key
         self.admitted: list[DueJob] = []
-        self.turn: KeyTurn | None = None
+        self.ticket: Ticket | None = None
         self._row_version = state_rows[0].stamp if state_rows else ABSENT
         self._state = QueueState.of(state_rows[0].value) if state_rows else QueueState()
         self._next_row_before = self._state.next_row
@@ -305,7 +305,7 @@ class KeyQueue:
         return max(free, key=lambda jobs: jobs[0].priority, default=None)
 
     def _plan_next(self, limits: KeyLimits) -> None:
-        """Decide when the queue is looked at next: in its turn, at a time, or only for a marker."""
+        """Decide when the queue is looked at next: for its ticket, at a time, or for a marker."""
         state = self._state
         held_by = [limit for _, limit in self._sections(limits)]
         state.held_by = held_by[-1] if held_by else None
@@ -316,9 +316,11 @@ class KeyQueue:
         section = self._next_section(limits)
         if section is not None:
             first_job = section[0]
-            turn_at = max(first_job.due_at, state.served_at)
-            self.turn = KeyTurn(self.flow, first_job.version, self.key, first_job.priority, turn_at)
-            state.next_row = self.turn.row_key
+            waiting_since = max(first_job.due_at, state.served_at)
+            self.ticket = Ticket(
+                self.flow, first_job.version, self.key, first_job.priority, waiting_since
+            )
+            state.next_row = self.ticket.row_key
         elif "key_rate" in held_by and limits.rate is not None:
             due = paced_until - limits.rate.burst_s
             # The starting jobs use up the whole burst, so time alone frees nothing.
@@ -340,7 +342,7 @@ class KeyQueue:
     def writes(self, read_rows: Sequence[Row], row_version: int) -> list[Write]:
         """Return the writes of the changes.
 
-        They delete `read_rows`, the markers and turns that were read before the snapshot. The
+        They delete `read_rows`, the markers and tickets that were read before the snapshot. The
         queue's row is written even if it is unchanged, so that no decision on an earlier snapshot
         can follow.
         """
@@ -352,7 +354,7 @@ class KeyQueue:
             deletions = [Write(row.key, row.stamp, row_version, None) for row in read_rows]
             return deletions + [Write(key, ABSENT, row_version, value) for key, value in puts]
         if state.next_row is not None:
-            value = pack(self.flow, self.key) if self.turn is None else pack(*self.turn)
+            value = pack(self.flow, self.key) if self.ticket is None else pack(*self.ticket)
             puts.append((state.next_row, value))
         # A late copy of this write would create the row again. The marker gets it removed then.
         elif self._row_version == ABSENT:
@@ -413,5 +415,5 @@ def backlog_row(head: Head, key: str, version: bytes, ready_key: bytes) -> tuple
 
 
 def key_marker_for(flow: str, key: str, row_version: int) -> tuple[bytes, bytes]:
-    """Return the row which announces that a queue may have a turn. Writers share no such row."""
+    """Return the row which announces that a queue may have a ticket. Writers share no such row."""
     return keys.key_markers(flow, key) + keys.number(row_version), pack(flow, key)

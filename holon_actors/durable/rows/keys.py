@@ -13,9 +13,9 @@ first byte shows what a row is for:
     q FLOW VERSION PRIORITY TIME ID   the queue of jobs that are ready to run
     f FLOW VERSION PRIORITY TIME ID   those of them that continue while their flow is suspended
     t ID                              those of them that are being stopped
-    w FLOW VERSION NAME PRIORITY ...  wait lists: the turns of keys, or the jobs behind a limit
+    w FLOW VERSION NAME PRIORITY ...  wait lists: the tickets of keys, or the jobs behind a limit
     b | h | k | d FLOW KEY ...        the queue of a key: backlog, places, state, `if_queued`
-    n FLOW KEY ... | z TIME ...       markers: such a queue may have a turn, now or at a time
+    n FLOW KEY ... | z TIME ...       markers: such a queue may have a ticket, now or at a time
     s TIME ...                        timer rows, and (at time 0) markers of new rows in an inbox
     o ENGINE ID                       the jobs that an engine owns
     l STATUS FLOW TIME ID             all jobs, for lists
@@ -40,8 +40,8 @@ row that refers to a job has the id in its value.
 
 The modules that use these rows explain them. In short: a *record* holds one call of a job's code,
 and a *lease* shows that an engine is alive. A job with a key waits in the *backlog* of that key
-until the key has its *turn*, and then takes a *place*, which counts for `key_concurrency`. A
-*marker* makes polling engines look at a queue or an inbox.
+until the key's *ticket* in the round robin is next, and then takes a *place*, which counts for
+`key_concurrency`. A *marker* makes polling engines look at a queue or an inbox.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ STOPPING = b"t"
 SUSPENDED = b"vp"
 TIMED_KEY_MARKERS = b"z"
 TIMERS = b"s"
-TURNS = ""  # The name of the wait list that has the turns of keys: see `key_queues`.
+TICKETS = ""  # The name of the wait list that has the tickets of keys: see `key_queues`.
 
 TICK_S = 2e-6  # times that differ by this have different keys, although `time` rounds them
 
@@ -271,13 +271,13 @@ def wait_list_of(key: bytes) -> bytes:
     return with_next_text(key, with_next_text(key, with_next_text(key, WAIT_LISTS)))
 
 
-def has_turns(prefix: bytes) -> bool:
-    """Return whether the wait list with this prefix holds the turns of keys, and not jobs."""
-    return prefix.endswith(b"\x00" + text(TURNS))
+def has_tickets(prefix: bytes) -> bool:
+    """Return whether the wait list with this prefix holds the tickets of keys, and not jobs."""
+    return prefix.endswith(b"\x00" + text(TICKETS))
 
 
 def backlog(flow: str, key: str | None = None) -> bytes:
-    """Return the prefix of the jobs that wait for the turn of their queue, of one key or of all."""
+    """Return the prefix of the jobs that wait until their queue is served, of one key or of all."""
     prefix = BACKLOGS + text(flow)
     return prefix if key is None else prefix + text(key)
 
