@@ -1,4 +1,4 @@
-"""`docs/performance.md`: the benchmarks accept its commands.
+"""The benchmarks accept the commands on the two pages of figures.
 
 Nothing is measured here, as that takes minutes.
 """
@@ -14,13 +14,15 @@ from benchmarks.table import WORKS
 from tests.examples.pages import REPOSITORY
 
 PAGE = (REPOSITORY / "docs" / "performance.md").read_text()
+WITHOUT_PEERS = (REPOSITORY / "benchmarks" / "against-itself.md").read_text()
 PROGRAM = "python -m benchmarks"
-BENCHMARKS = re.findall(rf"^\$ ({PROGRAM}(?: .*)?)$", PAGE, re.MULTILINE)
+COMMAND = re.compile(rf"^\$ ({PROGRAM}(?: .*)?)$", re.MULTILINE)
+BENCHMARKS = COMMAND.findall(PAGE)
 MAKE = "make bench"
 COMMANDS = [MAKE, *BENCHMARKS]
 
 
-@pytest.mark.parametrize("command", BENCHMARKS)
+@pytest.mark.parametrize("command", [*BENCHMARKS, *COMMAND.findall(WITHOUT_PEERS)])
 def test_a_command_runs_the_benchmarks_that_it_names(command, monkeypatch, tmp_path, capsys):
     arguments = command.removeprefix(PROGRAM)
     monkeypatch.chdir(tmp_path)
