@@ -5,7 +5,7 @@ behind it (`engine_actors.py`). `planner.py` and `workload.py` make the decision
 runs the flows.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). The
 *workload* holds all executions that were accepted and have not finished.
 """
 
@@ -47,7 +47,7 @@ from holon_actors.runtime.monitoring.flow_spans import offer_for_tracing
 from holon_actors.runtime.monitoring.flow_watch import FlowWatch
 from holon_actors.runtime.monitoring.metrics import read_engine
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.planner import Planner, SlotLease
+from holon_actors.runtime.planner import Planner, SlotGrant
 from holon_actors.runtime.processes.process_pool import ProcessSettings
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from holon_actors.runtime.recovery import ErrorRecovery
@@ -177,47 +177,47 @@ class Handle(concurrent.futures.Future[T]):
 def snapshot(state: str, workload: Workload, engine_state: EngineState, now: float) -> EngineStats:
     """Return the statistics of an engine at `now`."""
     planner = workload.planner
-    held_leases = list(planner.leases)
-    leases = [*held_leases, *workload.suspended]
+    held_grants = list(planner.grants)
+    grants = [*held_grants, *workload.suspended]
     waiting = len(planner.queue)
-    # The jobs of a lease are its executions that have not started, so they count as queued.
-    # `lease.jobs` is copied, as a worker thread may take jobs from it at the same time.
-    granted = [job for lease in held_leases for job in tuple(lease.jobs)]
+    # The jobs of a grant are its executions that have not started, so they count as queued.
+    # `grant.jobs` is copied, as a worker thread may take jobs from it at the same time.
+    granted = [job for grant in held_grants for job in tuple(grant.jobs)]
     queued = waiting + planner.permit_pools.parked + sum(not job.withdrawn for job in granted)
-    running = sum(_runs(lease) for lease in held_leases if lease.state == "running")
+    running = sum(_runs(grant) for grant in held_grants if grant.state == "running")
     return EngineStats(
         state=state,
-        max_concurrency=planner.leases.limit,
+        max_concurrency=planner.grants.limit,
         queued=queued,
         running=running,
-        abandoned=sum(lease.state == "abandoned" for lease in held_leases),
+        abandoned=sum(grant.state == "abandoned" for grant in held_grants),
         waiting_for_children=len(workload.suspended),
         waiting_for_admission=waiting if engine_state.held_by == "admission" else 0,
         waiting_for_rate=waiting if engine_state.held_by == "rate" else 0,
         retrying=len(workload.retrying),
         executors=len(engine_state.executor_pool.members),
         worker_pids=tuple(engine_state.worker_pids),
-        leases=tuple(_describe(lease, now) for lease in leases),
+        leases=tuple(_describe(grant, now) for grant in grants),
         **asdict(workload.counters),
     )
 
 
-def _runs(lease: SlotLease[Execution[Any]]) -> bool:
-    """Return whether an execution is running under the lease, and its caller still waits."""
-    owner = lease.owner
-    return owner is not None and owner.lease is lease and owner.status == "running"
+def _runs(grant: SlotGrant[Execution[Any]]) -> bool:
+    """Return whether an execution is running under the grant, and its caller still waits."""
+    owner = grant.owner
+    return owner is not None and owner.grant is grant and owner.status == "running"
 
 
-def _describe(lease: SlotLease[Execution[Any]], now: float) -> LeaseInfo:
-    owner = lease.owner
+def _describe(grant: SlotGrant[Execution[Any]], now: float) -> LeaseInfo:
+    owner = grant.owner
     return LeaseInfo(
-        number=lease.number,
+        number=grant.number,
         execution=None if owner is None else owner.id,
         flow=None if owner is None else owner.flow.meta.name,
-        isolation=lease.isolation,
-        executor=getattr(lease.executor, "path", ""),
-        state=lease.state,
-        age=now - lease.since,
+        isolation=grant.isolation,
+        executor=getattr(grant.executor, "path", ""),
+        state=grant.state,
+        age=now - grant.since,
     )
 
 
@@ -509,8 +509,8 @@ class Engine:
         self.cancel_all()
 
         # Stop the actors, and kill them if that takes too long.
-        for executor, lease in tuple(self._engine_state.executor_pool.assigned.items()):
-            if lease.isolation == "thread":  # `stop` would wait for the flow
+        for executor, grant in tuple(self._engine_state.executor_pool.assigned.items()):
+            if grant.isolation == "thread":  # `stop` would wait for the flow
                 executor.kill()
         self._supervisor.stop()
         grace_s = self._kill_grace_s + _LAST_GRACE_S

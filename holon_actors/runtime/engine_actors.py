@@ -4,16 +4,16 @@
                 +- scheduler    decides which execution starts next
                 +- executor-1, executor-2, ...   run the executions
 
-The scheduler gives the leases that the planner grants to executors. It keeps no state that matters:
-the queue, the leases and the executors are in `EngineState`, where a new scheduler finds them.
+The scheduler gives the grants that the planner issues to executors. It keeps no state that matters:
+the queue, the grants and the executors are in `EngineState`, where a new scheduler finds them.
 
 A child that fails is restarted; a child that was stopped or killed from outside is replaced. If
 children fail faster than the restart limit allows, the supervisor stops, and all accepted
 executions fail with the reason.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). A
-lease with several short executions, which run one after another, is a *slice*.
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). A
+grant with several short executions, which run one after another, is a *slice*.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from holon_actors.flows.durations import Duration
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.runtime.executor import Executor
-from holon_actors.runtime.messages import AddExecutors, RemoveExecutor, RunLease, Wake
+from holon_actors.runtime.messages import AddExecutors, RemoveExecutor, RunGrant, Wake
 from holon_actors.runtime.monitoring.flow_watch import FlowWatch
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.stats import EngineStats
@@ -75,7 +75,7 @@ class Scheduler(Actor):
         self._stop_surplus()
 
     def _plan(self) -> None:
-        """Ask the planner for new leases, and set a timer if it has to be asked again later."""
+        """Ask the planner for new grants, and set a timer if it has to be asked again later."""
         engine_state = self._engine_state
         workload = engine_state.workload
         planner = workload.planner
@@ -104,19 +104,19 @@ class Scheduler(Actor):
         self._timer = self.schedule(delay_s, Wake())
 
     def _assign(self) -> None:
-        """Give leases to idle executors, and ask for more executors if there are too few."""
+        """Give grants to idle executors, and ask for more executors if there are too few."""
         engine_state = self._engine_state
         unplaced = engine_state.unplaced
         executor_pool = engine_state.executor_pool
         while unplaced:
-            lease = unplaced[0]
-            executor = executor_pool.assign(lease.isolation, lease)
+            grant = unplaced[0]
+            executor = executor_pool.assign(grant.isolation, grant)
             if executor is None:
                 self._request_executors(len(unplaced))
                 return
             unplaced.popleft()
-            lease.executor = executor
-            executor.tell(RunLease(lease))
+            grant.executor = executor
+            executor.tell(RunGrant(grant))
 
     def _request_executors(self, needed: int) -> None:
         missing = needed - self._engine_state.spawning

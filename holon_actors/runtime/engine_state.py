@@ -3,8 +3,8 @@
 Failed actors are replaced, but the state stays. All calls come from the event loop.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). An
-*executor* is the actor that runs the executions of a lease. The *isolation* of a lease says where
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). An
+*executor* is the actor that runs the executions of a grant. The *isolation* of a grant says where
 they run: inline, on the event loop, in a thread or in a process.
 """
 
@@ -20,7 +20,7 @@ from holon_actors.actors import ActorRef
 from holon_actors.runtime.errors import ExecutorCrashed
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.isolation.offloading import Offloader
-from holon_actors.runtime.messages import AnyLease, Wake
+from holon_actors.runtime.messages import AnyGrant, Wake
 from holon_actors.runtime.processes.process_pool import FlowCodes, ProcessPools, ProcessSettings
 from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits
 from holon_actors.runtime.threads import Completions, ExitingThreads, WorkerThread
@@ -32,9 +32,9 @@ if TYPE_CHECKING:
 
 
 E = TypeVar("E", bound=Hashable)
-L = TypeVar("L")
+G = TypeVar("G")
 
-# Stands for the last isolation of an executor that has not run a lease yet.
+# Stands for the last isolation of an executor that has not run a grant yet.
 _FRESH = "fresh"
 
 _WAKE = Wake()
@@ -42,14 +42,14 @@ _WAKE = Wake()
 _STAGE_PROCESSES = 2 * max(4, os.cpu_count() or 1)
 
 
-class ExecutorPool(Generic[E, L]):
-    """The idle executors `E` of an engine, and the leases `L` of the busy ones. Does no I/O.
+class ExecutorPool(Generic[E, G]):
+    """The idle executors `E` of an engine, and the grants `G` of the busy ones. Does no I/O.
 
-    An executor keeps its thread or worker process. A lease therefore goes to an idle executor that
-    last ran leases of the same isolation, the most recently used first. A few executors stay in
+    An executor keeps its thread or worker process. A grant therefore goes to an idle executor that
+    last ran grants of the same isolation, the most recently used first. A few executors stay in
     use, and the others can be stopped.
 
-    Invariant: each executor is idle, has a lease, or has left.
+    Invariant: each executor is idle, has a grant, or has left.
     """
 
     __slots__ = ("_idle", "assigned", "members")
@@ -57,7 +57,7 @@ class ExecutorPool(Generic[E, L]):
     def __init__(self) -> None:
         # Maps each executor to the isolation that it used last.
         self.members: dict[E, str] = {}
-        self.assigned: dict[E, L] = {}
+        self.assigned: dict[E, G] = {}
         # The idle executors by their last isolation, with the most recently used at the end.
         self._idle: dict[str, dict[E, None]] = {}
 
@@ -72,24 +72,24 @@ class ExecutorPool(Generic[E, L]):
         self.members[executor] = _FRESH
         self._idle.setdefault(_FRESH, {})[executor] = None
 
-    def leave(self, executor: E) -> L | None:
-        """Remove an executor. Returns its lease, or None for an idle executor."""
+    def leave(self, executor: E) -> G | None:
+        """Remove an executor. Returns its grant, or None for an idle executor."""
         last_isolation = self.members.pop(executor, None)
         if last_isolation is not None:
             self._idle.get(last_isolation, {}).pop(executor, None)
         return self.assigned.pop(executor, None)
 
-    def assign(self, isolation: str, lease: L) -> E | None:
-        """Give a lease to the idle executor that fits best. Returns None if no executor is idle."""
+    def assign(self, isolation: str, grant: G) -> E | None:
+        """Give a grant to the idle executor that fits best. Returns None if no executor is idle."""
         executor = self._pick(isolation)
         if executor is not None:
             self.members[executor] = isolation
-            self.assigned[executor] = lease
+            self.assigned[executor] = grant
         return executor
 
-    def finished(self, executor: E, lease: L) -> bool:
-        """Mark the executor as idle. Returns False if it no longer has this lease."""
-        if self.assigned.get(executor) is not lease:
+    def finished(self, executor: E, grant: G) -> bool:
+        """Mark the executor as idle. Returns False if it no longer has this grant."""
+        if self.assigned.get(executor) is not grant:
             return False
         del self.assigned[executor]
         self._idle.setdefault(self.members[executor], {})[executor] = None
@@ -137,8 +137,8 @@ class EngineState:
         self.executors_max = executors_max
         self.kill_grace_s = kill_grace_s
         self.process_settings = process_settings or ProcessSettings()
-        self.executor_pool: ExecutorPool[ActorRef[Any], AnyLease] = ExecutorPool()
-        self.unplaced: deque[AnyLease] = deque()  # granted leases that wait for an idle executor
+        self.executor_pool: ExecutorPool[ActorRef[Any], AnyGrant] = ExecutorPool()
+        self.unplaced: deque[AnyGrant] = deque()  # grants that wait for an idle executor
         self.spawning = 0  # executors that were requested and are not ready yet
         self.completions = Completions(workload.loop, self._settle)
         self.is_up = asyncio.Event()  # the supervisor has started the first actors
@@ -154,7 +154,7 @@ class EngineState:
         self.at_once_until = 0.0
         self.threads: dict[WorkerThread, None] = {}
         # For each executor that has a thread: its method `Executor.start_in_thread`.
-        self.thread_starters: dict[ActorRef[Any], Callable[[AnyLease], None]] = {}
+        self.thread_starters: dict[ActorRef[Any], Callable[[AnyGrant], None]] = {}
         # Whether the engine was idle at the previous `submit_now` of a flow that runs in a thread.
         self.was_idle = True
         self.worker_pids: dict[int, None] = {}
@@ -195,42 +195,42 @@ class EngineState:
         self.wake()
 
     def executor_gone(self, executor: ActorRef[Any]) -> None:
-        """Remove an executor that has ended. Usually its lease has been settled before."""
-        lease = self.executor_pool.leave(executor)
-        if lease is not None:
-            self.recover(lease, executor.path, "it was stopped")
+        """Remove an executor that has ended. Usually its grant has been settled before."""
+        grant = self.executor_pool.leave(executor)
+        if grant is not None:
+            self.recover(grant, executor.path, "it was stopped")
 
-    def lease_over(
-        self, executor: ActorRef[Any], lease: AnyLease, ended: int, *, is_planned: bool
+    def grant_over(
+        self, executor: ActorRef[Any], grant: AnyGrant, ended: int, *, is_planned: bool
     ) -> None:
-        """Free the slot of a lease that an executor has finished. A direct call, as a lost message
+        """Free the slot of a grant that an executor has finished. A direct call, as a lost message
         would lose the slot.
         """
-        # `finished` returns False after a crash, when `recover` has already settled the lease.
-        if self.executor_pool.finished(executor, lease):
-            self.workload.finish(lease, ended, is_planned=is_planned)
+        # `finished` returns False after a crash, when `recover` has already settled the grant.
+        if self.executor_pool.finished(executor, grant):
+            self.workload.finish(grant, ended, is_planned=is_planned)
 
-    def recover(self, lease: AnyLease, executor: str, reason: str) -> None:
-        """Settle a lease whose executor ended: fail or retry its current execution and free the
+    def recover(self, grant: AnyGrant, executor: str, reason: str) -> None:
+        """Settle a grant whose executor ended: fail or retry its current execution and free the
         slot.
         """
-        self.recover_jobs(lease, executor, reason)
-        self.workload.finish(lease, 0)
+        self.recover_jobs(grant, executor, reason)
+        self.workload.finish(grant, 0)
 
-    def recover_jobs(self, lease: AnyLease, executor: str, reason: str) -> None:
-        """Fail or retry the current execution of a lease whose executor ended, and return the
+    def recover_jobs(self, grant: AnyGrant, executor: str, reason: str) -> None:
+        """Fail or retry the current execution of a grant whose executor ended, and return the
         executions that have not started to the queue.
         """
         workload = self.workload
-        workload.planner.reclaim(lease)
-        execution = lease.owner
-        if execution is not None and execution.lease is lease:
+        workload.planner.reclaim(grant)
+        execution = grant.owner
+        if execution is not None and execution.grant is grant:
             workload.counters.executor_crashes += not execution.withdrawn
             flow = execution.flow.meta.name
             if execution.isolation == "thread" and execution.stop is not None:
                 execution.stop()  # its thread may be waiting for a stage
             workload.failed(execution, ExecutorCrashed(flow, executor, reason))
-            execution.lease = None  # a later report from its thread is ignored
+            execution.grant = None  # a later report from its thread is ignored
         self.wake()
 
     def settle(self, execution: Execution[Any], succeeded: bool, outcome: Any) -> None:
@@ -240,10 +240,10 @@ class EngineState:
         else:
             self.workload.failed(execution, outcome)
 
-    def _settle(self, source: Any, lease: AnyLease, *rest: Any) -> None:
-        """Handle a report from a worker thread: the end of an attempt or of a lease."""
+    def _settle(self, source: Any, grant: AnyGrant, *rest: Any) -> None:
+        """Handle a report from a worker thread: the end of an attempt or of a grant."""
         if isinstance(source, WorkerThread):
             source.release(*rest)
-        elif source.lease is lease:
+        elif source.grant is grant:
             # Otherwise the executor crashed meanwhile, and the execution failed or was retried.
             self.settle(source, *rest)

@@ -7,7 +7,7 @@ data of the run. The decisions are made by the engine's `Workload`.
 An *attempt* is one try at running the flow, in a thread, in a task or on the event loop itself. The
 functions at the end of this module run one.
 
-Each running flow occupies one of the engine's *slots*, and a *lease* is the right to run one or
+Each running flow occupies one of the engine's *slots*, and a *grant* is the right to run one or
 more executions in a slot (see `planner.py`). A *limit* is the `max_concurrency` of a flow, and a
 *permit* is the right to make one of the calls that the limit allows. A *nested* execution is one
 that a running flow, its *parent*, has submitted to the same engine.
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.flows.read_once.readers import Readers
     from holon_actors.runtime.isolation.resolver import Placement
-    from holon_actors.runtime.planner import ExecutionLimits, Permit, SlotLease
+    from holon_actors.runtime.planner import ExecutionLimits, Permit, SlotGrant
     from holon_actors.runtime.workload import Workload
 
 
@@ -117,7 +117,7 @@ async def without_slot(waiting: Awaitable[T]) -> T:
     execution = current_execution.get()
     if (
         execution is None
-        or execution.lease is None
+        or execution.grant is None
         or execution.host.loop is not asyncio.get_running_loop()
         or len(execution.host.suspended) >= WAITING_MAX
     ):
@@ -156,13 +156,13 @@ class Execution(asyncio.Future[T]):
         "deadline",
         "end",
         "flow",
+        "grant",
         "has_begun",
         "host",
         "is_abandoned",
         "is_quick",
         "is_stopping",
         "isolation",
-        "lease",
         "level",
         "limits",
         "may_retry",
@@ -217,7 +217,7 @@ class Execution(asyncio.Future[T]):
         self.timed_from = submitted
 
         self.level = 0  # the priority; a higher level starts earlier
-        # True if the flow's last runs in a thread were so short that several may share a lease.
+        # True if the flow's last runs in a thread were so short that several may share a grant.
         self.is_quick = False
         self.rank: tuple[float, int] | None = None  # the position in the queue; lowest starts first
         self.waiting = False  # True while the execution is in the queue
@@ -226,7 +226,7 @@ class Execution(asyncio.Future[T]):
         self.placement: Placement | None = None
 
         self.limits: ExecutionLimits | None = None  # the limits of the flow and of its stages
-        self.permits: tuple[Permit, ...] = ()  # requested so far; they pass to the lease
+        self.permits: tuple[Permit, ...] = ()  # requested so far; they pass to the grant
         self.parked = False  # True while a limit keeps the execution out of the queue
         # Set while the execution waits at a stage without a slot: see `SharedRuns.wait`.
         self.pause: OutsideWait | None = None
@@ -253,7 +253,7 @@ class Execution(asyncio.Future[T]):
         self.readers: Readers | None = None
         self.retried_above = False  # an engine retries this execution or an outer one
 
-        # Submitted by a flow that runs in the same engine. It needs its own lease, as the parent
+        # Submitted by a flow that runs in the same engine. It needs its own grant, as the parent
         # takes its slot back as soon as the child ends.
         self.nested = False
         # The nested executions that this one waits for, and waits outside of the engine.
@@ -261,7 +261,7 @@ class Execution(asyncio.Future[T]):
         # The executions that wait for this one.
         self.waiters: tuple[Execution[Any], ...] = ()
 
-        self.lease: SlotLease[Execution[Any]] | None = None  # the lease of the current attempt
+        self.grant: SlotGrant[Execution[Any]] | None = None  # the grant of the current attempt
         self.stop: Callable[[], object] | None = None  # ends the current attempt, where possible
         self.timer: asyncio.TimerHandle | None = None  # for the deadline
         self.retry_timer: asyncio.TimerHandle | None = None  # for the next attempt
@@ -347,7 +347,7 @@ class Execution(asyncio.Future[T]):
     @property
     @deprecated
     def alone(self) -> bool:
-        """Whether the execution needs its own lease."""
+        """Whether the execution needs its own grant."""
         return self.nested
 
     @deprecated
@@ -384,17 +384,17 @@ def level_of(priority: PriorityLevel) -> int:
 # --- running one attempt ---
 
 
-def begin(execution: Execution[Any], lease: SlotLease[Execution[Any]], now: float) -> bool:
-    """Record the start of an attempt under `lease`. Returns False if the execution was withdrawn,
+def begin(execution: Execution[Any], grant: SlotGrant[Execution[Any]], now: float) -> bool:
+    """Record the start of an attempt under `grant`. Returns False if the execution was withdrawn,
     and the caller then drops it.
 
     `begin` and a withdrawal may run at the same time in two threads. `begin` sets `started` before
     it reads `withdrawn`, and a withdrawal sets `withdrawn` before it reads `started`, so at least
     one of them sees the other.
     """
-    lease.owner = execution
-    lease.since = now
-    execution.lease = lease
+    grant.owner = execution
+    grant.since = now
+    execution.grant = grant
     execution.attempts += 1
     execution.started = True
     return not execution.withdrawn

@@ -1,4 +1,4 @@
-"""Executor actors. An executor occupies a slot and runs the executions of a lease.
+"""Executor actors. An executor occupies a slot and runs the executions of a grant.
 
 The isolation decides where executions run: `inline` in the actor's message handler, `loop` as a
 task, `thread` in the executor's worker thread, and `process` in a worker process from a pool.
@@ -6,8 +6,8 @@ The thread is started on first use and kept. A failed executor is replaced, and 
 execution goes through error recovery like any other failure.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
-executions of a lease that have not started are its *jobs*. An execution is *withdrawn* when its
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). The
+executions of a grant that have not started are its *jobs*. An execution is *withdrawn* when its
 caller no longer waits for it, after a cancellation or a timeout. To *settle* an execution is to
 record its outcome.
 """
@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors import Actor, ActorRef
 from holon_actors.actors.kernel.reasons import KILLED
 from holon_actors.runtime.execution import begin, context_of, drive, perform
-from holon_actors.runtime.messages import AnyLease, RunLease
+from holon_actors.runtime.messages import AnyGrant, RunGrant
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.threads import WorkerThread
 from holon_actors.util.interrupts import is_from_user
@@ -37,16 +37,16 @@ _STOPPED = "it was stopped"  # why an execution has lost its executor
 
 
 class Executor(Actor):
-    """Runs executions, one lease at a time."""
+    """Runs executions, one grant at a time."""
 
     def __init__(self, engine_state: EngineState) -> None:
         self._engine_state = engine_state
-        self._lease: AnyLease | None = None
-        self._is_direct = False  # the lease came through `start_in_thread`, without a message
+        self._grant: AnyGrant | None = None
+        self._is_direct = False  # the grant came through `start_in_thread`, without a message
         self._thread: WorkerThread | None = None
         # Set while this executor uses a worker process.
         self._slot: tuple[ProcessPool, WorkerSlot] | None = None
-        # The method that runs a lease, by isolation.
+        # The method that runs a grant, by isolation.
         self._runners = {
             "inline": self._run_inline,
             "loop": self._run_on_loop,
@@ -59,26 +59,26 @@ class Executor(Actor):
         self._engine_state.executor_ready(self.ref)
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Awaitable[None] | None:
-        """Run the executions of a `RunLease`."""
-        if type(message) is not RunLease:
+        """Run the executions of a `RunGrant`."""
+        if type(message) is not RunGrant:
             raise TypeError(f"an executor takes Run messages, not {message!r}")
-        self._lease = lease = message.lease
+        self._grant = grant = message.grant
         if message.begun is not None:
-            return self._supervise(lease, message.begun)
-        if not lease.jobs:  # taken back before the message arrived
-            self._finished(lease, 0)
+            return self._supervise(grant, message.begun)
+        if not grant.jobs:  # taken back before the message arrived
+            self._finished(grant, 0)
             return None
-        return self._runners[lease.isolation](lease)
+        return self._runners[grant.isolation](grant)
 
-    def start_in_thread(self, lease: AnyLease) -> None:
-        """Run a lease as `RunLease` does, but without a message and a task, which take longer than
+    def start_in_thread(self, grant: AnyGrant) -> None:
+        """Run a grant as `RunGrant` does, but without a message and a task, which take longer than
         a short flow. This executor has a thread.
         """
         assert self._thread is not None
         if self._cell.stop_reason is None:
-            self._lease = lease
+            self._grant = grant
             self._is_direct = True
-            self._thread.work(lease, partial(self._finished, lease))
+            self._thread.work(grant, partial(self._finished, grant))
         # Otherwise this executor is about to stop, and will return the executions to the queue.
 
     def restarting(self, error: BaseException, message: Any) -> Awaitable[None]:
@@ -86,29 +86,29 @@ class Executor(Actor):
         return self._clean_up(f"{type(error).__name__}: {error}")
 
     async def stopped(self) -> None:
-        """Clean up after a stop or kill. A stop waits for a lease of `start_in_thread`."""
+        """Clean up after a stop or kill. A stop waits for a grant of `start_in_thread`."""
         thread = self._thread
-        lease = self._lease
+        grant = self._grant
         is_killed = self._cell.stop_reason == KILLED
         try:
-            if lease and thread and thread.is_busy and self._is_direct and not is_killed:
+            if grant and thread and thread.is_busy and self._is_direct and not is_killed:
                 freed = self._engine_state.workload.loop.create_future()
                 thread.on_free = partial(_set_unless_cancelled, freed)
-                self._finished(lease, await freed)
+                self._finished(grant, await freed)
         finally:
             await self._clean_up(_STOPPED)
 
     async def _clean_up(self, reason: str) -> None:
-        """End the thread and the process, and settle the current lease."""
+        """End the thread and the process, and settle the current grant."""
         thread = self._thread
         pool_and_slot = self._slot
         engine_state = self._engine_state
-        # The next lease may be in a message that is still unread; none of its executions has
+        # The next grant may be in a message that is still unread; none of its executions has
         # started.
-        is_lease_unread = self._lease is None
-        lease = self._lease or engine_state.executor_pool.assigned.get(self.ref)
+        is_grant_unread = self._grant is None
+        grant = self._grant or engine_state.executor_pool.assigned.get(self.ref)
 
-        self._thread = self._slot = self._lease = None
+        self._thread = self._slot = self._grant = None
         engine_state.executor_pool.leave(self.ref)
         if thread is not None:
             del engine_state.thread_starters[self.ref]
@@ -120,32 +120,32 @@ class Executor(Actor):
             finally:
                 pool.give_back(slot)
 
-        if lease is None:
+        if grant is None:
             return
-        if is_lease_unread and lease.owner is not None and lease.owner.stop is not None:
-            lease.owner.stop()  # the execution started before this executor got the lease
+        if is_grant_unread and grant.owner is not None and grant.owner.stop is not None:
+            grant.owner.stop()  # the execution started before this executor got the grant
         if thread is None or not thread.is_busy:
-            engine_state.recover(lease, self.ref.path, reason)
+            engine_state.recover(grant, self.ref.path, reason)
         else:
             # The slot stays occupied until the thread has finished.
-            thread.on_free = lambda _: engine_state.workload.finish(lease, 0)
-            engine_state.recover_jobs(lease, self.ref.path, reason)
-            if lease.state == "running":
-                lease.state = "abandoned"
+            thread.on_free = lambda _: engine_state.workload.finish(grant, 0)
+            engine_state.recover_jobs(grant, self.ref.path, reason)
+            if grant.state == "running":
+                grant.state = "abandoned"
 
-    def _finished(self, lease: AnyLease, ended: int) -> None:
-        """Give up a lease, of which `ended` executions have finished."""
+    def _finished(self, grant: AnyGrant, ended: int) -> None:
+        """Give up a grant, of which `ended` executions have finished."""
         is_planned = not self._is_direct
-        self._lease = None
+        self._grant = None
         self._is_direct = False
-        self._engine_state.lease_over(self.ref, lease, ended, is_planned=is_planned)
+        self._engine_state.grant_over(self.ref, grant, ended, is_planned=is_planned)
 
     # --- ways to run ---
 
-    def _run_inline(self, lease: AnyLease) -> None:
+    def _run_inline(self, grant: AnyGrant) -> None:
         """Run jobs in this handler for up to `SLICE_S`. The rest return to the queue."""
         engine_state = self._engine_state
-        jobs = lease.jobs
+        jobs = grant.jobs
         clock = engine_state.workload.loop.time
         now = clock()
         slice_end = now + SLICE_S
@@ -155,7 +155,7 @@ class Executor(Actor):
             execution = jobs.popleft()
             if execution.withdrawn:
                 continue
-            begin(execution, lease, now)
+            begin(execution, grant, now)
             try:
                 result = perform(execution)
             except BaseException as error:
@@ -169,13 +169,13 @@ class Executor(Actor):
             now = clock()
             if now - started > slow_s:
                 self.system._log.blocking_flow(execution.flow.meta.name, now - started)
-        self._finished(lease, ended)
+        self._finished(grant, ended)
 
-    async def _run_on_loop(self, lease: AnyLease) -> None:
+    async def _run_on_loop(self, grant: AnyGrant) -> None:
         engine_state = self._engine_state
         loop = engine_state.workload.loop
-        execution = lease.jobs.popleft()
-        if begin(execution, lease, loop.time()):
+        execution = grant.jobs.popleft()
+        if begin(execution, grant, loop.time()):
             running = drive(execution)
             task = loop.create_task(running, context=context_of(execution))
             execution.stop = task.cancel
@@ -189,32 +189,32 @@ class Executor(Actor):
                 # A Ctrl-C has ended the program, or the task was cancelled before its first step.
                 outcome = False, error
             engine_state.settle(execution, *outcome)
-        self._finished(lease, 1)
+        self._finished(grant, 1)
 
-    async def _supervise(self, lease: AnyLease, task: asyncio.Task[None]) -> None:
-        """Wait for a flow that started before this executor had the lease."""
+    async def _supervise(self, grant: AnyGrant, task: asyncio.Task[None]) -> None:
+        """Wait for a flow that started before this executor had the grant."""
         try:
             await asyncio.wait((task,))
         except asyncio.CancelledError:  # this executor was killed, and the outcome is decided
-            self._engine_state.recover_jobs(lease, self.ref.path, _STOPPED)
+            self._engine_state.recover_jobs(grant, self.ref.path, _STOPPED)
             task.cancel()
             raise
-        self._finished(lease, 1)
+        self._finished(grant, 1)
 
-    async def _run_in_thread(self, lease: AnyLease) -> None:
+    async def _run_in_thread(self, grant: AnyGrant) -> None:
         if self._thread is None:
             self._thread = self._engine_state.start_thread()
             self._engine_state.thread_starters[self.ref] = self.start_in_thread
         freed = self._engine_state.workload.loop.create_future()
-        self._thread.work(lease, partial(_set_unless_cancelled, freed))
-        self._finished(lease, await freed)
+        self._thread.work(grant, partial(_set_unless_cancelled, freed))
+        self._finished(grant, await freed)
 
-    async def _run_in_process(self, lease: AnyLease) -> None:
+    async def _run_in_process(self, grant: AnyGrant) -> None:
         """Run jobs in one worker process for up to `SLICE_S`. The rest return to the queue."""
         engine_state = self._engine_state
-        jobs = lease.jobs
+        jobs = grant.jobs
         # A flow with a `max_concurrency` has its own pool of processes. Such a flow never shares a
-        # lease, so the pool of the first job is right for all jobs.
+        # grant, so the pool of the first job is right for all jobs.
         placement = jobs[0].placement if jobs else None
         limit = None if placement is None else placement.pool
         loads = None if placement is None else placement.loads
@@ -229,14 +229,14 @@ class Executor(Actor):
             execution = jobs.popleft()
             if execution.withdrawn:
                 continue
-            begin(execution, lease, now)
+            begin(execution, grant, now)
             loads = None if execution.placement is None else execution.placement.loads
             engine_state.settle(execution, *await slot.run(execution, loads))
             ended += 1
             now = clock()
         self._slot = None
         pool.give_back(slot)
-        self._finished(lease, ended)
+        self._finished(grant, ended)
 
 
 def _set_unless_cancelled(future: asyncio.Future[int], result: int) -> None:

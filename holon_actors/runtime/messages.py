@@ -2,8 +2,8 @@
 copied.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
-executions of a lease that have not started are its *jobs*.
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). The
+executions of a grant that have not started are its *jobs*.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from typing import Any
 
 from holon_actors.actors import ActorRef
 from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.planner import SlotLease
+from holon_actors.runtime.planner import SlotGrant
 
-AnyLease = SlotLease[Execution[Any]]
+AnyGrant = SlotGrant[Execution[Any]]
 
 
 class Wake:
@@ -26,10 +26,10 @@ class Wake:
 
 
 @dataclass(slots=True)
-class RunLease:
-    """To an executor: run the jobs of this lease."""
+class RunGrant:
+    """To an executor: run the jobs of this grant."""
 
-    lease: AnyLease
+    grant: AnyGrant
     begun: asyncio.Task[None] | None = None  # the task of the first job, if it is already running
 
 

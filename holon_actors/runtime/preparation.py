@@ -86,10 +86,10 @@ async def release(state: EngineState, grace_s: float) -> list[BaseException]:
     state.offloader.close()
     if state.offloader.was_used or workload.resources.was_used:
         ended = asyncio.Event()
-        workload.on_lease_end = ended.set
+        workload.on_grant_end = ended.set
         with suppress(TimeoutError):
             async with asyncio.timeout(grace_s):
-                while len(workload.planner.leases) or workload.suspended:
+                while len(workload.planner.grants) or workload.suspended:
                     ended.clear()
                     await ended.wait()
     errors = await state.processes.close()

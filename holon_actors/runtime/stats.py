@@ -26,7 +26,10 @@ class Counters:
 @wire_named("holon_actors.runtime.stats.LeaseInfo")
 @dataclass(frozen=True, slots=True)
 class LeaseInfo:
-    """Describes the execution that occupies one of an engine's slots, in `EngineStats`."""
+    """Describes the execution that occupies one of an engine's slots, in `EngineStats`.
+
+    "Lease" here means the grant of a slot. It does not expire.
+    """
 
     number: int
     execution: str | None  # id of the current execution, or None between two executions

@@ -10,7 +10,7 @@ that. `submit_now` skips both if there is a free slot and no other work that sho
 Every call and step passes through here, so the code avoids helper calls.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). The
 `Placement` of a flow says where it runs, and under which limits. A *step* is a call of a flow by a
 durable job.
 """
@@ -37,7 +37,7 @@ from holon_actors.runtime.execution import (
     level_of,
     perform,
 )
-from holon_actors.runtime.messages import AnyLease, RunLease
+from holon_actors.runtime.messages import AnyGrant, RunGrant
 from holon_actors.runtime.monitoring.flow_spans import trace_execution
 from holon_actors.runtime.nesting import (
     current_execution,
@@ -118,8 +118,8 @@ def make_execution(
     if trace and type(execution.trace) is not Trace:  # `NodeTimings` keep only some spans
         execution.trace = Trace(flow.meta.name)
     parent = current_execution.get()
-    # A parent that is done but still has a lease is cleaning up after a cancellation.
-    if parent is not None and parent.done() and parent.lease is None:
+    # A parent that is done but still has a grant is cleaning up after a cancellation.
+    if parent is not None and parent.done() and parent.grant is None:
         parent = None  # this is a task that the flow left behind
     if parent is not None or inherited_deadline.get() is not None:
         inherit(execution, parent, now)
@@ -188,7 +188,7 @@ def submit_now(
     is_plain = placement.limits is None and priority == "normal"
     if is_plain and _may_start(engine, isolation, now, timeout):
         execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
-        _start(engine, execution, engine._planner.leases.grant(isolation, deque(), now))
+        _start(engine, execution, engine._planner.grants.issue(isolation, deque(), now))
     elif is_plain and isolation == "thread" and _comes_alone(engine) and _is_open(engine, timeout):
         execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
         _start_in_thread(engine, execution)
@@ -225,7 +225,7 @@ def submit_valid(
     if has_time and not engine._servers:
         engine._engine_state.at_once_until = now
     if placement.limits is None and _may_start(engine, placement.isolation, now, None):
-        _start(engine, execution, engine._planner.leases.grant(placement.isolation, deque(), now))
+        _start(engine, execution, engine._planner.grants.issue(placement.isolation, deque(), now))
     else:
         execution.level = _STEP_LEVEL if engine._servers else 0
         engine._workload.accept(execution, now)
@@ -267,7 +267,7 @@ def _comes_alone(engine: Engine) -> bool:
 
 
 def _start_in_thread(engine: Engine, execution: Execution[Any]) -> None:
-    """Grant a lease, and give it to an idle executor without asking the scheduler."""
+    """Issue a grant, and give it to an idle executor without asking the scheduler."""
     state = engine._engine_state
     workload = engine._workload
     now = execution.submitted
@@ -275,34 +275,34 @@ def _start_in_thread(engine: Engine, execution: Execution[Any]) -> None:
     workload.watch_deadline(execution)
     # The execution needs a rank, because a crash of its executor may put it in the queue.
     workload.planner.queue.give_rank(execution, execution.level, now)
-    lease = workload.planner.leases.grant("thread", deque((execution,)), now)
-    executor = lease.executor = state.executor_pool.assign("thread", lease)
+    grant = workload.planner.grants.issue("thread", deque((execution,)), now)
+    executor = grant.executor = state.executor_pool.assign("thread", grant)
     assert executor is not None
     start = state.thread_starters.get(executor)
     if start is None:
-        executor.tell(RunLease(lease))
+        executor.tell(RunGrant(grant))
     else:
-        start(lease)
+        start(grant)
 
 
-def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
+def _start(engine: Engine, execution: Execution[Any], grant: AnyGrant) -> None:
     """Run a flow in its caller until it ends or waits."""
     state = engine._engine_state
     workload = engine._workload
     clock = engine.system._dispatcher.clock
     started = execution.submitted
     workload.enter(execution, started)
-    begin(execution, lease, started)
+    begin(execution, grant, started)
     task = None
     try:
-        if lease.isolation == "inline":
+        if grant.isolation == "inline":
             _run_inline(state, execution)
         else:
-            task = engine.system._handlers.start(_run_on_loop(state, execution, lease))
+            task = engine.system._handlers.start(_run_on_loop(state, execution, grant))
     finally:
         ended = clock()
         if task is None:
-            workload.finish_first_step(lease, ended)
+            workload.finish_first_step(grant, ended)
 
     took_s = ended - started
     # Charge this run, so that many runs in their callers cannot hold up the event loop.
@@ -319,7 +319,7 @@ def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
         # free them.
         execution.context = _NO_CONTEXT
     if task is not None:
-        _hand_over(state, execution, lease, task)
+        _hand_over(state, execution, grant, task)
 
 
 def refund_time(engine: Engine, seconds: float) -> None:
@@ -340,7 +340,7 @@ def _run_inline(state: EngineState, execution: Execution[Any]) -> None:
         state.settle(execution, True, result)
 
 
-async def _run_on_loop(state: EngineState, execution: Execution[Any], lease: AnyLease) -> None:
+async def _run_on_loop(state: EngineState, execution: Execution[Any], grant: AnyGrant) -> None:
     """Run an async flow in the current task, and record its outcome."""
     # The flow runs in `execution.context`, but the task has a context of its own. If the flow
     # awaits a nested execution, asyncio calls `Execution.add_done_callback` in the task's context,
@@ -355,22 +355,22 @@ async def _run_on_loop(state: EngineState, execution: Execution[Any], lease: Any
         interrupt = error
         outcome = False, error
     current_execution.set(before)  # the task may be used again
-    if execution.lease is lease:  # else its executor has crashed
+    if execution.grant is grant:  # else its executor has crashed
         state.settle(execution, *outcome)
     if interrupt is not None:
         raise interrupt
 
 
 def _hand_over(
-    state: EngineState, execution: Execution[Any], lease: AnyLease, task: asyncio.Task[None]
+    state: EngineState, execution: Execution[Any], grant: AnyGrant, task: asyncio.Task[None]
 ) -> None:
     """Let an executor supervise a flow that waits."""
     execution.stop = task.cancel
     if execution.withdrawn:  # the flow has cancelled itself before it waited
         task.cancel()
-    executor = state.executor_pool.assign("loop", lease)
+    executor = state.executor_pool.assign("loop", grant)
     if executor is None:  # the flow has killed the executor that was idle
-        task.add_done_callback(lambda _: state.workload.finish(lease, 1))
+        task.add_done_callback(lambda _: state.workload.finish(grant, 1))
         return
-    lease.executor = executor
-    executor.tell(RunLease(lease, task))
+    grant.executor = executor
+    executor.tell(RunGrant(grant, task))

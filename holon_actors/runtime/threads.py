@@ -1,12 +1,12 @@
 """Worker threads, which run synchronous flows that may block.
 
-A thread runs the executions of one lease at a time. `Completions` passes the outcomes to the event
+A thread runs the executions of one grant at a time. `Completions` passes the outcomes to the event
 loop, and wakes the loop once for several outcomes. A thread cannot be stopped: if a flow exceeds
 its timeout, the thread goes on and is free only when the flow returns.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
-executions of a lease that have not started are its *jobs*. An execution is *withdrawn* when its
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). The
+executions of a grant that have not started are its *jobs*. An execution is *withdrawn* when its
 caller no longer waits for it, after a cancellation or a timeout.
 """
 
@@ -23,10 +23,10 @@ from contextvars import ContextVar
 from typing import Any
 
 from holon_actors.runtime.execution import Execution, begin, perform
-from holon_actors.runtime.planner import SLICE_S, SlotLease
+from holon_actors.runtime.planner import SLICE_S, SlotGrant
 from holon_actors.util.loops.green_threads import threads_are_green
 
-AnyLease = SlotLease[Execution[Any]]
+AnyGrant = SlotGrant[Execution[Any]]
 
 _EXIT_S = 2.0  # how long a shutdown waits for idle threads to end
 
@@ -104,10 +104,10 @@ class WorkerThread:
     """A daemon thread that serves one executor."""
 
     def __init__(self, name: str, completions: Completions, clock: Callable[[], float]) -> None:
-        self._inbox: queue.SimpleQueue[AnyLease | None] = queue.SimpleQueue()
+        self._inbox: queue.SimpleQueue[AnyGrant | None] = queue.SimpleQueue()
         self._completions = completions
         self._clock = clock
-        # Called after a lease with the number of executions that ended. None while the thread is
+        # Called after a grant with the number of executions that ended. None while the thread is
         # free.
         self.on_free: Callable[[int], None] | None = None
         self.execution: Execution[Any] | None = None  # the execution that the thread is running
@@ -118,7 +118,7 @@ class WorkerThread:
 
     @property
     def is_busy(self) -> bool:
-        """True while the thread works on a lease."""
+        """True while the thread works on a grant."""
         return self.on_free is not None
 
     def cpu_time_s(self) -> float:
@@ -128,21 +128,21 @@ class WorkerThread:
         except OSError:  # the thread has exited
             return 0.0
 
-    def work(self, lease: AnyLease, on_free: Callable[[int], None]) -> None:
-        """Start on a lease."""
+    def work(self, grant: AnyGrant, on_free: Callable[[int], None]) -> None:
+        """Start on a grant."""
         assert self.on_free is None
         self.on_free = on_free
-        self._inbox.put(lease)
+        self._inbox.put(grant)
 
     def release(self, ended: int) -> None:
-        """Note that the thread has finished its lease. Called on the loop."""
+        """Note that the thread has finished its grant. Called on the loop."""
         on_free = self.on_free
         self.on_free = None
         assert on_free is not None
         on_free(ended)
 
     def close(self, exiting: ExitingThreads) -> None:
-        """Let the thread end after its current lease."""
+        """Let the thread end after its current grant."""
         self._inbox.put(None)
         if not self.is_busy:
             exiting.add(self._thread)
@@ -151,15 +151,15 @@ class WorkerThread:
         if not threads_are_green():  # the id of a greenlet would crash the process
             with suppress(AttributeError, OSError):  # macOS has no such clock
                 self._cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
-        while (lease := self._inbox.get()) is not None:
-            ended = self._work_through(lease)
+        while (grant := self._inbox.get()) is not None:
+            ended = self._work_through(grant)
             self.execution = None
-            self._completions.post(self, lease, ended)
-            del lease  # so that an idle thread keeps no objects alive
+            self._completions.post(self, grant, ended)
+            del grant  # so that an idle thread keeps no objects alive
 
-    def _work_through(self, lease: AnyLease) -> int:
-        """Run the jobs of a lease for up to `SLICE_S`, and return how many have ended."""
-        jobs = lease.jobs
+    def _work_through(self, grant: AnyGrant) -> int:
+        """Run the jobs of a grant for up to `SLICE_S`, and return how many have ended."""
+        jobs = grant.jobs
         clock = self._clock
         completions = self._completions
         start = now = clock()
@@ -170,23 +170,23 @@ class WorkerThread:
                 execution = self.execution = jobs.popleft()
             except IndexError:
                 break
-            # The last outcome is posted with the end of the lease, so that the loop wakes once.
+            # The last outcome is posted with the end of the grant, so that the loop wakes once.
             post = completions.post if jobs else completions.add
             try:
                 # A withdrawn execution is skipped, but still reported, as the loop may have seen
                 # it as started.
-                result = _perform_here(execution) if begin(execution, lease, now) else None
+                result = _perform_here(execution) if begin(execution, grant, now) else None
             except BaseException as error:  # noqa: BLE001  # handed to the caller of the execution
-                post(execution, lease, False, error)
+                post(execution, grant, False, error)
             else:
-                post(execution, lease, True, result)
+                post(execution, grant, True, result)
                 result = None
             ended += 1
             started = now
             now = clock()
             if execution.placement is not None:
                 execution.placement.pace.note(now - started)
-        lease.worked_s = now - start
+        grant.worked_s = now - start
         return ended
 
 

@@ -360,9 +360,9 @@ async def test_an_abandoned_thread_keeps_its_slot_until_it_returns(until: Until)
             await asyncio.sleep(0)
         stats = engine.stats()
         assert (stats.abandoned, stats.running, stats.queued) == (1, 0, 1)
-        (lease,) = stats.leases
-        assert (lease.state, lease.execution, lease.flow) == ("abandoned", stuck.id, "gate")
-        assert lease.age > 0
+        (grant,) = stats.leases
+        assert (grant.state, grant.execution, grant.flow) == ("abandoned", stuck.id, "gate")
+        assert grant.age > 0
         gate.let_go.set()
         assert await waiting == "next"
         assert stuck.status == "cancelled"

@@ -7,7 +7,7 @@ from holon_actors.runtime.engine_state import ExecutorPool
 from tests.support.soak import runs
 
 
-def test_a_lease_goes_to_the_executor_that_used_its_isolation_last() -> None:
+def test_a_grant_goes_to_the_executor_that_used_its_isolation_last() -> None:
     executor_pool: ExecutorPool[str, str] = ExecutorPool()
     for name in ("a", "b"):
         executor_pool.join(name)
@@ -42,7 +42,7 @@ def test_only_idle_executors_are_surplus() -> None:
     assert list(executor_pool.members) == [busy]
 
 
-def test_a_removed_executor_returns_its_lease_once() -> None:
+def test_a_removed_executor_returns_its_grant_once() -> None:
     executor_pool: ExecutorPool[str, str] = ExecutorPool()
     executor_pool.join("a")
     executor_pool.assign("loop", "1")
@@ -53,7 +53,7 @@ def test_a_removed_executor_returns_its_lease_once() -> None:
 
 @settings(max_examples=runs(100, quick=20))
 @given(st.data())
-def test_an_executor_has_one_lease_at_a_time(data: st.DataObject) -> None:
+def test_an_executor_has_one_grant_at_a_time(data: st.DataObject) -> None:
     executor_pool: ExecutorPool[int, int] = ExecutorPool()
     assigned: dict[int, int] = {}
     for step in range(data.draw(st.integers(0, 60))):

@@ -88,7 +88,7 @@ async def test_ended_executions_are_not_kept_by_the_engine() -> None:
         gc.collect()
         host = engine._workload  # other tests may have left engines of the same name
         kept = [o for o in gc.get_objects() if type(o) is Execution and o.host is host]
-        # Idle executors may still hold the lease they had last.
+        # Idle executors may still hold the grant they had last.
         assert len(kept) <= 2 * engine.max_concurrency
 
 

@@ -18,9 +18,9 @@ Until = Callable[[Callable[[], object]], Awaitable[None]]
 
 
 def executor_of(engine: Engine) -> ActorRef[Any]:
-    """The actor that holds the only lease."""
-    (lease,) = engine.stats().leases
-    found = engine.system.lookup(lease.executor)
+    """The actor that holds the only grant."""
+    (grant,) = engine.stats().leases
+    found = engine.system.lookup(grant.executor)
     assert found is not None
     return found
 
@@ -211,7 +211,7 @@ async def test_a_storm_of_failures_escalates_and_the_engine_still_works(until: U
         await until(lambda: engine.stats().leases == ())  # the thread of a failed executor too
 
 
-async def test_a_lease_on_its_way_to_a_failing_executor_is_not_lost() -> None:
+async def test_a_grant_on_its_way_to_a_failing_executor_is_not_lost() -> None:
     async with Engine(max_concurrency=1) as engine:
         await engine.execute(echo, 1)
         executor = engine.system.lookup("/user/engine/executor-1")

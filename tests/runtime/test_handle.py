@@ -93,7 +93,7 @@ async def test_a_parent_that_gives_up_waiting_has_its_slot_back() -> None:
                 handle.result(timeout=0.01)
 
             async def states() -> dict[str | None, str]:
-                return {lease.flow: lease.state for lease in engine.stats().leases}
+                return {grant.flow: grant.state for grant in engine.stats().leases}
 
             state = asyncio.run_coroutine_threadsafe(states(), loop).result()["parent"]
             handle.cancel()

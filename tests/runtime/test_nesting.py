@@ -92,12 +92,12 @@ async def test_a_waiting_parent_is_seen_as_waiting_and_holds_no_slot() -> None:
         await engine.execute(parent)
     during, after = seen
     assert (during.running, during.waiting_for_children) == (1, 1)
-    assert {lease.flow: lease.state for lease in during.leases} == {
+    assert {grant.flow: grant.state for grant in during.leases} == {
         "parent": "waiting",
         "child": "running",
     }
     assert after.waiting_for_children == 0
-    assert "parent" in {lease.flow for lease in after.leases if lease.state == "running"}
+    assert "parent" in {grant.flow for grant in after.leases if grant.state == "running"}
 
 
 async def test_a_parent_that_stops_waiting_has_its_slot_back() -> None:
@@ -114,7 +114,7 @@ async def test_a_parent_that_stops_waiting_has_its_slot_back() -> None:
             execution = engine.submit(child)
             _, pending = await asyncio.wait([execution], timeout=0.01)
             assert pending
-            state = {lease.flow: lease.state for lease in engine.stats().leases}["parent"]
+            state = {grant.flow: grant.state for grant in engine.stats().leases}["parent"]
             execution.cancel()
             return state
 

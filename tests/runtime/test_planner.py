@@ -16,12 +16,12 @@ from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.planner import (
     SLICE_S,
     ExecutionLimits,
-    LeaseNotHeld,
-    LeaseTable,
+    GrantNotHeld,
+    GrantTable,
     Pace,
     Permit,
     Planner,
-    SlotLease,
+    SlotGrant,
 )
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from tests.support.soak import runs
@@ -67,31 +67,31 @@ def grow_slices(planner: Planner[Job]) -> None:
     """Finish short jobs until the planner makes slices."""
     for _ in range(8):
         fill(planner, 1)
-        (lease,) = planner.plan(0.0, False).grants
-        lease.jobs.clear()
-        planner.finish(lease, 1, 0.0)
+        (grant,) = planner.plan(0.0, False).grants
+        grant.jobs.clear()
+        planner.finish(grant, 1, 0.0)
 
 
 def test_each_free_slot_gets_one_job_as_long_as_nothing_is_known_about_them() -> None:
     planner = make(max_concurrency=2)
     jobs = fill(planner, 5)
     grants = planner.plan(0.0, False).grants
-    assert [list(lease.jobs) for lease in grants] == [[jobs[0]], [jobs[1]]]
+    assert [list(grant.jobs) for grant in grants] == [[jobs[0]], [jobs[1]]]
     assert planner.plan(0.0, False).grants == []
 
 
 @pytest.mark.parametrize("is_limited", [False, True])
-def test_a_job_that_is_over_makes_room_before_its_lease_is_finished(is_limited: bool) -> None:
+def test_a_job_that_is_over_makes_room_before_its_grant_is_finished(is_limited: bool) -> None:
     planner = make(max_concurrency=4 if is_limited else 1, queue_size=1)
     limits = ExecutionLimits((Limit.of(1),), ()) if is_limited else None  # type: ignore[arg-type]
     for _ in range(2):
         planner.push(Job(limits=limits), 0, 0.0)
-    (lease,) = planner.plan(0.0, False).grants
-    lease.owner = lease.jobs.pop()
-    lease.owner.is_done, lease.state = True, "abandoned"  # its thread still runs
+    (grant,) = planner.plan(0.0, False).grants
+    grant.owner = grant.jobs.pop()
+    grant.owner.is_done, grant.state = True, "abandoned"  # its thread still runs
     with pytest.raises(EngineOverloaded):
         planner.check_capacity(0.0, limits)
-    lease.state = "running"
+    grant.state = "running"
     planner.check_capacity(0.0, limits)
     planner.push(Job(limits=limits), 0, 0.0)
     with pytest.raises(EngineOverloaded):
@@ -103,44 +103,44 @@ def test_short_jobs_come_in_slices_that_leave_a_share_to_every_free_slot() -> No
     grow_slices(planner)
     fill(planner, 10)
     grants = planner.plan(0.0, False).grants
-    assert [len(lease.jobs) for lease in grants] == [5, 5]
+    assert [len(grant.jobs) for grant in grants] == [5, 5]
 
 
 def test_a_slice_that_overran_ends_slices_and_returns_its_rest() -> None:
     planner = make(max_concurrency=1)
     grow_slices(planner)
     jobs = fill(planner, 10)
-    (lease,) = planner.plan(0.0, False).grants
-    assert len(lease.jobs) == 10
-    lease.jobs.popleft()
-    planner.finish(lease, 1, 2 * SLICE_S)
-    (lease,) = planner.plan(0.0, False).grants
-    assert list(lease.jobs) == [jobs[1]]
+    (grant,) = planner.plan(0.0, False).grants
+    assert len(grant.jobs) == 10
+    grant.jobs.popleft()
+    planner.finish(grant, 1, 2 * SLICE_S)
+    (grant,) = planner.plan(0.0, False).grants
+    assert list(grant.jobs) == [jobs[1]]
 
 
 def test_a_slice_that_overran_with_many_short_jobs_shrinks_in_proportion() -> None:
     planner = make(max_concurrency=1)
     grow_slices(planner)
     fill(planner, 40)
-    (lease,) = planner.plan(0.0, False).grants
+    (grant,) = planner.plan(0.0, False).grants
     for _ in range(9):
-        lease.jobs.popleft()
-    planner.finish(lease, 9, SLICE_S)
-    (lease,) = planner.plan(0.0, False).grants
-    assert len(lease.jobs) == 4
+        grant.jobs.popleft()
+    planner.finish(grant, 9, SLICE_S)
+    (grant,) = planner.plan(0.0, False).grants
+    assert len(grant.jobs) == 4
 
 
 def test_the_wait_for_a_thread_does_not_shrink_the_slices() -> None:
     planner = make(max_concurrency=1)
     grow_slices(planner)
     fill(planner, 10)
-    (lease,) = planner.plan(0.0, False).grants
-    lease.jobs.clear()
-    lease.worked_s = SLICE_S / 10
-    planner.finish(lease, 10, 10 * SLICE_S)
+    (grant,) = planner.plan(0.0, False).grants
+    grant.jobs.clear()
+    grant.worked_s = SLICE_S / 10
+    planner.finish(grant, 10, 10 * SLICE_S)
     fill(planner, 10)
-    (lease,) = planner.plan(10 * SLICE_S, False).grants
-    assert len(lease.jobs) == 10
+    (grant,) = planner.plan(10 * SLICE_S, False).grants
+    assert len(grant.jobs) == 10
 
 
 def test_nested_and_foreign_jobs_are_not_put_in_a_slice() -> None:
@@ -150,10 +150,10 @@ def test_nested_and_foreign_jobs_are_not_put_in_a_slice() -> None:
     for isolation, nested in kinds:
         fill(planner, 1, isolation=isolation, nested=nested)
     for _ in kinds:
-        (lease,) = planner.plan(0.0, False).grants
-        assert len(lease.jobs) == 1
-        lease.jobs.clear()
-        planner.finish(lease, 1, 0.0)
+        (grant,) = planner.plan(0.0, False).grants
+        assert len(grant.jobs) == 1
+        grant.jobs.clear()
+        planner.finish(grant, 1, 0.0)
 
 
 def test_jobs_behind_a_slow_one_return_to_their_place_in_the_queue() -> None:
@@ -180,7 +180,7 @@ def test_expired_jobs_leave_the_queue_without_a_slot() -> None:
         planner.queue.push(job, 0, 0.0)
     plan = planner.plan(2.0, False)
     assert plan.expired == [late]
-    assert [list(lease.jobs) for lease in plan.grants] == [[fine]]
+    assert [list(grant.jobs) for grant in plan.grants] == [[fine]]
 
 
 def test_over_the_limit_one_job_runs_if_nothing_else_does() -> None:
@@ -216,10 +216,10 @@ def test_jobs_that_wait_in_a_slice_count_towards_the_queue() -> None:
     planner = make(max_concurrency=1, queue_size=5)
     grow_slices(planner)
     fill(planner, 5)
-    (lease,) = planner.plan(1.0, over_limit=False).grants
-    lease.owner = lease.jobs.popleft()
-    waiting = len(lease.jobs) + len(planner.queue)
-    assert len(lease.jobs) > 0
+    (grant,) = planner.plan(1.0, over_limit=False).grants
+    grant.owner = grant.jobs.popleft()
+    waiting = len(grant.jobs) + len(planner.queue)
+    assert len(grant.jobs) > 0
     for _ in range(5 - waiting):
         planner.check_capacity(1.0)
         fill(planner, 1)
@@ -237,10 +237,10 @@ class PlannerMachine(RuleBasedStateMachine):
         self.now = 0.0
         self.planner = make(max_concurrency=3, queue_size=10_000)
         self.waiting: set[Job] = set()
-        self.running: dict[Job, SlotLease[Job]] = {}
+        self.running: dict[Job, SlotGrant[Job]] = {}
         self.ended: set[Job] = set()
-        self.leases: list[SlotLease[Job]] = []
-        self.suspended: list[SlotLease[Job]] = []
+        self.grants: list[SlotGrant[Job]] = []
+        self.suspended: list[SlotGrant[Job]] = []
 
     @rule(
         count=st.integers(1, 20),
@@ -257,31 +257,31 @@ class PlannerMachine(RuleBasedStateMachine):
     @rule(over=st.booleans())
     def plan(self, over: bool) -> None:
         grants = self.planner.plan(self.now, over).grants
-        self.leases += grants
-        for lease in grants:
-            assert len(lease.jobs) == 1 or not any(job.nested for job in lease.jobs)
-            assert {job.isolation for job in lease.jobs} == {lease.isolation}
-            assert not any(job.waiting for job in lease.jobs)
+        self.grants += grants
+        for grant in grants:
+            assert len(grant.jobs) == 1 or not any(job.nested for job in grant.jobs)
+            assert {job.isolation for job in grant.jobs} == {grant.isolation}
+            assert not any(job.waiting for job in grant.jobs)
 
-    @precondition(lambda self: any(lease.jobs for lease in self.leases))
+    @precondition(lambda self: any(grant.jobs for grant in self.grants))
     @rule(data=st.data())
     def run_next(self, data: st.DataObject) -> None:
-        lease = data.draw(st.sampled_from([lease for lease in self.leases if lease.jobs]))
-        self._end_current(lease)
-        lease.owner = job = lease.jobs.popleft()
-        lease.since = self.now
+        grant = data.draw(st.sampled_from([grant for grant in self.grants if grant.jobs]))
+        self._end_current(grant)
+        grant.owner = job = grant.jobs.popleft()
+        grant.since = self.now
         assert job in self.waiting, "ran twice, or after it was withdrawn"
         self.waiting.remove(job)
-        self.running[job] = lease
+        self.running[job] = grant
 
-    @precondition(lambda self: self.leases)
+    @precondition(lambda self: self.grants)
     @rule(data=st.data(), took=st.sampled_from([0.0, SLICE_S, 1.0]))
     def finish(self, data: st.DataObject, took: float) -> None:
-        lease = data.draw(st.sampled_from(self.leases))
+        grant = data.draw(st.sampled_from(self.grants))
         self.now += took
-        self._end_current(lease)
-        self.leases.remove(lease)
-        self.planner.finish(lease, 1, self.now)
+        self._end_current(grant)
+        self.grants.remove(grant)
+        self.planner.finish(grant, 1, self.now)
 
     @precondition(lambda self: self.waiting)
     @rule(data=st.data())
@@ -295,43 +295,43 @@ class PlannerMachine(RuleBasedStateMachine):
             self.waiting.remove(job)
             self.ended.add(job)
 
-    @precondition(lambda self: any(lease.owner for lease in self.leases))
+    @precondition(lambda self: any(grant.owner for grant in self.grants))
     @rule(data=st.data())
     def suspend(self, data: st.DataObject) -> None:
-        lease = data.draw(st.sampled_from([lease for lease in self.leases if lease.owner]))
-        self.planner.leases.suspend(lease)
-        self.planner.reclaim(lease)
-        self.leases.remove(lease)
-        self.suspended.append(lease)
+        grant = data.draw(st.sampled_from([grant for grant in self.grants if grant.owner]))
+        self.planner.grants.suspend(grant)
+        self.planner.reclaim(grant)
+        self.grants.remove(grant)
+        self.suspended.append(grant)
 
     @precondition(lambda self: self.suspended)
     @rule(resume=st.booleans())
     def child_ended(self, resume: bool) -> None:
-        lease = self.suspended.pop()
+        grant = self.suspended.pop()
         if resume:
-            self.planner.leases.resume(lease)
-            self.leases.append(lease)
+            self.planner.grants.resume(grant)
+            self.grants.append(grant)
         else:
-            self._end_current(lease)
-            self.planner.finish(lease, 1, self.now)
+            self._end_current(grant)
+            self.planner.finish(grant, 1, self.now)
 
     @rule()
     def reclaim(self) -> None:
         self.planner.reclaim_overdue(self.now)
 
-    def _end_current(self, lease: SlotLease[Job]) -> None:
-        if lease.owner is not None:
-            del self.running[lease.owner]
-            self.ended.add(lease.owner)
-            lease.owner = None
+    def _end_current(self, grant: SlotGrant[Job]) -> None:
+        if grant.owner is not None:
+            del self.running[grant.owner]
+            self.ended.add(grant.owner)
+            grant.owner = None
 
     @invariant()
-    def the_lease_list_is_what_is_held(self) -> None:
-        assert {id(lease) for lease in self.planner.leases} == {id(lease) for lease in self.leases}
+    def the_grant_list_is_what_is_held(self) -> None:
+        assert {id(grant) for grant in self.planner.grants} == {id(grant) for grant in self.grants}
 
     @invariant()
     def no_job_is_lost(self) -> None:
-        in_slices = [job for lease in self.leases for job in lease.jobs]
+        in_slices = [job for grant in self.grants for job in grant.jobs]
         assert len(self.planner.queue) + len(in_slices) == len(self.waiting)
         assert all(not job.waiting for job in in_slices)
 
@@ -346,7 +346,7 @@ def test_quick_jobs_share_a_slice_although_slots_are_free_and_wait_behind_no_oth
     planner = make(max_concurrency=10)
     for is_quick in (True, True, True, False, True):
         planner.push(Job(is_quick=is_quick), 0, 0.0)
-    assert [len(lease.jobs) for lease in planner.plan(0.0, over_limit=False).grants] == [3, 1, 1]
+    assert [len(grant.jobs) for grant in planner.plan(0.0, over_limit=False).grants] == [3, 1, 1]
 
 
 def test_a_flow_counts_as_quick_after_many_quick_runs_and_no_longer_after_a_slow_one() -> None:
@@ -360,24 +360,24 @@ def test_a_flow_counts_as_quick_after_many_quick_runs_and_no_longer_after_a_slow
     assert not pace.is_quick
 
 
-# --- leases ---
+# --- grants ---
 
 
-def grant(table: LeaseTable[str]) -> SlotLease[str]:
-    return table.grant("thread", deque(["job"]), 0.0)
+def issue(table: GrantTable[str]) -> SlotGrant[str]:
+    return table.issue("thread", deque(["job"]), 0.0)
 
 
 @settings(max_examples=runs(100, quick=20))
 @given(st.integers(1, 4), st.data())
-def test_every_lease_is_released_exactly_once(limit: int, data: st.DataObject) -> None:
-    table: LeaseTable[str] = LeaseTable(limit)
+def test_every_grant_is_released_exactly_once(limit: int, data: st.DataObject) -> None:
+    table: GrantTable[str] = GrantTable(limit)
     held: list[Any] = []
     suspended: list[Any] = []
     released: list[Any] = []
     for _ in range(data.draw(st.integers(0, 60))):
-        match data.draw(st.sampled_from(["grant", "release", "suspend", "resume", "again"])):
-            case "grant" if table.free:
-                held.append(grant(table))
+        match data.draw(st.sampled_from(["issue", "release", "suspend", "resume", "again"])):
+            case "issue" if table.free:
+                held.append(issue(table))
             case "release" if held:
                 released.append(held.pop())
                 table.release(released[-1])
@@ -388,22 +388,22 @@ def test_every_lease_is_released_exactly_once(limit: int, data: st.DataObject) -
                 held.append(suspended.pop())
                 table.resume(held[-1])
             case "again" if released or suspended:
-                with pytest.raises(LeaseNotHeld):
+                with pytest.raises(GrantNotHeld):
                     table.release((released + suspended)[-1])
         assert set(map(id, table)) == set(map(id, held))
         assert table.free == max(limit - len(held), 0)
 
 
-def test_only_a_suspended_lease_resumes() -> None:
-    table: LeaseTable[str] = LeaseTable(1)
-    lease = grant(table)
-    with pytest.raises(LeaseNotHeld):
-        table.resume(lease)
-    table.suspend(lease)
-    with pytest.raises(LeaseNotHeld):
-        table.suspend(lease)
-    other = grant(table)
-    table.resume(lease)  # past the limit, which the child's release makes good
+def test_only_a_suspended_grant_resumes() -> None:
+    table: GrantTable[str] = GrantTable(1)
+    grant = issue(table)
+    with pytest.raises(GrantNotHeld):
+        table.resume(grant)
+    table.suspend(grant)
+    with pytest.raises(GrantNotHeld):
+        table.suspend(grant)
+    other = issue(table)
+    table.resume(grant)  # past the limit, which the child's release makes good
     assert (len(table), table.free) == (2, 0)
     table.release(other)
-    assert (list(table), table.free) == ([lease], 0)
+    assert (list(table), table.free) == ([grant], 0)

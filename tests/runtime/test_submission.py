@@ -101,8 +101,8 @@ async def test_a_flow_that_waits_holds_its_slot_under_an_executor(engine: Engine
     gate = Gate()
     execution = submit_now(engine, flow(gate.wait), 7, timeout=30.0)
     assert gate.seen == ["begun"]
-    (lease,) = engine.stats().leases
-    assert "executor" in lease.executor
+    (grant,) = engine.stats().leases
+    assert "executor" in grant.executor
     assert engine.stats().running == 1
     behind = submit_now(engine, on_loop, 1)
     assert not behind.done()

@@ -32,7 +32,7 @@ def test_they_do_what_they_did_and_warn() -> None:
     assert [(each.id, each.start) for each in trace.spans] == [(0, 0.0), (1, 2.0)]
 
 
-async def test_an_execution_still_says_whether_it_needs_a_lease_of_its_own() -> None:
+async def test_an_execution_still_says_whether_it_needs_a_grant_of_its_own() -> None:
     async with Engine() as engine:
         execution = engine.submit(forever)
         with pytest.warns(DeprecationWarning, match=INTERNAL):

@@ -158,9 +158,9 @@ class Offloader:
         self.was_used = True
         execution = self._own_execution()
         permits = held_permits.get()
-        lease = None if execution is None else execution.lease
-        if lease is not None:
-            lease.offloads += 1
+        grant = None if execution is None else execution.grant
+        if grant is not None:
+            grant.offloads += 1
         if execution is not None:
             self._workload.input_users.add(execution, done)
         for permit in permits:
@@ -170,8 +170,8 @@ class Offloader:
             del self._running[done]
             for permit in permits:
                 permit.release()
-            if lease is not None:
-                self._workload.offload_ended(lease)
+            if grant is not None:
+                self._workload.offload_ended(grant)
 
         self._running[done] = stop
         done.add_done_callback(on_done)
