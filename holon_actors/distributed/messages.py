@@ -1,9 +1,10 @@
 """What workers, coordinators and clients send each other. Fields may be added, with defaults.
 
 A *job* runs one flow on many inputs, its *tasks*, which are numbered from 0. The coordinator sends
-consecutive tasks to a worker as a *batch*, and the *lease* is the number by which both refer to
-that batch. A `start` and a `stop` are task numbers, and `stop` is exclusive. The *epoch* grows with
-each new leader among the coordinators. An error is sent *described*, see `error_codec.describe`.
+consecutive tasks to a worker as a *batch*, and an *assignment* is a batch while one worker has it.
+The field `lease` is the number of that assignment, which does not expire. A `start` and a `stop`
+are task numbers, and `stop` is exclusive. The *epoch* grows with each new leader among the
+coordinators. An error is sent *described*, see `error_codec.describe`.
 
 Inputs and results are sent as `Packed`: coordinators do not read them.
 

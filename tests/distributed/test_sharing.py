@@ -113,9 +113,9 @@ def test_tiny_jobs_are_sent_ahead_and_come_back_if_they_turn_out_slow():
             await coordinator.execute(nap, 0.0)
         slow = [await coordinator.submit(nap, 10.0) for _ in range(20)]
         scheduler = coordinator._runner.scheduler
-        assert len(scheduler.leases) == 20
+        assert len(scheduler.assignments) == 20
         await asyncio.sleep(1.0)
-        assert len(scheduler.leases) == 2
+        assert len(scheduler.assignments) == 2
         began = sim.time()
         await coordinator.execute(report, 0.0)
         assert sim.time() - began < 10
@@ -131,7 +131,7 @@ def test_jobs_that_may_not_repeat_are_not_sent_ahead():
         await coordinator.execute(once, 0.0)
         for _ in range(5):
             await coordinator.submit(once, 10.0)
-        assert len(coordinator._runner.scheduler.leases) == 1
+        assert len(coordinator._runner.scheduler.assignments) == 1
 
     run_cluster(scenario, [once], workers=1, slots=1)
 

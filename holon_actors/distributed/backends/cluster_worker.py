@@ -2,7 +2,8 @@
 
 It speaks the protocol of Holon's own workers, so the coordinator needs no special case. It passes
 each `RunBatch` to the `Submitter`, and turns the batch's statuses and outcome into a worker's
-replies. A *lease* is the number by which the coordinator identifies a batch that it has handed out.
+replies. An *assignment* is a batch that the coordinator has handed out, and is known here by its
+number.
 
 A *batch* is a range of a job's tasks, and a *slot* runs one batch at a time. The slots of a *share*
 all have the same *labels*, which name resources such as "gpu".
@@ -51,7 +52,7 @@ class Resize:
 
 @dataclass(frozen=True, slots=True)
 class _Ended:
-    lease: int
+    assignment: int
     outcome: Outcome
 
 
@@ -95,8 +96,8 @@ class ClusterWorker(Actor):
         self._labels = labels
         self._slots = slots
         self._is_lingering = False
-        self._running: dict[int, _InFlight] = {}  # The key is the lease.
-        self._waiting: set[int] = set()  # The leases of batches that wait, and so use no slot.
+        self._running: dict[int, _InFlight] = {}  # The key is the assignment.
+        self._waiting: set[int] = set()  # The assignments that wait, and so use no slot.
 
     def started(self) -> None:
         """Accept batches of any flow."""
@@ -105,15 +106,15 @@ class ClusterWorker(Actor):
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Run a batch, or cancel it."""
         match message:
-            case messages.RunBatch(lease=lease) if not self._slots:
-                self._tell(messages.BatchRefused(lease, "the workers have left"))
-            case messages.RunBatch(lease=lease):
-                self._running[lease] = _InFlight()
+            case messages.RunBatch(lease=assignment) if not self._slots:
+                self._tell(messages.BatchRefused(assignment, "the workers have left"))
+            case messages.RunBatch(lease=assignment):
+                self._running[assignment] = _InFlight()
                 self.pipe_to_self(self._run(message))
-            case messages.CancelBatch(lease=lease):
-                self._cancel(lease)
-            case _Ended(lease=lease, outcome=outcome):
-                self._finish(lease, outcome)
+            case messages.CancelBatch(lease=assignment):
+                self._cancel(assignment)
+            case _Ended(assignment=assignment, outcome=outcome):
+                self._finish(assignment, outcome)
             case Resize(slots=slots):
                 if slots != self._slots:
                     self._slots = slots
@@ -143,30 +144,34 @@ class ClusterWorker(Actor):
         self._tell(messages.WorkerReady(self._name, self._slots, flows, __version__, labels=labels))
 
     async def _run(self, batch: messages.RunBatch) -> _Ended:
-        lease = batch.lease
-        if lease not in self._running:  # The batch was cancelled before this task started.
-            return _Ended(lease, Outcome([]))
-        self._running[lease].task = asyncio.current_task()
+        assignment = batch.lease
+        if assignment not in self._running:  # The batch was cancelled before this task started.
+            return _Ended(assignment, Outcome([]))
+        self._running[assignment].task = asyncio.current_task()
         try:
-            outcome = await self._submitter.run(batch, lambda status: self._report(lease, status))
+            outcome = await self._submitter.run(
+                batch, lambda status: self._report(assignment, status)
+            )
         except WorkerDied as error:
-            outcome = Outcome([messages.BatchCrashed(lease, str(error))])
+            outcome = Outcome([messages.BatchCrashed(assignment, str(error))])
         except NotStarted as error:
-            outcome = Outcome([messages.BatchRefused(lease, str(error))])
+            outcome = Outcome([messages.BatchRefused(assignment, str(error))])
         except Exception as error:  # noqa: BLE001  # The cluster, or loading the flow, has failed.
-            failed = messages.BatchDone(lease, batch.start, batch.start, None, describe(error), 0.0)
+            failed = messages.BatchDone(
+                assignment, batch.start, batch.start, None, describe(error), 0.0
+            )
             outcome = Outcome([failed])
-        return _Ended(lease, outcome)
+        return _Ended(assignment, outcome)
 
-    def _report(self, lease: int, status: Status) -> None:
+    def _report(self, assignment: int, status: Status) -> None:
         """Pass on what is new in the status of a running batch."""
-        running = self._running.get(lease)
+        running = self._running.get(assignment)
         if running is not None:
             lines = running.new_lines(status)
             if lines:
-                self._tell(messages.BatchLogged(lease, lines))
+                self._tell(messages.BatchLogged(assignment, lines))
             self._note_returned(running, status)
-            self._note_waiting(lease, is_waiting=status.is_waiting)
+            self._note_waiting(assignment, is_waiting=status.is_waiting)
 
     def _note_returned(self, running: _InFlight, status: Status) -> None:
         """Report the tasks that a batch has given back unstarted, unless that was done already."""
@@ -174,27 +179,27 @@ class ClusterWorker(Actor):
             running.returned = status.returned
             self._tell(status.returned)
 
-    def _note_waiting(self, lease: int, *, is_waiting: bool) -> None:
+    def _note_waiting(self, assignment: int, *, is_waiting: bool) -> None:
         """Report the number of batches that wait without a slot, if that number changes."""
-        if is_waiting == (lease in self._waiting):
+        if is_waiting == (assignment in self._waiting):
             return
         if is_waiting:
-            self._waiting.add(lease)
+            self._waiting.add(assignment)
         else:
-            self._waiting.remove(lease)
+            self._waiting.remove(assignment)
         self._tell(messages.SlotsChanged(0, len(self._waiting)))
 
-    def _cancel(self, lease: int) -> None:
-        running = self._running.pop(lease, None)
-        self._note_waiting(lease, is_waiting=False)
+    def _cancel(self, assignment: int) -> None:
+        running = self._running.pop(assignment, None)
+        self._note_waiting(assignment, is_waiting=False)
         if running is not None and running.task is not None:
             running.task.cancel()
 
-    def _finish(self, lease: int, outcome: Outcome) -> None:
-        running = self._running.pop(lease, None)
+    def _finish(self, assignment: int, outcome: Outcome) -> None:
+        running = self._running.pop(assignment, None)
         if running is None:
             return  # The batch was cancelled.
-        self._note_waiting(lease, is_waiting=False)
+        self._note_waiting(assignment, is_waiting=False)
         self._note_returned(running, outcome.status)
         lines = running.new_lines(outcome.status)
         for reply in outcome.answers:
@@ -202,6 +207,6 @@ class ClusterWorker(Actor):
                 self._tell(replace(reply, log=lines or None, worker=outcome.worker))
             else:
                 if lines:
-                    self._tell(messages.BatchLogged(lease, lines))
+                    self._tell(messages.BatchLogged(assignment, lines))
                 self._tell(reply)
             lines = []  # Only the first reply carries the log.

@@ -4,8 +4,8 @@ It starts and stops the parts: `CoordinatorActor`, which speaks with workers and
 for submitted jobs, in memory or in a Raft group; and a client of its own, for `map` and `submit`.
 Of several coordinators, only the leader of the Raft group runs jobs.
 
-Each period of leadership has a number, the *epoch*, and gets a new `JobRunner`. A *lease* is a
-batch of tasks while one worker has it. A *backend* is a Dask or Ray cluster that replaces the
+Each period of leadership has a number, the *epoch*, and gets a new `JobRunner`. An *assignment* is
+a batch of tasks while one worker has it. A *backend* is a Dask or Ray cluster that replaces the
 workers.
 """
 
@@ -72,7 +72,9 @@ def read_coordinator(runner: JobRunner | None, readings: Readings) -> None:
     readings.add(SLOTS, sum(worker.slots for worker in workers))
     readings.add(JOBS, len(runner.jobs))
     readings.add(WAITING, sum(job.waiting.count + job.suspects.count for job in jobs))
-    readings.add(UNDER_WAY, sum(lease.left.count for lease in scheduler.leases.values()))
+    readings.add(
+        UNDER_WAY, sum(assignment.left.count for assignment in scheduler.assignments.values())
+    )
 
 
 class Coordinator(SystemUser, Lifecycle, JobApi):
@@ -183,9 +185,9 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self._backend: Component | None = None
         self._contact = Contact(lambda: self.system.rng)
         self._runner: JobRunner | None = None  # This is set only while the coordinator leads.
-        # The schedulers of all epochs number their leases from this one counter. So a late reply
-        # about an old lease cannot be mistaken for a reply about a new one.
-        self._lease_numbers = count(1)
+        # The schedulers of all epochs number their assignments from this one counter. So a late
+        # reply about an old assignment cannot be mistaken for a reply about a new one.
+        self._assignment_numbers = count(1)
         self._draining = False
         self._drained = asyncio.Event()
         self._failure: BaseException | None = None
@@ -252,7 +254,9 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
     ) -> JobRunner:
         rng = self.system.rng
         self._runner = JobRunner(
-            Scheduler(self._strategy, self._settings, rng=rng, lease_numbers=self._lease_numbers),
+            Scheduler(
+                self._strategy, self._settings, rng=rng, assignment_numbers=self._assignment_numbers
+            ),
             self._store,
             epoch=epoch,
             clock=self.system.loop.time,

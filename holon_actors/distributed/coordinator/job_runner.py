@@ -8,9 +8,9 @@ each of its results, so that the next leader can go on with it. A commit takes a
 run much later. Any other job exists only in memory, and ends with its client. The *followers* of a
 job are the clients that get its results.
 
-A *batch* is a range of a job's tasks, and a *lease* is a batch while one worker has it. A *slot* of
-a worker runs one batch at a time. The *epoch* is the number of this period of leadership. A *code*
-is a string that identifies the source of a job's flows.
+A *batch* is a range of a job's tasks, and an *assignment* is a batch while one worker has it. A
+*slot* of a worker runs one batch at a time. The *epoch* is the number of this period of leadership.
+A *code* is a string that identifies the source of a job's flows.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ from holon_actors.distributed.errors import JobNotKept
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling import (
+    Assignment,
     JobTasks,
-    Lease,
     Lost,
     Scheduler,
     SchedulingSettings,
@@ -126,8 +126,8 @@ class JobRunner:
         """Give the tasks of a worker to others."""
         name = self._workers.remove(ref)
         if name is not None:
-            leases = list(self._scheduler.workers[name].leases.values())
-            self._recover(leases, self._scheduler.lose_worker(name), f"worker {name} was lost")
+            assignments = list(self._scheduler.workers[name].assignments.values())
+            self._recover(assignments, self._scheduler.lose_worker(name), f"worker {name} was lost")
             self.kept.lose_worker(name)
 
     def drain_worker(self, ref: Ref) -> None:
@@ -140,39 +140,39 @@ class JobRunner:
         if name is not None:
             self._scheduler.set_slots(name, changed.blocked, changed.waiting)
 
-    def _recover(self, leases: list[Lease], lost: list[Lost], cause: str) -> None:
-        """Handle leases whose worker or process has died, after the scheduler has ended them.
+    def _recover(self, assignments: list[Assignment], lost: list[Lost], cause: str) -> None:
+        """Handle assignments whose worker or process has died, after the scheduler has ended them.
 
         `lost` has their tasks that are not retried, and the jobs of those tasks fail. For the other
         jobs, the retry is logged.
         """
         failed = {loss.job for loss in lost}
-        for lease in leases:
-            job = self.jobs.get(lease.job.plan.id)
+        for assignment in assignments:
+            job = self.jobs.get(assignment.job.plan.id)
             if job is not None and job.times is not None:
-                job.times.retries = lease.job.retried
+                job.times.retries = assignment.job.retried
                 if job.opened.id not in failed:
-                    self._log_retry(job, lease, cause)
+                    self._log_retry(job, assignment, cause)
         for loss in lost:
             self._on_lost(loss)
-        for lease in leases:
-            self._check_failed(lease)
+        for assignment in assignments:
+            self._check_failed(assignment)
 
-    def _check_failed(self, lease: Lease) -> None:
-        """After a lease has ended without results, check whether its failed job can end.
+    def _check_failed(self, assignment: Assignment) -> None:
+        """After an assignment has ended without results, check whether its failed job can end.
 
-        An ordered map that has failed waits for its earlier tasks, and this lease may have been the
-        last thing that it waited for.
+        An ordered map that has failed waits for its earlier tasks, and this assignment may have
+        been the last thing that it waited for.
         """
-        job = self.jobs.get(lease.job.plan.id)
+        job = self.jobs.get(assignment.job.plan.id)
         if job is not None and job.failure is not None:
             self._check_done(job)
 
-    def _log_retry(self, job: RunningJob, lease: Lease, cause: str) -> None:
+    def _log_retry(self, job: RunningJob, assignment: Assignment, cause: str) -> None:
         opened = job.opened
         unfinished: list[Span] = []
-        for span in lease.left:
-            unfinished += lease.job.done.missing(*span)
+        for span in assignment.left:
+            unfinished += assignment.job.done.missing(*span)
         if not unfinished:
             return  # A copy of the batch has finished its tasks.
 
@@ -180,9 +180,9 @@ class JobRunner:
         count = sum(stop - start for start, stop in unfinished)
         tasks = f"task {first}" if count == 1 else f"{count} tasks from task {first}"
         subject = f"{tasks} of flow {opened.flow!r} (job {opened.id!r})"
-        deaths, _ = lease.job.deaths.at(first)
+        deaths, _ = assignment.job.deaths.at(first)
         text = retry_text(subject, deaths, self._attempts_max, cause, 0.0)
-        job.add_log(lease.worker.name, [LogLine(self._wall(), "WARNING", LOGGER, text)])
+        job.add_log(assignment.worker.name, [LogLine(self._wall(), "WARNING", LOGGER, text)])
         self._retry_log.write(opened.flow, self._clock(), lambda: text)
 
     def _on_lost(self, lost: Lost) -> None:
@@ -413,48 +413,50 @@ class JobRunner:
             caught_up = [client for client in scheduler.paused if self._has_capacity(client)]
             for client in caught_up:
                 scheduler.resume(client)
-        for lease in scheduler.assign(self._clock()):
-            self._send(lease)
+        for assignment in scheduler.assign(self._clock()):
+            self._send(assignment)
 
-    def _send(self, lease: Lease) -> None:
-        """Send the batch of a lease to its worker.
+    def _send(self, assignment: Assignment) -> None:
+        """Send the batch of an assignment to its worker.
 
         If the tasks of a durable job may run only once, the store first records that they begin.
         """
-        job = self.jobs[lease.job.plan.id]
+        job = self.jobs[assignment.job.plan.id]
         # An earlier coordinator had the job, and nothing records which of its tasks have run.
-        if job.opened.seen and not job.opened.durable and not lease.may_repeat:
+        if job.opened.seen and not job.opened.durable and not assignment.may_repeat:
             error = described(OutcomeUnknown(job.opened.flow))
-            first_task, _ = lease.span
+            first_task, _ = assignment.span
             self._end(job, messages.JobEnded(job.opened.id, "failed", 0, error, first_task))
             return
         if job.times is None:
-            job.times = JobTimes(lease.started)
-        if job.code != lease.job.code:
-            self._note_code(job, lease.job.code or "")
+            job.times = JobTimes(assignment.started)
+        if job.code != assignment.job.code:
+            self._note_code(job, assignment.job.code or "")
         is_durable = job.opened.durable
         keep_above = None
         if is_durable:
             # A result that stays at a worker is lost if that worker dies. So the result of a task
             # that may not run again stays there only if it is too large for the store.
-            keep_above = KEEP_ABOVE if lease.may_repeat else self._store.result_bytes_max
-        batch = job.batch_of(lease, self._epoch, lease.started, keep_above)
-        if lease.may_repeat or not is_durable:
-            self._send_batch(job, lease, batch)
+            keep_above = KEEP_ABOVE if assignment.may_repeat else self._store.result_bytes_max
+        batch = job.batch_of(assignment, self._epoch, assignment.started, keep_above)
+        if assignment.may_repeat or not is_durable:
+            self._send_batch(job, assignment, batch)
             return
 
         def begun(error: BaseException | None) -> None:
-            if error is None and lease.number in self._scheduler.leases:
-                self._send_batch(job, lease, batch)
+            if error is None and assignment.number in self._scheduler.assignments:
+                self._send_batch(job, assignment, batch)
 
         # The next coordinator that leads has to know that these tasks may have run.
-        self._store.commit(TasksBegun(job.opened.id, *lease.span), begun)
+        self._store.commit(TasksBegun(job.opened.id, *assignment.span), begun)
 
-    def _send_batch(self, job: RunningJob, lease: Lease, batch: messages.RunBatch) -> None:
+    def _send_batch(
+        self, job: RunningJob, assignment: Assignment, batch: messages.RunBatch
+    ) -> None:
         try:
-            self._workers.send(lease.worker.name, batch)
+            self._workers.send(assignment.worker.name, batch)
         except CodecError as error:  # The batch is too large for a worker of an older release.
-            self._fail(job, described(error), batch.start, lease.worker.name)
+            self._fail(job, described(error), batch.start, assignment.worker.name)
 
     def _note_code(self, job: RunningJob, code: str) -> None:
         """Record the code with which the next batch of a job runs. Warns if it differs from that of
@@ -468,30 +470,30 @@ class JobRunner:
             self._warn(job, other_code(job.needs, job.opened.own_code, code))
 
     def on_done(self, done: messages.BatchDone) -> None:
-        """Take results. Those of a lease that has ended are late, and dropped."""
+        """Take results. Those of an assignment that has ended are late, and dropped."""
         scheduler = self._scheduler
-        lease = scheduler.leases.get(done.lease)
-        if lease is None:
+        assignment = scheduler.assignments.get(done.lease)
+        if assignment is None:
             return
-        job = self.jobs[lease.job.plan.id]
+        job = self.jobs[assignment.job.plan.id]
         # The time that the batch waited at a busy worker is left out. It does not depend on the
         # size of the batch, and would make tasks seem so slow that batches never grow.
         took_s = None if done.took_s is None else max(0.0, done.took_s - done.waited_s)
-        lease.job.width = done.width
+        assignment.job.width = done.width
         if done.returned:
             scheduler.on_returned(done.lease, done.stop, took_s or 0.0)
-        self._note_times(job, lease, done)
+        self._note_times(job, assignment, done)
         size = 0 if done.results is None else size_of(done.results)
         fresh = scheduler.on_done(done.lease, done.start, done.stop, took_s, size)
         if fresh:
-            worker = lease.worker.name if done.kept else ""
+            worker = assignment.worker.name if done.kept else ""
             results = StoredResults(
                 done.start, done.stop, fresh, done.results, done.kept, worker, job.code
             )
             self._keep(job, results)
         if done.error is not None:
-            self._fail(job, done.error, done.stop, done.worker or lease.worker.name)
-        elif lease.is_copied or lease.is_copy:
+            self._fail(job, done.error, done.stop, done.worker or assignment.worker.name)
+        elif assignment.is_copied or assignment.is_copy:
             self._workers.cancel(scheduler.superfluous(job.opened.id))
         if job.failure is not None:
             self._check_done(job)
@@ -502,19 +504,21 @@ class JobRunner:
 
     def on_logged(self, logged: messages.BatchLogged) -> None:
         """Keep lines of a batch that still runs."""
-        lease = self._scheduler.leases.get(logged.lease)
-        if lease is not None:
-            self.jobs[lease.job.plan.id].add_log(lease.worker.name, logged.log)
+        assignment = self._scheduler.assignments.get(logged.lease)
+        if assignment is not None:
+            self.jobs[assignment.job.plan.id].add_log(assignment.worker.name, logged.log)
 
-    def _note_times(self, job: RunningJob, lease: Lease, done: messages.BatchDone) -> None:
+    def _note_times(
+        self, job: RunningJob, assignment: Assignment, done: messages.BatchDone
+    ) -> None:
         times = job.times
-        worker = done.worker or lease.worker.name
+        worker = done.worker or assignment.worker.name
         assert times is not None  # a batch was sent
         if done.log:
             job.add_log(worker, done.log)
         if done.took_s is not None:
-            start, stop = lease.span
-            times.note_batch(worker, stop - start, self._clock() - lease.started, done.took_s)
+            start, stop = assignment.span
+            times.note_batch(worker, stop - start, self._clock() - assignment.started, done.took_s)
 
     def _keep(self, job: RunningJob, results: StoredResults) -> None:
         """Store results if their job is durable, and then send them to its followers."""
@@ -551,17 +555,17 @@ class JobRunner:
     def on_rejected(self, refused: messages.BatchRefused) -> None:
         """Give a batch to another worker."""
         backoff_s = max(REJECTED_BACKOFF_S, refused.retry_after_s)
-        lease = self._scheduler.leases.get(refused.lease)
-        if lease is not None:
+        assignment = self._scheduler.assignments.get(refused.lease)
+        if assignment is not None:
             self._scheduler.on_rejected(refused.lease, self._clock() + backoff_s)
-            self._check_failed(lease)
+            self._check_failed(assignment)
 
     def on_crashed(self, crashed: messages.BatchCrashed) -> None:
         """Record that a batch has ended its process, as if it had ended the whole worker."""
-        lease = self._scheduler.leases.get(crashed.lease)
-        if lease is not None:
-            cause = f"a process of worker {lease.worker.name} crashed ({crashed.reason:.200})"
-            self._recover([lease], self._scheduler.lose_lease(crashed.lease), cause)
+        assignment = self._scheduler.assignments.get(crashed.lease)
+        if assignment is not None:
+            cause = f"a process of worker {assignment.worker.name} crashed ({crashed.reason:.200})"
+            self._recover([assignment], self._scheduler.lose_assignment(crashed.lease), cause)
 
     def _check_done(self, job: RunningJob) -> None:
         """End a job if all its results were delivered, or if it has failed and no task is left."""
@@ -584,7 +588,7 @@ class JobRunner:
         self._check_done(job)
 
     def _end(self, job: RunningJob, ended: messages.JobEnded) -> None:
-        """End a job, once. Its leases are cancelled."""
+        """End a job, once. Its assignments are cancelled."""
         if self.jobs.get(job.opened.id) is not job:
             return
         trace = self.reports.trace(job) if job.opened.durable else None
@@ -629,12 +633,12 @@ class JobRunner:
         self._forget_ended()
         for ref, name in self._workers.names.items():
             self._scheduler.set_busy(name, busy=self._is_busy(ref))
-        for lease in self._scheduler.recall(now):
-            self._workers.send(lease.worker.name, messages.RecallBatch(lease.number))
-        for lease in self._scheduler.copy_stragglers(now):
-            self._send(lease)
+        for assignment in self._scheduler.recall(now):
+            self._workers.send(assignment.worker.name, messages.RecallBatch(assignment.number))
+        for assignment in self._scheduler.copy_stragglers(now):
+            self._send(assignment)
         self._tell_slots()
-        stuck = self._deadlocks.victim(now, self._scheduler.leases.values())
+        stuck = self._deadlocks.victim(now, self._scheduler.assignments.values())
         if stuck is not None:
             self._end_deadlock(stuck)
         for job in self._watch.late(now):

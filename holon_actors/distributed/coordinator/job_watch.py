@@ -3,8 +3,9 @@
 `Deadlocks` finds jobs that can never start, `Retention` ended jobs that are to be forgotten, and
 `JobWatch` jobs that are past their timeout or have waited too long for a worker.
 
-A *slot* of a worker runs one batch of tasks at a time, and a *lease* is a batch while one worker
-has it. A `FlowWork` has the workers that can run a job. A job is *starved* if there are none.
+A *slot* of a worker runs one batch of tasks at a time, and an *assignment* is a batch while one
+worker has it. A `FlowWork` has the workers that can run a job. A job is *starved* if there are
+none.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from typing import NamedTuple
 
 from holon_actors.distributed.coordinator.running_job import RunningJob
 from holon_actors.distributed.coordinator.stored_jobs import StoredJobs
-from holon_actors.distributed.scheduling import Lease, SchedulingSettings
+from holon_actors.distributed.scheduling import Assignment, SchedulingSettings
 from holon_actors.distributed.scheduling.flow_work import FlowWork
 
 # A deadlock is reported once the same tasks have filled all slots for this long.
@@ -50,16 +51,17 @@ class Deadlocks:
 
     def __init__(self) -> None:
         self.jobs: dict[str, RunningJob] = {}
-        self._leases: set[int] = set()  # the leases that filled all slots at the last check
-        # Since when `_leases` has not changed.
+        # The assignments that filled all slots at the last check.
+        self._assignments: set[int] = set()
+        # Since when `_assignments` has not changed.
         self._since = 0.0
 
-    def victim(self, now: float, all_leases: Iterable[Lease]) -> RunningJob | None:
+    def victim(self, now: float, all_assignments: Iterable[Assignment]) -> RunningJob | None:
         """Return the job that has to fail so that the others can go on, if there is one."""
         stuck = [job for job in self.jobs.values() if _waits_for_slot(job)]
-        leases = _held_by_submitters(stuck, all_leases) if stuck else set()
-        if not leases or leases != self._leases:
-            self._leases = leases
+        assignments = _held_by_submitters(stuck, all_assignments) if stuck else set()
+        if not assignments or assignments != self._assignments:
+            self._assignments = assignments
             self._since = now
         if now - self._since < _STILL_S:
             return None
@@ -67,27 +69,28 @@ class Deadlocks:
 
 
 def _waits_for_slot(job: RunningJob) -> bool:
-    return job.tasks is not None and job.tasks.has_tasks and not job.tasks.leases
+    return job.tasks is not None and job.tasks.has_tasks and not job.tasks.assignments
 
 
-def _held_by_submitters(stuck: list[RunningJob], all_leases: Iterable[Lease]) -> set[int]:
-    """Return the numbers of the leases that block the `stuck` jobs, or an empty set if this is not
-    certainly a deadlock.
+def _held_by_submitters(stuck: list[RunningJob], all_assignments: Iterable[Assignment]) -> set[int]:
+    """Return the numbers of the assignments that block the `stuck` jobs, or an empty set if this is
+    not certainly a deadlock.
 
-    It is unknown which lease has the task that opened a stuck job, only that the lease is older
-    than the job. If there are no more such older leases than submitters, each of them must be
-    waiting for a stuck job. It is a deadlock if these leases fill all workers of those jobs.
+    It is unknown which assignment has the task that opened a stuck job, only that the assignment is
+    older than the job. If there are no more such older assignments than submitters, each of them
+    must be waiting for a stuck job. It is a deadlock if these assignments fill all workers of those
+    jobs.
     """
     works = {job.tasks.work for job in stuck if job.tasks is not None}
     workers = set(chain.from_iterable(work.workers.values() for work in works))
     if any(worker.has_capacity() for worker in workers):
         return set()
     opened_at = max(job.opened_at for job in stuck)
-    leases = set(chain.from_iterable(worker.leases for worker in workers))
-    older = {lease.number for lease in all_leases if lease.started <= opened_at}
+    assignments = set(chain.from_iterable(worker.assignments for worker in workers))
+    older = {assignment.number for assignment in all_assignments if assignment.started <= opened_at}
     submitters = {job.submitter for job in stuck}
     are_all_waiting = len(older) <= len(submitters)
-    return leases if are_all_waiting and leases <= older else set()
+    return assignments if are_all_waiting and assignments <= older else set()
 
 
 class Retention:

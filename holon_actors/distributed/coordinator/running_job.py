@@ -1,8 +1,8 @@
 """What a coordinator keeps in memory of a job while it runs: its input, log, times and clients.
 
 The tasks of a job are numbered from 0. A *piece* is the input of consecutive tasks, as it came in
-one message. A *batch* is a range of tasks for one worker, and a *lease* is the scheduler's record
-of it. A *durable* job is one that was submitted, and outlives its client.
+one message. A *batch* is a range of tasks, and an *assignment* is a batch while one worker has it.
+A *durable* job is one that was submitted, and outlives its client.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from holon_actors.actors import ActorRef
 from holon_actors.distributed import messages
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
-from holon_actors.distributed.scheduling import JobPlan, JobTasks, Lease, Needs, Spans
+from holon_actors.distributed.scheduling import Assignment, JobPlan, JobTasks, Needs, Spans
 
 _start = attrgetter("start")
 
@@ -196,15 +196,15 @@ class RunningJob:
         self.log.add(worker, lines)
 
     def batch_of(
-        self, lease: Lease, epoch: int, now: float, keep_above: int | None = None
+        self, assignment: Assignment, epoch: int, now: float, keep_above: int | None = None
     ) -> messages.RunBatch:
-        """Return the message that gives a worker the tasks of a lease."""
+        """Return the message that gives a worker the tasks of an assignment."""
         opened = self.opened
-        start, stop = lease.span
+        start, stop = assignment.span
         left_s = None if opened.timeout_s is None else self.until - now + SPARE_S
         return messages.RunBatch(
             epoch=epoch,
-            lease=lease.number,
+            lease=assignment.number,
             flow=opened.flow,
             version=opened.version,
             start=start,

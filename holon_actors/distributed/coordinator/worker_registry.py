@@ -2,8 +2,8 @@
 
 The scheduler knows workers only by name. This registry has their actors, and what they offer.
 
-A *label* names something that a worker has, such as "gpu", and a flow may require labels. A *lease*
-is a batch of tasks while one worker has it.
+A *label* names something that a worker has, such as "gpu", and a flow may require labels. An
+*assignment* is a batch of tasks while one worker has it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from holon_actors.distributed.coordinator.running_job import RunningJob
 from holon_actors.distributed.errors import NoWorkers
 from holon_actors.distributed.messages import CancelBatch, WorkerReady
 from holon_actors.distributed.reports import WorkerFlow, WorkerInfo
-from holon_actors.distributed.scheduling import Lease, Needs, Offer, Scheduler
+from holon_actors.distributed.scheduling import Assignment, Needs, Offer, Scheduler
 from holon_actors.distributed.scheduling.worker import WorkerLoad
 
 Ref = ActorRef[Any]
@@ -98,10 +98,10 @@ class WorkerRegistry:
             self._tell(ref, message)
         return ref is not None
 
-    def cancel(self, leases: Iterable[Lease]) -> None:
+    def cancel(self, assignments: Iterable[Assignment]) -> None:
         """Notify workers that nobody needs the rest of their batches."""
-        for lease in leases:
-            self.send(lease.worker.name, CancelBatch(lease.number))
+        for assignment in assignments:
+            self.send(assignment.worker.name, CancelBatch(assignment.number))
 
     def attachable(self) -> dict[str, Ref]:
         """Return the workers whose systems can be attached to, by name."""
@@ -115,7 +115,8 @@ class WorkerRegistry:
 
     def _describe(self, worker: WorkerLoad) -> WorkerInfo:
         ready = self._ready[worker.name]
-        leases = worker.leases.values()
+        assignments = worker.assignments.values()
+        job_ids = dict.fromkeys(assignment.job.plan.id for assignment in assignments)
         keys = ((name, version) for name, version, _ in ready.flows)
         state = "ready"
         if worker.draining:
@@ -128,11 +129,11 @@ class WorkerRegistry:
             release=ready.release,
             labels=sorted(worker.offer.labels),
             slots=worker.slots,
-            batches=len(leases),
-            tasks=sum(lease.left.count for lease in leases),
+            batches=len(assignments),
+            tasks=sum(assignment.left.count for assignment in assignments),
             flows=[WorkerFlow(*key, worker.offer.code.get(key, "")) for key in keys],
             lacks_labels=self._lacking[worker.name],
-            jobs=list(dict.fromkeys(lease.job.plan.id for lease in leases))[:_JOBS_SHOWN],
+            jobs=list(job_ids)[:_JOBS_SHOWN],
         )
 
     def max_wait_s(self, job: RunningJob) -> float:

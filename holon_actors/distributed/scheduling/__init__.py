@@ -4,13 +4,13 @@ from holon_actors.distributed.scheduling.job_tasks import JobPlan, JobTasks
 from holon_actors.distributed.scheduling.scheduler import Lost, Scheduler
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import Span, Spans
-from holon_actors.distributed.scheduling.worker import FlowKey, Lease, Needs, Offer
+from holon_actors.distributed.scheduling.worker import Assignment, FlowKey, Needs, Offer
 
 __all__ = [
+    "Assignment",
     "FlowKey",
     "JobPlan",
     "JobTasks",
-    "Lease",
     "Lost",
     "Needs",
     "Offer",

@@ -2,8 +2,8 @@
 
 The scheduler has one `FlowWork` for each set of flows and labels that jobs need. A job's *rank* is
 its priority and its depth of nesting. A *code* identifies the source that a worker has for the
-flows. A *lease* is a batch of tasks while one worker has it, and its *weight* is how much of a slot
-it fills. The *pace* is the time that one task takes.
+flows. An *assignment* is a batch of tasks while one worker has it, and its *weight* is how much of
+a slot it fills. The *pace* is the time that one task takes.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class FlowWork:
     jobs: int = 0
     # When the last of those jobs was added.
     used_at: float = 0.0
-    load: int = 0  # the sum of the weights of all leases
+    load: int = 0  # the sum of the weights of all assignments
     pace_s: float | None = None  # the usual time of one task, over all jobs
 
     def __post_init__(self, part_of: FlowWork | None) -> None:

@@ -9,9 +9,9 @@ If a worker dies, nobody knows which of its tasks has killed it, so a *death* is
 A task that is one death short of the limit is a *suspect*, and runs alone. At the limit it is
 *poison*, and fails its job.
 
-A *lease* is a batch while one worker has it, and a *slot* of a worker runs one batch at a time. A
-*copy* is a second lease for the tasks of a slow one. The *reader* is the client that gets the job's
-results. A *span* is a range of task numbers.
+An *assignment* is a batch while one worker has it, and a *slot* of a worker runs one batch at a
+time. A *copy* is a second assignment for the tasks of a slow one. The *reader* is the client that
+gets the job's results. A *span* is a range of task numbers.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 from holon_actors.distributed.scheduling.call_times import CallTimes
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
-from holon_actors.distributed.scheduling.worker import FlowKey, Lease
+from holon_actors.distributed.scheduling.worker import Assignment, FlowKey
 
 if TYPE_CHECKING:
     from holon_actors.distributed.scheduling.flow_work import FlowWork
@@ -72,11 +72,12 @@ class JobPlan:
 class JobTasks:
     """The tasks of a job.
 
-    Invariant: a task before `end` waits, is suspect, is out on a lease or is done. Only a copy is
-    out twice.
+    Invariant: a task before `end` waits, is suspect, is assigned or is done. Only a
+    copy is assigned twice.
     """
 
     __slots__ = (
+        "assignments",
         "call_times",
         "code",
         "deaths",
@@ -85,7 +86,6 @@ class JobTasks:
         "held_from",
         "is_growing",
         "is_queued",
-        "leases",
         "pace_s",
         "piece",
         "plan",
@@ -110,7 +110,7 @@ class JobTasks:
         self.held_from: int | None = None  # Tasks from this number on wait for the job's reader.
         self.is_growing = False  # More input will come.
         self.is_queued = False  # The job is in a line of its `FlowWork`.
-        self.leases: dict[int, Lease] = {}
+        self.assignments: dict[int, Assignment] = {}
         self.pace_s: float | None = None
         self.width = 1  # In a map, this many tasks can share one call.
         self.call_times: CallTimes | None = None  # Only a job whose tasks share calls has these.
@@ -120,7 +120,7 @@ class JobTasks:
     @property
     def has_tasks(self) -> bool:
         """Whether any tasks wait or run."""
-        return bool(self.waiting.count or self.suspects.count or self.leases)
+        return bool(self.waiting.count or self.suspects.count or self.assignments)
 
     @property
     def is_held(self) -> bool:

@@ -1,12 +1,13 @@
 """Decides which worker gets which tasks.
 
 The scheduler knows tasks by number only. The caller has their input, sends what `assign` returns,
-and reports what becomes of it. A *lease* is a batch of tasks while one worker has it. A lease
-always ends here first, so a reply to an unknown lease is a late one, and is dropped.
+and reports what becomes of it. An *assignment* is a batch of tasks while one worker has it. An
+assignment always ends here first, so a reply to an unknown assignment is a late one, and is
+dropped.
 
 - A *batch* is a range of a job's tasks, and a *slot* of a worker runs one batch at a time.
-- The *weight* of a lease is how much of a slot it fills. A slow batch weighs `SLOT`. A quick one
-  weighs less, so that more batches are sent ahead and wait at the worker.
+- The *weight* of an assignment is how much of a slot it fills. A slow batch weighs `SLOT`. A quick
+  one weighs less, so that more batches are sent ahead and wait at the worker.
 - The *pace* is the time that one task takes.
 - A *work* (`FlowWork`) is the queue of the jobs that wait for the same workers, with one *line* for
   each *rank* (priority and depth of nesting). Its *whole* has all workers that can run those jobs.
@@ -14,7 +15,7 @@ always ends here first, so a reply to an unknown lease is a late one, and is dro
   too, the task is *poison*, and is not retried.
 - A *reader* is the client that gets a job's results. If it falls behind, all its jobs are *paused*,
   or the later tasks of one job are *held*.
-- To *recall* a lease is to ask the worker to give it back unstarted.
+- To *recall* an assignment is to ask the worker to give it back unstarted.
 """
 
 from __future__ import annotations
@@ -32,8 +33,8 @@ from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
 from holon_actors.distributed.scheduling.worker import (
     QUICK_S,
     SLOT,
+    Assignment,
     FlowKey,
-    Lease,
     Needs,
     Offer,
     WorkerLoad,
@@ -74,18 +75,18 @@ class Scheduler:
         settings: SchedulingSettings | None = None,
         *,
         rng: UniformSource,
-        lease_numbers: Iterator[int] | None = None,
+        assignment_numbers: Iterator[int] | None = None,
     ) -> None:
-        """Schedulers that follow each other share `lease_numbers`, as replies may come late."""
+        """Successive schedulers share `assignment_numbers`, as replies may come late."""
         check_strategy(strategy)
         self._settings = settings or SchedulingSettings()
         self._by_key = strategy == "consistent-hash"
         self._choose = STRATEGIES[strategy]()
         self._rng = rng
-        self._numbers = lease_numbers or count(1)
+        self._numbers = assignment_numbers or count(1)
         self.jobs: dict[str, JobTasks] = {}
         self.workers: dict[str, WorkerLoad] = {}
-        self.leases: dict[int, Lease] = {}
+        self.assignments: dict[int, Assignment] = {}
         # The jobs that wait because their reader is behind, by that reader.
         self.paused: dict[Hashable, list[JobTasks]] = {}
         self._placement = Placement(self.workers)
@@ -141,8 +142,8 @@ class Scheduler:
             worker.update()
 
     def set_slots(self, name: str, blocked: int, waiting: int) -> None:
-        """Record how many slots of a worker are in use without a lease, and how many leases have
-        none while they wait.
+        """Record how many slots of a worker are in use without an assignment, and how many
+        assignments have none while they wait.
         """
         worker = self.workers[name]
         worker.extra = waiting - blocked
@@ -156,28 +157,28 @@ class Scheduler:
         worker.draining = True  # This takes it out of all pools.
         self._reconsider(worker)
         lost = []
-        for lease in list(worker.leases.values()):
-            self._end(lease)
-            lost += self._recover(lease)
+        for assignment in list(worker.assignments.values()):
+            self._end(assignment)
+            lost += self._recover(assignment)
         return lost
 
-    def lose_lease(self, number: int) -> list[Lost]:
+    def lose_assignment(self, number: int) -> list[Lost]:
         """Give the rest of a batch to others, as it has ended the process that ran it. Returns the
         tasks that nobody gets.
         """
-        lease = self.leases.get(number)
-        if lease is None:
+        assignment = self.assignments.get(number)
+        if assignment is None:
             return []
-        self._end(lease)
-        return self._recover(lease)
+        self._end(assignment)
+        return self._recover(assignment)
 
-    def _recover(self, lease: Lease) -> list[Lost]:
-        """Queue the unfinished tasks of a dead lease again. Returns those that are not retried."""
-        job = lease.job
-        worker = lease.worker.name
+    def _recover(self, assignment: Assignment) -> list[Lost]:
+        """Requeue the unfinished tasks of a lost assignment. Returns those that are not retried."""
+        job = assignment.job
+        worker = assignment.worker.name
         lost = []
-        for span in lease.left:
-            if not lease.may_repeat:
+        for span in assignment.left:
+            if not assignment.may_repeat:
                 lost.append(Lost(job.plan.id, span, worker, is_poison=False))
                 continue
             job.note_death(*span)
@@ -251,8 +252,8 @@ class Scheduler:
         job.held_from = start
         self._queue(job)
 
-    def end_at(self, job_id: str, task: int) -> list[Lease]:
-        """Give up the tasks of a job from `task` on. Returns the leases that are to be
+    def end_at(self, job_id: str, task: int) -> list[Assignment]:
+        """Give up the tasks of a job from `task` on. Returns the assignments that are to be
         cancelled.
         """
         job = self.jobs[job_id]
@@ -260,12 +261,14 @@ class Scheduler:
         job.end = task
         job.waiting.remove(task, ENDLESS)
         job.suspects.remove(task, ENDLESS)
-        for lease in job.leases.values():
-            lease.left.remove(task, ENDLESS)
-        return self._ended([lease for lease in job.leases.values() if not lease.left.count])
+        for assignment in job.assignments.values():
+            assignment.left.remove(task, ENDLESS)
+        return self._ended(
+            [assignment for assignment in job.assignments.values() if not assignment.left.count]
+        )
 
-    def remove_job(self, job_id: str) -> list[Lease]:
-        """Forget a job that is done, failed or cancelled. Returns the leases that are to be
+    def remove_job(self, job_id: str) -> list[Assignment]:
+        """Forget a job that is done, failed or cancelled. Returns the assignments that are to be
         cancelled.
         """
         job = self.jobs.pop(job_id, None)
@@ -277,12 +280,12 @@ class Scheduler:
             # The job may stay in its line. Without tasks, `assign` passes over it.
             job.waiting = Spans()
             job.suspects = Spans()
-        return self._ended(list(job.leases.values()))
+        return self._ended(list(job.assignments.values()))
 
     # --- tasks ---
 
-    def assign(self, now: float) -> Iterator[Lease]:
-        """Yield leases, as long as tasks wait and workers have capacity."""
+    def assign(self, now: float) -> Iterator[Assignment]:
+        """Yield assignments, as long as tasks wait and workers have capacity."""
         if self._workers_changed:
             self._place_again()
         if self._backing_off:
@@ -305,9 +308,9 @@ class Scheduler:
             work.turn = next(self._turns)
             span = job.take(work.slots, self._settings)
             worker = self.workers[self._chosen(work, job, span, now).endpoint.instance]
-            lease = self._lease(job, worker, span, now)
+            assignment = self._assign_to(job, worker, span, now)
             self._queue(job)
-            yield lease
+            yield assignment
 
     def _place_again(self) -> None:
         """Move the jobs whose workers depend on their code or their key to the right lines."""
@@ -351,10 +354,10 @@ class Scheduler:
                     return member
         return self._choose(work.pool, now, self._rng)
 
-    def _lease(
+    def _assign_to(
         self, job: JobTasks, worker: WorkerLoad, span: Span, now: float, *, alone: bool = False
-    ) -> Lease:
-        """Create a lease and add it to the worker's load. With `alone`, it takes all slots."""
+    ) -> Assignment:
+        """Add a new assignment to the worker's load. With `alone`, it takes all slots."""
         whole = job.work.whole
         may_repeat = job.plan.repeatable and worker.may_repeat(whole.needs)
         if alone:
@@ -365,40 +368,42 @@ class Scheduler:
             slots = 1
             weight = _weight(job, worker, stop - start, may_repeat)
 
-        lease = Lease(next(self._numbers), job, worker, span, slots, weight, now, may_repeat)
-        self.leases[lease.number] = lease
-        job.leases[lease.number] = lease
+        assignment = Assignment(
+            next(self._numbers), job, worker, span, slots, weight, now, may_repeat
+        )
+        self.assignments[assignment.number] = assignment
+        job.assignments[assignment.number] = assignment
         job.code = whole.codes[worker.name]
         whole.load += weight
-        worker.leases[lease.number] = lease
+        worker.assignments[assignment.number] = assignment
         worker.used += slots
         worker.load += weight
         if alone:
-            worker.alone.add(lease.number)
+            worker.alone.add(assignment.number)
         worker.update()
-        return lease
+        return assignment
 
-    def _end(self, lease: Lease) -> None:
-        """Remove a lease and its share of the worker's load. Its tasks are not queued again."""
-        del self.leases[lease.number]
-        lease.job.leases.pop(lease.number, None)
-        lease.job.work.whole.load -= lease.weight
-        worker = lease.worker
-        del worker.leases[lease.number]
-        worker.used -= lease.slots
-        worker.load -= lease.weight
+    def _end(self, assignment: Assignment) -> None:
+        """Remove an assignment and its share of the worker's load. Its tasks are not requeued."""
+        del self.assignments[assignment.number]
+        assignment.job.assignments.pop(assignment.number, None)
+        assignment.job.work.whole.load -= assignment.weight
+        worker = assignment.worker
+        del worker.assignments[assignment.number]
+        worker.used -= assignment.slots
+        worker.load -= assignment.weight
         worker.has_ended = True
-        worker.alone.discard(lease.number)
+        worker.alone.discard(assignment.number)
         worker.update()
 
-    def _ended(self, leases: list[Lease]) -> list[Lease]:
-        for lease in leases:
-            self._end(lease)
-        return leases
+    def _ended(self, assignments: list[Assignment]) -> list[Assignment]:
+        for assignment in assignments:
+            self._end(assignment)
+        return assignments
 
-    def _assign_suspects(self, now: float) -> Iterator[Lease]:
-        """Yield a lease for one suspect at each free worker, where it runs alone. If that worker
-        dies, the task is known to be the cause.
+    def _assign_suspects(self, now: float) -> Iterator[Assignment]:
+        """Yield an assignment for one suspect at each free worker, where it runs alone. If that
+        worker dies, the task is known to be the cause.
 
         For each job that has suspects left, the least busy worker is reserved: it gets no other
         tasks, so that it becomes free.
@@ -410,7 +415,7 @@ class Scheduler:
             for worker in candidates:
                 is_free = worker.running() <= 0 and worker.slots > 0
                 if job.suspects.count and is_free:
-                    yield self._lease(job, worker, job.take_suspect(), now, alone=True)
+                    yield self._assign_to(job, worker, job.take_suspect(), now, alone=True)
 
             # No suspects are left either if the caller has failed the job while sending a task.
             if not job.suspects.count:
@@ -435,73 +440,75 @@ class Scheduler:
         `took_s` is how long the whole batch kept the worker busy, and comes with its last tasks.
         `size` is that of the results.
         """
-        lease = self.leases.get(number)
-        if lease is None:
+        assignment = self.assignments.get(number)
+        if assignment is None:
             return []
-        job = lease.job
-        lease.left.remove(start, stop)
+        job = assignment.job
+        assignment.left.remove(start, stop)
         fresh = job.finish(start, stop, self._settings.poison_threshold)
         task_bytes = size // max(1, stop - start)
         job.task_bytes = max(job.task_bytes, task_bytes)
         self._queue(job)
         if took_s is not None:
-            batch_start, batch_stop = lease.span
+            batch_start, batch_stop = assignment.span
             tasks = max(1, batch_stop - batch_start)
             job.note_pace(tasks, took_s)
             if not job.plan.partition:
                 job.work.whole.note_pace(took_s / tasks + task_bytes / _BYTES_PER_S)
-        if not lease.left.count:
-            self._end(lease)
+        if not assignment.left.count:
+            self._end(assignment)
         return fresh
 
     def on_returned(self, number: int, start: int, ran_s: float) -> None:
         """Record that a worker gives back the tasks of a batch from `start` on, as those before
         have run for `ran_s` already. Other workers can share them.
         """
-        lease = self.leases.get(number)
-        if lease is None:
+        assignment = self.assignments.get(number)
+        if assignment is None:
             return
-        batch_start, batch_stop = lease.span
+        batch_start, batch_stop = assignment.span
         if not batch_start < start < batch_stop:
             return
-        job = lease.job
-        for span in lease.left.remove(start, ENDLESS):
+        job = assignment.job
+        for span in assignment.left.remove(start, ENDLESS):
             job.put_back(*span, self._settings.poison_threshold)
-        lease.span = (batch_start, start)
+        assignment.span = (batch_start, start)
         job.pace_s = max(job.pace_s or 0.0, ran_s / (start - batch_start))
         self._queue(job)
-        if not lease.left.count:
-            self._end(lease)
+        if not assignment.left.count:
+            self._end(assignment)
 
     def on_rejected(self, number: int, until: float = 0.0) -> None:
         """Record that a worker has not started the rest of a batch, and will not. It gets nothing
         `until` then: it would reject that too.
         """
-        lease = self.leases.get(number)
-        if lease is not None:
-            self._end(lease)
-            self._backing_off[lease.worker.name] = until
-            lease.worker.backing_off = True
-            lease.worker.update()
-            if lease.is_recalled:
+        assignment = self.assignments.get(number)
+        if assignment is not None:
+            self._end(assignment)
+            self._backing_off[assignment.worker.name] = until
+            assignment.worker.backing_off = True
+            assignment.worker.update()
+            if assignment.is_recalled:
                 # Mark the flow as slow. Otherwise the batch would again be sent ahead, to wait at a
                 # worker whose slots are all in use.
-                lease.job.work.whole.note_pace(QUICK_S)
-            for span in lease.left:
-                lease.job.put_back(*span, self._settings.poison_threshold)
-            self._queue(lease.job)
+                assignment.job.work.whole.note_pace(QUICK_S)
+            for span in assignment.left:
+                assignment.job.put_back(*span, self._settings.poison_threshold)
+            self._queue(assignment.job)
 
-    def superfluous(self, job_id: str) -> list[Lease]:
-        """End and return the leases of a job whose tasks others have done meanwhile."""
+    def superfluous(self, job_id: str) -> list[Assignment]:
+        """End and return the assignments of a job whose tasks others have done meanwhile."""
         job = self.jobs.get(job_id)
         if job is None:
             return []
-        return self._ended([lease for lease in job.leases.values() if _is_all_done(lease)])
+        return self._ended(
+            [assignment for assignment in job.assignments.values() if _is_all_done(assignment)]
+        )
 
     # --- time ---
 
-    def recall(self, now: float) -> list[Lease]:
-        """Return the leases to ask back, as they may wait at a worker for something that takes
+    def recall(self, now: float) -> list[Assignment]:
+        """Return the assignments to ask back, as they may wait at a worker for something that takes
         long. The worker rejects those that have not started. To be called several times a second.
         """
         self._placement.forget_unused(now)
@@ -514,7 +521,7 @@ class Scheduler:
         idle = [worker for worker in self.workers.values() if worker.is_idle()]
         recalled = []
         for worker in self.workers.values():
-            oldest = next(iter(worker.leases.values()), None)
+            oldest = next(iter(worker.assignments.values()), None)
             # If batches keep ending at the worker, its machine is probably slow rather than stuck.
             max_wait_s = _MOVING_S if worker.has_ended else QUICK_S
             worker.has_ended = False
@@ -523,61 +530,61 @@ class Scheduler:
             self._weigh_again(worker, now)
             if worker.offer.is_current:
                 recalled += _surplus(worker) or _for_idle(worker, idle, now)
-        for lease in recalled:
-            lease.is_recalled = True
+        for assignment in recalled:
+            assignment.is_recalled = True
         return recalled
 
     @staticmethod
     def _weigh_again(worker: WorkerLoad, now: float) -> None:
         """Let batches that were expected to be quick, and are not, fill their slots."""
-        for lease in worker.leases.values():
-            if lease.weight < SLOT and now - lease.started >= QUICK_S:
-                worker.load += SLOT - lease.weight
-                lease.job.work.whole.load += SLOT - lease.weight
-                lease.weight = SLOT
+        for assignment in worker.assignments.values():
+            if assignment.weight < SLOT and now - assignment.started >= QUICK_S:
+                worker.load += SLOT - assignment.weight
+                assignment.job.work.whole.load += SLOT - assignment.weight
+                assignment.weight = SLOT
         worker.update()
 
-    def copy_stragglers(self, now: float) -> Iterator[Lease]:
-        """Yield second leases for tasks that take much longer than others of their job, if workers
-        have nothing else to do.
+    def copy_stragglers(self, now: float) -> Iterator[Assignment]:
+        """Yield second assignments for tasks that take much longer than others of their job, if
+        workers have nothing else to do.
         """
-        for lease in list(self.leases.values()):
-            job = lease.job
-            if not _may_copy(lease) or now - lease.started < self._max_wait_s(lease):
+        for assignment in list(self.assignments.values()):
+            job = assignment.job
+            if not _may_copy(assignment) or now - assignment.started < self._max_wait_s(assignment):
                 continue
             for worker in self._placement.work_of(job).workers.values():
-                if not worker.is_idle() or worker is lease.worker:
+                if not worker.is_idle() or worker is assignment.worker:
                     continue
-                lease.is_copied = True
-                for span in lease.left:
-                    if lease.number not in self.leases:
+                assignment.is_copied = True
+                for span in assignment.left:
+                    if assignment.number not in self.assignments:
                         break  # sending the first copy has failed the job
-                    copy = self._lease(job, worker, span, now)
+                    copy = self._assign_to(job, worker, span, now)
                     copy.is_copy = True
                     yield copy
                 break
 
-    def _max_wait_s(self, lease: Lease) -> float:
-        """Return how long a lease may take before it is copied."""
+    def _max_wait_s(self, assignment: Assignment) -> float:
+        """Return how long an assignment may take before it is copied."""
         settings = self._settings
-        pace_s = lease.job.pace_s
+        pace_s = assignment.job.pace_s
         if pace_s is None:
             return float("inf")
         # The usual time is doubled, as the batch may have waited for another one at its worker.
-        start, stop = lease.span
-        usual_s = 2 * max(pace_s * (stop - start), lease.job.fixed_s)
+        start, stop = assignment.span
+        usual_s = 2 * max(pace_s * (stop - start), assignment.job.fixed_s)
         return max(settings.straggler_min, settings.straggler_factor * usual_s)
 
 
-def _is_all_done(lease: Lease) -> bool:
-    return not any(lease.job.done.missing(*span) for span in lease.left)
+def _is_all_done(assignment: Assignment) -> bool:
+    return not any(assignment.job.done.missing(*span) for span in assignment.left)
 
 
-def _may_copy(lease: Lease) -> bool:
-    job = lease.job
-    if lease.is_copied or lease.is_copy or not lease.may_repeat or job.waiting.count:
+def _may_copy(assignment: Assignment) -> bool:
+    job = assignment.job
+    if assignment.is_copied or assignment.is_copy or not assignment.may_repeat or job.waiting.count:
         return False
-    return not lease.worker.busy and job.plan.hash_key is None and bool(job.leases)
+    return not assignment.worker.busy and job.plan.hash_key is None and bool(job.assignments)
 
 
 def _weight(job: JobTasks, worker: WorkerLoad, tasks: int, may_repeat: bool) -> int:
@@ -598,25 +605,26 @@ def _weight(job: JobTasks, worker: WorkerLoad, tasks: int, may_repeat: bool) -> 
     return weight_of(expected_s, least_weight)
 
 
-def _surplus(worker: WorkerLoad) -> list[Lease]:
-    """Return the leases that a worker has no slot for."""
-    behind = islice(worker.leases.values(), max(0, worker.slots + worker.extra), None)
-    return [lease for lease in behind if not lease.is_recalled]
+def _surplus(worker: WorkerLoad) -> list[Assignment]:
+    """Return the assignments that a worker has no slot for."""
+    behind = islice(worker.assignments.values(), max(0, worker.slots + worker.extra), None)
+    return [assignment for assignment in behind if not assignment.is_recalled]
 
 
-def _for_idle(worker: WorkerLoad, idle: list[WorkerLoad], now: float) -> list[Lease]:
-    """Return leases that idle workers could start, and remove those from `idle`. A lease with a
-    slot may still wait, for the `max_concurrency` of its flow or for another coordinator's tasks.
+def _for_idle(worker: WorkerLoad, idle: list[WorkerLoad], now: float) -> list[Assignment]:
+    """Return assignments that idle workers could start, and remove those from `idle`. An assignment
+    with a slot may still wait, for the `max_concurrency` of its flow or for another coordinator's
+    tasks.
     """
     if not idle:
         return []
-    leases = []
-    for lease in reversed(worker.leases.values()):
-        if lease.is_recalled or now - lease.started < QUICK_S:
+    assignments = []
+    for assignment in reversed(worker.assignments.values()):
+        if assignment.is_recalled or now - assignment.started < QUICK_S:
             continue
-        able = (candidate for candidate in idle if candidate.name in lease.job.work.workers)
+        able = (candidate for candidate in idle if candidate.name in assignment.job.work.workers)
         idle_worker = next(able, None)
         if idle_worker is not None:
             idle.remove(idle_worker)
-            leases.append(lease)
-    return leases
+            assignments.append(assignment)
+    return assignments

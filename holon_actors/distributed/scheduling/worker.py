@@ -5,9 +5,9 @@ the worker, so that it never idles for a round trip. To limit that, each batch h
 slow one weighs a whole `SLOT`, a quick one less. A worker has capacity while the weights of its
 batches add up to less than its slots.
 
-A *batch* is a range of a job's tasks, and a *lease* is a batch while one worker has it. A *pool*
-has the workers that can take a batch of some flow right now, and a *member* is one worker's entry
-in a pool.
+A *batch* is a range of a job's tasks, and an *assignment* is a batch while one worker has it. A
+*pool* has the workers that can take a batch of some flow right now, and a *member* is one worker's
+entry in a pool.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True, eq=False)
-class Lease:
+class Assignment:
     """A batch of tasks, sent to one worker."""
 
     number: int
@@ -52,7 +52,7 @@ class Lease:
     started: float
     may_repeat: bool  # its tasks may run twice
     is_copy: bool = False  # Another worker has the same tasks, and has taken too long.
-    # This lease has taken too long, so another worker was given the same tasks.
+    # This assignment has taken too long, so another worker was given the same tasks.
     is_copied: bool = False
     is_recalled: bool = False  # The worker was asked to give the batch back.
     left: Spans = field(init=False)  # the tasks that have no result yet
@@ -107,16 +107,19 @@ class WorkerLoad:
     code: Mapping[FlowKey, str] = field(init=False)
     # The smallest weight of a batch here, which limits how many batches wait for one slot.
     least_weight: int = field(init=False)
-    used: int = 0  # slots of all leases; more than `slots` if some wait there
-    load: int = 0  # the weights of all leases
+    used: int = 0  # slots of all assignments; more than `slots` if some wait there
+    load: int = 0  # the weights of all assignments
     # A correction of `slots`: plus one for each batch that waits without a slot, as for a nested
-    # job, and minus one for each slot that is blocked without a lease, as by a cancelled thread.
+    # job, and minus one for each slot that is blocked without an assignment, as by a cancelled
+    # thread.
     extra: int = 0
-    leases: dict[int, Lease] = field(default_factory=dict)
-    alone: set[int] = field(default_factory=set)  # the leases beside which nothing else may run
+    assignments: dict[int, Assignment] = field(default_factory=dict)
+    # The assignments beside which nothing else may run.
+    alone: set[int] = field(default_factory=set)
     # The worker's entry in the pool of each `FlowWork` that it serves.
     members: dict[FlowWork, PoolMember] = field(default_factory=dict)
-    has_ended: bool = False  # A lease has ended since the scheduler last looked for slow ones.
+    # An assignment has ended since the scheduler last looked for slow ones.
+    has_ended: bool = False
     draining: bool = False
     reserved: bool = False  # It is kept free for a task that has to run alone.
     backing_off: bool = False  # it has rejected a batch
@@ -163,7 +166,7 @@ class WorkerLoad:
 
     def running(self) -> int:
         """Return how many batches and cancelled tasks it has, without those waiting for jobs."""
-        return len(self.leases) - self.extra
+        return len(self.assignments) - self.extra
 
     def has_capacity(self) -> bool:
         """Return whether another batch may be sent. Short ones weigh less than a slot, so that the

@@ -3,8 +3,8 @@
 The tasks of a map run as one execution of the engine, which calls the flow for each item. The tasks
 of a partition are the elements of a slice, and the flow is called once with that slice.
 
-A *batch* is a range of a job's tasks, which the coordinator identifies by its *lease* number. A
-batch may need several calls of the flow server, and a *part* is the results of one call. To *give
+A *batch* is a range of a job's tasks, which the coordinator identifies by its *assignment* number.
+A batch may need several calls of the flow server, and a *part* is the results of one call. To *give
 back* tasks is to return them unstarted to the coordinator.
 """
 

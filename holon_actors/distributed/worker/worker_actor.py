@@ -4,7 +4,7 @@ The actor offers the worker's flows to each coordinator, and starts a `BatchRunn
 While batches run, it *looks* at them ten times a second, and reports new log lines, tasks that wait
 behind slow ones, and slots that are blocked or free.
 
-A *batch* is a range of a job's tasks, which its coordinator identifies by a *lease* number. A
+A *batch* is a range of a job's tasks, which its coordinator identifies by an *assignment* number. A
 *slot* runs one batch at a time. Each new leader among the coordinators has a higher *epoch*. A
 *kept* result is a large one that stays here until a client reads it.
 """
@@ -48,7 +48,7 @@ COORDINATOR = "coordinator"
 LOOK_S = 0.1
 
 # What a coordinator assumes until it is told otherwise: each batch takes exactly one slot.
-_AS_LEASED = SlotsChanged(0, 0)
+_AS_ASSIGNED = SlotsChanged(0, 0)
 # A coordinator does not confirm `WorkerReady`, so the worker sends this question after it. Every
 # coordinator replies, whatever its release and whether or not it leads. Messages are handled in
 # order, so the reply shows that `WorkerReady` has been handled.
@@ -136,7 +136,7 @@ class WorkerActor(Actor):
         self._epochs: dict[ActorRef[Any], int] = {}
         # The last `SlotsChanged` of each coordinator that understands that message.
         self._slots: dict[ActorRef[Any], SlotsChanged] = {}
-        # The batches that run, by their coordinator and the number of their lease.
+        # The batches that run, by their coordinator and the number of their assignment.
         self._running: dict[tuple[ActorRef[Any], int], BatchRunner] = {}
         self._leaving = False
         self._will_look = False
@@ -156,10 +156,10 @@ class WorkerActor(Actor):
         match message:
             case RunBatch() if sender is not None:
                 self._run(message, sender)
-            case CancelBatch(lease=lease) if sender is not None:
-                self._cancel((sender, lease))
-            case RecallBatch(lease=lease) if sender is not None:
-                self._recall((sender, lease))
+            case CancelBatch(lease=assignment) if sender is not None:
+                self._cancel((sender, assignment))
+            case RecallBatch(lease=assignment) if sender is not None:
+                self._recall((sender, assignment))
             case _Look():
                 self._look()
             case _Logged():
@@ -256,9 +256,9 @@ class WorkerActor(Actor):
 
     def _cancel_batches_of(self, gone: ActorRef[Any]) -> None:
         """Cancel the batches of a coordinator that is gone."""
-        for coordinator, lease in list(self._running):
+        for coordinator, assignment in list(self._running):
             if coordinator == gone:
-                self._cancel((coordinator, lease))
+                self._cancel((coordinator, assignment))
 
     def _cancel(self, key: tuple[ActorRef[Any], int]) -> None:
         runner = self._running.pop(key, None)
@@ -270,8 +270,8 @@ class WorkerActor(Actor):
         runner = self._running.get(key)
         if runner is not None and runner.withdraw():
             del self._running[key]
-            coordinator, lease = key
-            self._send(coordinator, BatchRefused(lease, "the coordinator has asked for it"))
+            coordinator, assignment = key
+            self._send(coordinator, BatchRefused(assignment, "the coordinator has asked for it"))
 
     def _run(self, message: RunBatch, sender: ActorRef[Any]) -> None:
         if not self._obey(message.epoch, sender):
@@ -300,7 +300,7 @@ class WorkerActor(Actor):
         runner = BatchRunner(self._server, message, self.system.loop.time, reply, log, served)
         self._running[key] = runner
         if message.protocol:
-            self._slots.setdefault(sender, _AS_LEASED)
+            self._slots.setdefault(sender, _AS_ASSIGNED)
         self._look_later()
         runner.start()
 

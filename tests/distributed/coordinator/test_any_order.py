@@ -141,24 +141,24 @@ class Cluster:
         if not self.batches:
             return
         batch = self.batches.pop(self.rng.randrange(len(self.batches)))
-        lease, start = batch.lease, batch.start
+        assignment, start = batch.lease, batch.start
         kind = self.rng.randrange(10) if self.is_faulty else 9
         middle = self.rng.randint(start + 1, batch.stop)
         if kind < 3:
-            self.runner.on_crashed(BatchCrashed(lease, "killed"))
+            self.runner.on_crashed(BatchCrashed(assignment, "killed"))
         elif kind == 3:
-            self.runner.on_rejected(BatchRefused(lease, "full"))
+            self.runner.on_rejected(BatchRefused(assignment, "full"))
         elif kind == 4 and self.rng.random() < 0.3:
-            self.runner.on_done(BatchDone(lease, start, start, None, ERROR, 0.1))
+            self.runner.on_done(BatchDone(assignment, start, start, None, ERROR, 0.1))
         elif kind == 5 and middle < batch.stop and batch.slice_of is None:
             self.batches.append(replace(batch, stop=middle))
-            self.runner.on_returned(TasksReturned(lease, middle, 0.3))
+            self.runner.on_returned(TasksReturned(assignment, middle, 0.3))
         elif kind == 6 and middle < batch.stop:
             self.batches.append(replace(batch, start=middle))
-            self.runner.on_done(BatchDone(lease, start, middle, VALUE))
+            self.runner.on_done(BatchDone(assignment, start, middle, VALUE))
         else:
             took_s = self.rng.choice([0.0001, 0.0001, 0.01])
-            self.runner.on_done(BatchDone(lease, start, batch.stop, VALUE, None, took_s))
+            self.runner.on_done(BatchDone(assignment, start, batch.stop, VALUE, None, took_s))
 
     def tick(self, seconds=None):
         self.now += seconds or self.rng.choice([0.2, 0.2, 5.0])
@@ -210,6 +210,6 @@ def test_all_jobs_end_and_all_workers_are_free_after_messages_in_any_order():
         cluster.recover()
         scheduler = cluster.scheduler
         assert not cluster.runner.jobs, seed
-        assert not scheduler.leases, seed
+        assert not scheduler.assignments, seed
         assert all(worker.has_capacity() for worker in scheduler.workers.values()), seed
         assert not scheduler._waiting, seed

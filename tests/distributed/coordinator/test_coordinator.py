@@ -122,8 +122,8 @@ def test_no_element_counts_twice_when_the_copy_of_a_slow_slice_is_cut_anew() -> 
     async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
         job = await coordinator.submit(slow_at_the_end, data, partition="numbers", reduce=sum)
         assert coordinator._runner is not None
-        leases = coordinator._runner.scheduler.leases
-        copies = await eventually(lambda: [x for x in leases.values() if x.is_copy], within=10)
+        assignments = coordinator._runner.scheduler.assignments
+        copies = await eventually(lambda: [x for x in assignments.values() if x.is_copy], within=10)
         sim.crash(copies[0].worker.name)
         assert await job == sum(data)
 

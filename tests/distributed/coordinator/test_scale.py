@@ -142,4 +142,4 @@ def test_nothing_is_left_of_jobs_that_have_ended() -> None:
     runner = cluster.runner
     assert not runner.jobs
     assert not runner.scheduler.jobs
-    assert not runner.scheduler.leases
+    assert not runner.scheduler.assignments

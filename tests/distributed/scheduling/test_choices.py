@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 
-from holon_actors.distributed.scheduling import JobPlan, Lease, Scheduler, SchedulingSettings
+from holon_actors.distributed.scheduling import Assignment, JobPlan, Scheduler, SchedulingSettings
 from holon_actors.mesh.balancing.pool import StrategyName
 
 FLOW = ("square", None)
@@ -20,29 +20,29 @@ def scheduler_of(
     return scheduler
 
 
-def finish(scheduler: Scheduler, lease: Lease, task_s: float) -> int:
+def finish(scheduler: Scheduler, assignment: Assignment, task_s: float) -> int:
     """Report a batch as done. Returns the number of its tasks."""
-    start, stop = lease.span
-    scheduler.on_done(lease.number, start, stop, task_s * (stop - start))
+    start, stop = assignment.span
+    scheduler.on_done(assignment.number, start, stop, task_s * (stop - start))
     return stop - start
 
 
-def run(scheduler: Scheduler, task_s: float = 1.0) -> list[Lease]:
-    """Run all tasks, and return the leases in their order."""
-    leases, now = [], 0.0
+def run(scheduler: Scheduler, task_s: float = 1.0) -> list[Assignment]:
+    """Run all tasks, and return the assignments in their order."""
+    assignments, now = [], 0.0
     while waiting := list(scheduler.assign(now)):
         now += task_s
-        for lease in waiting:
-            leases.append(lease)
-            finish(scheduler, lease, task_s)
-    return leases
+        for assignment in waiting:
+            assignments.append(assignment)
+            finish(scheduler, assignment, task_s)
+    return assignments
 
 
 def test_jobs_of_a_higher_priority_go_first() -> None:
     scheduler = scheduler_of(1)
     for job, priority in (("low", -1), ("usual", 0), ("high", 5)):
         scheduler.add_job(JobPlan(id=job, flow=FLOW, count=3, priority=priority), 0.0)
-    order = [lease.job.plan.id for lease in run(scheduler)]
+    order = [assignment.job.plan.id for assignment in run(scheduler)]
     assert order == ["high"] * 3 + ["usual"] * 3 + ["low"] * 3
 
 
@@ -50,20 +50,20 @@ def test_jobs_of_one_priority_take_turns() -> None:
     scheduler = scheduler_of(1)
     for job in "abc":
         scheduler.add_job(JobPlan(id=job, flow=FLOW, count=3), 0.0)
-    assert [lease.job.plan.id for lease in run(scheduler)] == list("abcabcabc")
+    assert [assignment.job.plan.id for assignment in run(scheduler)] == list("abcabcabc")
 
 
 def test_round_robin_gives_each_worker_the_same_number_of_batches() -> None:
     scheduler = scheduler_of(4, 4, 4, strategy="round-robin")
     scheduler.add_job(JobPlan(id="a", flow=FLOW, count=300), 0.0)
-    counts = Counter(lease.worker.name for lease in run(scheduler))
+    counts = Counter(assignment.worker.name for assignment in run(scheduler))
     assert max(counts.values()) - min(counts.values()) <= 1
 
 
 def test_least_loaded_fills_workers_by_their_size() -> None:
     scheduler = scheduler_of(2, 6)
     scheduler.add_job(JobPlan(id="a", flow=FLOW, count=4), 0.0)
-    counts = Counter(lease.worker.name for lease in scheduler.assign(0.0))
+    counts = Counter(assignment.worker.name for assignment in scheduler.assign(0.0))
     assert counts == {"w2": 3, "w1": 1}
 
 
@@ -74,8 +74,8 @@ def test_jobs_with_one_key_go_to_one_worker_and_stay_there_when_others_join() ->
         for number in range(20):
             plan = JobPlan(id=f"{turn}/{number}", flow=FLOW, count=1, hash_key=f"user {number}")
             scheduler.add_job(plan, 0.0)
-            (lease,) = run(scheduler)
-            places.setdefault(f"user {number}", set()).add(lease.worker.name)
+            (assignment,) = run(scheduler)
+            places.setdefault(f"user {number}", set()).add(assignment.worker.name)
     assert all(len(workers) == 1 for workers in places.values())
     assert len(set.union(*places.values())) == 3
 
@@ -83,18 +83,18 @@ def test_jobs_with_one_key_go_to_one_worker_and_stay_there_when_others_join() ->
 def test_batches_grow_with_short_tasks_and_stay_single_with_long_ones() -> None:
     scheduler = scheduler_of(2, 2)
     scheduler.add_job(JobPlan(id="short", flow=FLOW, count=100_000), 0.0)
-    sizes = [lease.span[1] - lease.span[0] for lease in run(scheduler, 0.0001)]
+    sizes = [assignment.span[1] - assignment.span[0] for assignment in run(scheduler, 0.0001)]
     assert sizes[0] == 1
     assert max(sizes) == 500  # 0.05 s
     assert sizes[-1] < 50  # so that all workers end at the same time
     scheduler.add_job(JobPlan(id="long", flow=FLOW, count=50), 0.0)
-    assert {lease.span[1] - lease.span[0] for lease in run(scheduler, 2.0)} == {1}
+    assert {assignment.span[1] - assignment.span[0] for assignment in run(scheduler, 2.0)} == {1}
 
 
 def test_slices_adapt_to_the_time_of_an_element() -> None:
     scheduler = scheduler_of(2)
     scheduler.add_job(JobPlan(id="a", flow=FLOW, count=100_000, partition=True), 0.0)
-    sizes = [lease.span[1] - lease.span[0] for lease in run(scheduler, 0.001)]
+    sizes = [assignment.span[1] - assignment.span[0] for assignment in run(scheduler, 0.001)]
     assert sizes[0] == 100_000 // 64
     assert sizes[10] == 250  # 0.25 s
 
@@ -120,11 +120,11 @@ def test_a_worker_that_drains_gets_nothing_and_its_results_count() -> None:
     scheduler.drain_worker(first.worker.name)
     assert finish(scheduler, first, 1.0) == 1
     finish(scheduler, second, 1.0)
-    assert {lease.worker for lease in run(scheduler)} == {second.worker}
+    assert {assignment.worker for assignment in run(scheduler)} == {second.worker}
     assert scheduler.jobs["a"].done.count == 4
 
 
-def straggling(*, repeatable: bool) -> list[Lease]:
+def straggling(*, repeatable: bool) -> list[Assignment]:
     """Return the copies of a task that takes ten times as long as the others."""
     scheduler = scheduler_of(1, 1)
     scheduler.add_job(JobPlan(id="a", flow=FLOW, count=11, repeatable=repeatable), 0.0)
@@ -154,18 +154,20 @@ def test_slices_end_where_the_input_was_cut_unless_they_take_long() -> None:
         scheduler.add_job(JobPlan(id="a", flow=FLOW, partition=True), 0.0)
         for start in range(0, 1_000, 100):
             scheduler.extend("a", start, start + 100)
-        leases = run(scheduler, task_s)
-        assert sum(lease.span[1] - lease.span[0] for lease in leases) == 1_000
-        later = [lease for lease in leases if lease.span[0] >= 200]  # the pace is known
-        assert all(lease.span[1] % 100 == 0 for lease in later) == whole
+        assignments = run(scheduler, task_s)
+        assert sum(assignment.span[1] - assignment.span[0] for assignment in assignments) == 1_000
+        later = [
+            assignment for assignment in assignments if assignment.span[0] >= 200
+        ]  # the pace is known
+        assert all(assignment.span[1] % 100 == 0 for assignment in later) == whole
 
 
 def crash_twice(scheduler: Scheduler, job: str) -> None:
     """Add a job whose task has to run alone."""
     scheduler.add_job(JobPlan(id=job, flow=FLOW, count=1), 0.0)
     for _ in range(2):
-        (lease,) = scheduler.assign(0.0)
-        scheduler.lose_lease(lease.number)
+        (assignment,) = scheduler.assign(0.0)
+        scheduler.lose_assignment(assignment.number)
 
 
 def test_a_task_that_has_to_run_alone_begins_beside_a_task_that_waits_for_it() -> None:
@@ -175,16 +177,16 @@ def test_a_task_that_has_to_run_alone_begins_beside_a_task_that_waits_for_it() -
     crash_twice(scheduler, "child")
     assert not list(scheduler.assign(0.0))
     scheduler.set_slots("w1", blocked=0, waiting=1)
-    assert [lease.job.plan.id for lease in scheduler.assign(0.0)] == ["child"]
+    assert [assignment.job.plan.id for assignment in scheduler.assign(0.0)] == ["child"]
 
 
 def test_a_task_that_runs_alone_lets_one_other_run_while_it_waits() -> None:
     scheduler = scheduler_of(4)
     crash_twice(scheduler, "parent")
     scheduler.add_job(JobPlan(id="child", flow=FLOW, count=5), 0.0)
-    assert [lease.job.plan.id for lease in scheduler.assign(0.0)] == ["parent"]
+    assert [assignment.job.plan.id for assignment in scheduler.assign(0.0)] == ["parent"]
     scheduler.set_slots("w1", blocked=0, waiting=1)
-    assert [lease.job.plan.id for lease in scheduler.assign(0.0)] == ["child"]
+    assert [assignment.job.plan.id for assignment in scheduler.assign(0.0)] == ["child"]
 
 
 def test_a_worker_that_was_kept_free_for_a_cancelled_task_gets_others() -> None:
@@ -194,7 +196,7 @@ def test_a_worker_that_was_kept_free_for_a_cancelled_task_gets_others() -> None:
     assert not list(scheduler.assign(0.0))
     scheduler.remove_job("cancelled")
     scheduler.add_job(JobPlan(id="next", flow=FLOW, count=1), 0.0)
-    assert [lease.job.plan.id for lease in scheduler.assign(0.0)] == ["next"]
+    assert [assignment.job.plan.id for assignment in scheduler.assign(0.0)] == ["next"]
 
 
 def test_nothing_is_kept_for_the_keys_of_workers_that_are_gone() -> None:
@@ -202,7 +204,7 @@ def test_nothing_is_kept_for_the_keys_of_workers_that_are_gone() -> None:
     job = scheduler.add_job(JobPlan(id="a", flow=FLOW, count=100, hash_key="key"), 0.0)
     for number in range(10):
         scheduler.add_worker(f"w{number}", 1, {FLOW: True}, 0.0)
-        (lease,) = scheduler.assign(0.0)
-        finish(scheduler, lease, 1.0)
+        (assignment,) = scheduler.assign(0.0)
+        finish(scheduler, assignment, 1.0)
         scheduler.lose_worker(f"w{number}")
     assert not job.work.whole.parts

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from holon_actors.distributed.scheduling import JobPlan, Lease, Scheduler, Span
+from holon_actors.distributed.scheduling import Assignment, JobPlan, Scheduler, Span
 from tests.support.soak import runs
 
 FLOW = ("square", None)
@@ -20,7 +20,7 @@ class Cluster:
         self.rng = random.Random(seed)
         self.now = 0.0
         self.scheduler = Scheduler(rng=self.rng)
-        self.running: list[Lease] = []
+        self.running: list[Assignment] = []
         self.poison = poison
         self.done: Counter[tuple[str, int]] = Counter()
         self.blamed: set[tuple[str, int]] = set()
@@ -42,21 +42,21 @@ class Cluster:
             assert worker.used <= 3 * worker.slots
         if not self.running:
             return
-        lease = self.running.pop(self.rng.randrange(len(self.running)))
-        if lease.number not in self.scheduler.leases:
+        assignment = self.running.pop(self.rng.randrange(len(self.running)))
+        if assignment.number not in self.scheduler.assignments:
             return
         if self.rng.random() < 0.02:
-            self.scheduler.on_rejected(lease.number)
-        elif self.is_deadly(lease):
-            self.kill(lease.worker.name)
+            self.scheduler.on_rejected(assignment.number)
+        elif self.is_deadly(assignment):
+            self.kill(assignment.worker.name)
         else:
-            self.finish(lease)
+            self.finish(assignment)
 
-    def is_deadly(self, lease: Lease) -> bool:
+    def is_deadly(self, assignment: Assignment) -> bool:
         """Workers also die by chance, but not while a task runs alone: it would be blamed."""
-        if self.poison.intersection(range(*lease.span)):
+        if self.poison.intersection(range(*assignment.span)):
             return True
-        return not lease.worker.alone and self.rng.random() < 0.02
+        return not assignment.worker.alone and self.rng.random() < 0.02
 
     def kill(self, worker: str) -> None:
         for lost in self.scheduler.lose_worker(worker):
@@ -64,12 +64,12 @@ class Cluster:
             self.blamed |= {(lost.job, task) for task in range(*lost.span)}
         self.join()
 
-    def finish(self, lease: Lease) -> None:
-        start, stop = lease.span
+    def finish(self, assignment: Assignment) -> None:
+        start, stop = assignment.span
         middle = self.rng.randint(start, stop)
         for part, took_s in (((start, middle), None), ((middle, stop), 0.001 * (stop - start))):
-            for span in self.scheduler.on_done(lease.number, *part, took_s):
-                self.count(lease.job.plan.id, span)
+            for span in self.scheduler.on_done(assignment.number, *part, took_s):
+                self.count(assignment.job.plan.id, span)
 
     def count(self, job: str, span: Span) -> None:
         self.done.update((job, task) for task in range(*span))
@@ -87,4 +87,4 @@ def test_each_task_is_done_once_and_only_poison_is_given_up(seed: int) -> None:
     expected = {(job, task) for job, count in jobs.items() for task in range(count)}
     assert cluster.blamed == {(job, task) for job, task in expected if task in poison}
     assert cluster.done == Counter(expected - cluster.blamed)
-    assert not cluster.scheduler.leases
+    assert not cluster.scheduler.assignments
