@@ -1,4 +1,16 @@
-"""Reads and sets the context of OpenTelemetry, for `application_spans`, which explains why."""
+"""Reads and sets OpenTelemetry's current span, so that its spans and Holon's form one trace.
+
+Holon and OpenTelemetry each keep a current span, and neither sees the other's. Left alone, a flow
+would not be a child of the request that submits it, and a query would not be a child of its flow.
+
+The simple answer is to create Holon's spans with OpenTelemetry's tracer. But Holon must also trace
+where that library is not installed, and it records its spans itself, so a second span for the same
+work would be a duplicate. Instead, Holon *shows* its span: it makes a stand-in with the same ids
+current, which libraries take as their parent. In the other direction, it copies the ids of the
+application's span.
+
+This module imports OpenTelemetry, so it is loaded only after the application has imported that.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +26,11 @@ _BAGGAGE = W3CBaggagePropagator()
 
 
 class _ShownSpan(trace.NonRecordingSpan):
-    """Stands for a span of Holon's. What a flow adds to its current span goes to `enclosing`, the
-    application's nearest span, as it would if Holon recorded nothing.
+    """Stands for a span of Holon's.
+
+    A plain `NonRecordingSpan` would do as a parent, but it drops the attributes and events that a
+    flow adds to its current span. So they go to `enclosing`, the application's nearest span, as
+    they would if Holon recorded nothing.
     """
 
     def __init__(self, ids: trace.SpanContext, enclosing: trace.Span) -> None:
@@ -50,7 +65,12 @@ def has_tracer_provider() -> bool:
 
 
 def current_span(*, or_shown: bool) -> ApplicationSpan | None:
-    """See `application_spans.application_span`."""
+    """Return OpenTelemetry's current span, or None if it has none.
+
+    A shown span is not the application's, so it normally counts as none. With `or_shown` it is
+    returned if Holon is still in the same trace. That is for work which goes on in a job or another
+    process, where the span has to be shown again.
+    """
     span = trace.get_current_span()
     ids = span.get_span_context()
     if not ids.is_valid:
@@ -85,7 +105,13 @@ def _with_baggage(header: str, base: context.Context) -> context.Context:
 
 
 def show(span: TraceContext | None) -> context.Context | None:
-    """See `application_spans.show_span`. Returns the previous context, or None if that stays."""
+    """Make `span` current, so that the spans which libraries start become its children.
+
+    With None, no span is current. A task inherits the span of the code that created it, which would
+    otherwise become the parent of unrelated work.
+
+    Returns the previous context for `restore`, or None if the context has not changed.
+    """
     previous = context.get_current()
     enclosing = trace.get_current_span(previous)
     if span is None:
