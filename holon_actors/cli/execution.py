@@ -4,7 +4,7 @@
 `FlowTimedOut`, `FlowFailed` with the flow's own error as its cause, or the `ConfigError` of a
 setting.
 
-A *span* is the record of one node's run in a trace.
+A *span* describes one node's run in a trace.
 """
 
 from __future__ import annotations

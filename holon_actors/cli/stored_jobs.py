@@ -4,7 +4,7 @@
 to all jobs that match some filters. Values are read as plain data, so only `check` needs the user's
 classes.
 
-A *verb* is the first word after the command, such as `show`. A job's *head* is its main record in
+A *verb* is the first word after the command, such as `show`. A job's *head* is its main row in
 the store, with its flow and its status. `responding` limits the wait for the store, and
 `time_limit` the wait for a job.
 """

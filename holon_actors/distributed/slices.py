@@ -1,7 +1,7 @@
 """Cuts data into slices, and joins slices and results.
 
 A job with `partition=` spreads one large value over the workers: each call of the flow gets a slice
-of it. Joining copies data, so it is done in steps between which the event loop can turn.
+of it. Joining copies data, so it is done in steps between which the event loop can run.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ def join(parts: Sequence[Any]) -> Any:
 
 def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
     """Join slices as `join` does, and yield after every few milliseconds of copying, so that an
-    event loop can turn in between.
+    event loop can run in between.
     """
     # Empty slices are left out. They often have another type, for lack of values to infer it from.
     if len(parts) > 1:

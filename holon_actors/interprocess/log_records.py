@@ -54,7 +54,7 @@ _PARTS_MAX = 1 << 12
 # The most messages with missing parts that are kept. Their senders may have died.
 _INCOMPLETE_MAX = 64
 # The most datagrams that are read in one iteration of the event loop.
-_TURN_MAX = 100
+_PER_ITERATION_MAX = 100
 # This is more datagrams than the socket holds, so reading that many empties it.
 _QUEUE_MAX = 10_000
 
@@ -298,7 +298,7 @@ class LogReceiver:
         self._output: Output | None = None
         # It is called with each message that carries the output of a durable job.
         self.on_job_output: Callable[..., None] = lambda *content: None
-        loop.add_reader(self._link, self.receive, _TURN_MAX)
+        loop.add_reader(self._link, self.receive, _PER_ITERATION_MAX)
 
     def direct_to(self, output: Output | None) -> int:
         """Pass the output of the next request to `output`. Returns the number for

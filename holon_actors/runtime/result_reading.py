@@ -281,7 +281,7 @@ class EarlyEncoder(_Reader):
 
 
 def _values_in(result: Any) -> list[Any]:
-    """Return all values in the containers and records of a result. Of a row or any other object,
+    """Return all values in the containers and structs of a result. Of a row or any other object,
     only the attributes themselves are listed, as they may lead to the whole application.
     """
     values = []

@@ -1,7 +1,8 @@
 """Takes flows into an engine: makes their `Execution`, and starts at once what need not wait.
 
-Usually the scheduler plans in the next turn of the event loop, and an executor runs the flow after
-that. `submit_now` skips both if there is a free slot and no other work that should come first:
+Usually the scheduler plans in the next iteration of the event loop, and an executor runs the flow
+after that. `submit_now` skips both if there is a free slot and no other work that should come
+first:
 
 - A flow for the event loop starts in its caller. If it ends without waiting, it has its result when
   `submit_now` returns. If it waits, an executor takes over the rest.

@@ -20,7 +20,7 @@ from holon_transports import EndpointInUse
 
 from holon_actors.serving.lifecycle import STARTING
 
-TURN_S = 1.0
+LOOP_TIMEOUT_S = 1.0
 _PLAIN = "text/plain; charset=utf-8"
 _METRICS = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -100,7 +100,7 @@ class HealthServer:
         asks = {"/healthz": self._liveness, "/readyz": self._readiness, "/metrics": self._metrics}
         text = self._on_loop(asks[path])
         if text is None:
-            return 503, _PLAIN, f"the event loop has been blocked for {TURN_S:g} s\n"
+            return 503, _PLAIN, f"the event loop has been blocked for {LOOP_TIMEOUT_S:g} s\n"
         if path == "/metrics":
             return 200, _METRICS, str(text)
         if text:
@@ -117,7 +117,7 @@ class HealthServer:
         return " ".join((self._why_not_ready() or "").splitlines())
 
     def _on_loop(self, ask: Callable[[], Any]) -> Any:
-        """Call `ask` on the event loop. Returns None if there is no result within `TURN_S`."""
+        """Call `ask` on the event loop. Returns None without a result within `LOOP_TIMEOUT_S`."""
         answered = threading.Event()
         results: list[Any] = []
 
@@ -125,7 +125,7 @@ class HealthServer:
             results.append(value)
             answered.set()
 
-        def turn() -> None:
+        def start() -> None:
             value = ask()
             if isinstance(value, Awaitable):
                 asking = asyncio.ensure_future(value)
@@ -138,10 +138,10 @@ class HealthServer:
                 end(value)
 
         try:
-            self._loop.call_soon_threadsafe(turn)
+            self._loop.call_soon_threadsafe(start)
         except RuntimeError:  # the loop has been closed
             return None
-        return results[0] if answered.wait(TURN_S) else None
+        return results[0] if answered.wait(LOOP_TIMEOUT_S) else None
 
 
 def _url(host: str, port: int) -> str:

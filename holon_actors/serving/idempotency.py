@@ -1,8 +1,9 @@
 """Idempotency keys: calls with the same key run once.
 
-The store keeps a record for each key. The server that runs the call holds the record, and renews
-the hold. If the server dies, the hold expires and the outcome of the call is unknown. Only flows
-that may run twice are then run again.
+The store keeps a *record* for each key: the public class `Record`, which is the key's current
+state, not an item of a log. The server that runs the call holds the record, and renews the hold. If
+the server dies, the hold expires and the outcome of the call is unknown. Only flows that may run
+twice are then run again.
 """
 
 from __future__ import annotations

@@ -221,8 +221,9 @@ class FlowServer:
         self.engine._calls.undelivered(self._own_name(call.flow), error)
 
     def _recount(self, name: str, code: Code, *, unsendable: Exception | None = None) -> None:
-        """Correct a success that was counted in this turn of the event loop, and that no scrape has
-        thus seen. `unsendable` is the error of encoding the result, if that is the reason.
+        """Correct a success that was counted in this iteration of the event loop, and that no
+        scrape has thus seen. `unsendable` is the error of encoding the result, if that is the
+        reason.
         """
         statistics = self._statistics.get(name)
         if statistics is None or not statistics.calls[Code.OK]:
@@ -325,7 +326,7 @@ class FlowServer:
             self._leave(call, counting, answer.code)
             answered(self._logged(call, answer))
 
-        if outcome.done():  # a callback would wait for the next turn of the event loop
+        if outcome.done():  # a callback would wait for the next iteration of the event loop
             end(outcome)
             return None
         outcome.add_done_callback(end)

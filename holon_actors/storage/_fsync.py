@@ -6,7 +6,7 @@ flush of a fast device. Threads are used where the kernel, the container or the 
 support asynchronous flushes.
 
 To *flush* a file is to wait until its data is on the device (`fsync`). `os_disk.py` uses a
-`Flusher` for that. A *turn* is one iteration of the event loop.
+`Flusher` for that.
 """
 
 from __future__ import annotations
@@ -46,7 +46,9 @@ class Flusher(Protocol):
     loop: asyncio.AbstractEventLoop
 
     def begin(self, fd: int, names: bool, ended: Ended) -> None:
-        """Start flushing a file, or a directory if `names`. `ended` is called in a later turn."""
+        """Start flushing a file, or a directory if `names`. `ended` is called in a later iteration
+        of the event loop.
+        """
         ...
 
     def close(self) -> None:
@@ -151,7 +153,9 @@ class KernelFlusher:
         self._finished.append((ended, -result & _ERRNO_MASK))
 
     def _call_back(self) -> None:
-        """Call the callbacks of finished flushes. If one raises, the rest follow a turn later."""
+        """Call the callbacks of finished flushes. If one raises, the rest follow in the next
+        iteration of the event loop.
+        """
         if self._closed:
             self._release()
         try:

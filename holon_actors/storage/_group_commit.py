@@ -1,7 +1,7 @@
 """Group commit: callers that ask for a sync while another runs share the next one.
 
 A *sync* makes written data survive a crash. It covers only data written before it starts, so a
-later caller cannot join a running sync. A *turn* is one iteration of the event loop.
+later caller cannot join a running sync.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ Told: TypeAlias = Callable[[BaseException | None], None]
 class SharedSync:
     """Lets concurrent writers share one `fsync` of a file, directory or log (group commit).
 
-    `begin` starts a sync. It gets a callback, to be called in a later turn of the event loop when
-    the sync has completed. `over` is called at the end of every sync, before the callers that wait
-    for it.
+    `begin` starts a sync. It gets a callback, to be called in a later iteration of the event loop
+    when the sync has completed. `over` is called at the end of every sync, before the callers that
+    wait for it.
     """
 
     __slots__ = ("_begin", "_loop", "_over", "_waiting", "busy")
@@ -39,8 +39,8 @@ class SharedSync:
         return self.busy and self._loop is not None and self._loop.is_closed()
 
     def then(self, told: Told) -> None:
-        """Call `told` when a sync has completed that starts now or later, in the loop turn in which
-        it completes.
+        """Call `told` when a sync has completed that starts now or later, in the loop iteration in
+        which it completes.
         """
         self._waiting.append(told)
         if not self.busy:

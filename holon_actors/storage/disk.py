@@ -13,8 +13,7 @@ are awaited. `store` and `fetch` are for large amounts of data and work outside 
 `offload` is for processing such data before or after. All methods are called on the loop's thread.
 For simulations there is `holon_actors.testing.SimDisk`.
 
-A *journal* is a log in files, such as that of a Raft group. A *turn* is one iteration of the event
-loop.
+A *journal* is a log in files, such as that of a Raft group.
 """
 
 from __future__ import annotations
@@ -77,8 +76,8 @@ class File(Protocol):
 
     def sync_then(self, told: Told) -> None:
         """Like `sync`, but call `told` on completion instead of returning a future. The call is
-        made in a later turn of the event loop, in the turn in which the sync completes. Raises
-        `SyncFailed` if `sync` would raise it at once.
+        made in a later iteration of the event loop, the one in which the sync completes.
+        Raises `SyncFailed` if `sync` would raise it at once.
         """
         ...
 
@@ -152,9 +151,9 @@ class Disk(Protocol):
         """Start `work`, a plain function such as a compression, in a thread. The future has its
         result or exception. The data that it works on must not change meanwhile.
 
-        Use it for work that takes much longer than a turn of the event loop and mostly runs without
-        the GIL. With `background`, the work gets only a small share of a busy CPU: for results that
-        nothing waits for.
+        Use it for work that takes much longer than an iteration of the event loop and mostly runs
+        without the GIL. With `background`, the work gets only a small share of a busy CPU: for
+        results that nothing waits for.
         """
         ...
 

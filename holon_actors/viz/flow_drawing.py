@@ -6,7 +6,7 @@ or `loop` is a decision. So every frame has a single entry and a single exit for
 many branches there are.
 
 The graph has a *node* for each function and each composition of the flow, and a *leaf* is a node
-without parts. A *span* is the record of one run of a node.
+without parts. A *span* describes one run of a node.
 """
 
 from __future__ import annotations

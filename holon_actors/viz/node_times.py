@@ -28,8 +28,8 @@ class NodeTime:
 
 
 def node_times(spans: Sequence[Span]) -> list[NodeTime]:
-    """Return one record per node: parents before their parts, siblings in the order of their first
-    runs.
+    """Return one `NodeTime` per node: parents before their parts, siblings in the order of their
+    first runs.
     """
     groups: defaultdict[str, list[Span]] = defaultdict(list)
     for span in sorted(spans, key=lambda span: span.id):

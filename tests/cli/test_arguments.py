@@ -39,10 +39,10 @@ def echo(value: Any) -> Any:
     return value
 
 
-def test_records_are_one_argument_also_of_a_flow_with_several():
+def test_rows_are_one_argument_also_of_a_flow_with_several():
     rows = [{"a": "1"}, {"a": "2"}, {"a": "3"}]
     for counted in (count, count_from):
-        fitted, _ = FlowInput(counted, LIMIT).fit(Document(rows, records=True))
+        fitted, _ = FlowInput(counted, LIMIT).fit(Document(rows, has_rows=True))
         assert counted.apply(fitted.value) == 3
 
 
@@ -52,7 +52,7 @@ def sizes(rows: list[dict[str, int | None]]) -> list[int | None]:
 
 
 def test_an_empty_cell_is_null_where_the_types_accept_that():
-    cells = Document([{"a": "1"}, {"a": ""}], records=True, cells=True)
+    cells = Document([{"a": "1"}, {"a": ""}], has_rows=True, cells=True)
     fitted, _ = FlowInput(sizes, LIMIT).fit(cells)
     assert sizes.apply(coerce_input(sizes, fitted.value)) == [1, None]
     for refusing in (count, count_from):
@@ -69,21 +69,21 @@ def size(row: dict[str, int | None]) -> int | None:
 
 
 def test_a_flow_for_each_row_gets_null_for_empty_cells_too():
-    cells = Document([{"a": ""}, {"a": "1"}, {"a": ""}], records=True, cells=True)
+    cells = Document([{"a": ""}, {"a": "1"}, {"a": ""}], has_rows=True, cells=True)
     fitted, _ = FlowInput(size.map(), LIMIT).fit(cells)
     assert size.map().apply(coerce_input(size.map(), fitted.value)) == [None, 1, None]
 
 
 @pytest.mark.parametrize("taker", [sizes, size.map()])
 def test_an_empty_cell_does_not_hide_the_one_that_is_wrong(taker):
-    cells = Document([{"a": ""}, {"a": "x"}], records=True, cells=True)
+    cells = Document([{"a": ""}, {"a": "x"}], has_rows=True, cells=True)
     fitted, _ = FlowInput(taker, LIMIT).fit(cells)
     with pytest.raises(FlowInputError, match="got 'x'"):
         coerce_input(taker, fitted.value)
 
 
 ONE = {"a": 1}
-ONE_LINE = Document(ONE, other=Document([ONE], records=True), other_note="a value")
+ONE_LINE = Document(ONE, other=Document([ONE], has_rows=True), other_note="a value")
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ def test_the_entries_are_a_list_in_every_format(form, text):
 
 
 def test_a_single_json_line_is_one_case():
-    document = Document(ENTRY, other=Document([ENTRY], records=True))
+    document = Document(ENTRY, other=Document([ENTRY], has_rows=True))
     assert case_entries(document, "here") == [ENTRY]
 
 

@@ -28,7 +28,7 @@ def several(item: str, count: int = 1, tags: list[str] | None = None) -> str:
     return repr((item, count, tags))
 
 @flow
-def record(line: Line) -> str:
+def struct(line: Line) -> str:
     return repr(line)
 
 @flow
@@ -66,8 +66,8 @@ CASES = [
     ("one", ['item="tea"'], "'tea'"),
     ("one", ["other="], "'other='"),
     ("several", ["item=true", 'tags=["hot"]'], "('true', 1, ['hot'])"),
-    ("record", ["item=1.50", "count=2"], "Line(item='1.50', count=2)"),
-    ("record", ['line={"item": "tea"}'], "Line(item='tea', count=1)"),
+    ("struct", ["item=1.50", "count=2"], "Line(item='1.50', count=2)"),
+    ("struct", ['line={"item": "tea"}'], "Line(item='tea', count=1)"),
     ("untyped", ["value=2"], "2"),
 ]
 

@@ -367,7 +367,7 @@ class Totals(NamedTuple):
 
 
 @pytest.mark.parametrize("part", [Totals(1, 2), frozenset({1}), MappingProxyType({"a": 1})])
-async def test_records_sets_and_mappings_of_slices_are_not_concatenated(part: Any) -> None:
+async def test_structs_sets_and_mappings_of_slices_are_not_concatenated(part: Any) -> None:
     with pytest.raises(JobError, match=f"returns a {type(part).__name__} for each slice"):
         await joined([part, part], "summary")
 

@@ -43,18 +43,18 @@ def test_slices_become_the_whole_again(whole: Any) -> None:
 
 
 @pytest.mark.parametrize("element", [b"x", np.ones(1, "u1")], ids=["bytes", "ndarray"])
-def test_the_event_loop_may_turn_between_copies(element: Any) -> None:
+def test_the_event_loop_may_run_between_copies(element: Any) -> None:
     part = element * COPY_BYTES if isinstance(element, bytes) else np.ones(COPY_BYTES, "u1")
     steps = joining([part, part, part])
-    turns = 0
+    iterations = 0
     while True:
         try:
             next(steps)
         except StopIteration as end:
             joined = end.value
             break
-        turns += 1
-    assert turns == 3
+        iterations += 1
+    assert iterations == 3
     assert len(joined) == 3 * COPY_BYTES
     assert joined[:1] == part[:1] == joined[-1:]
 

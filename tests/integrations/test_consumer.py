@@ -75,14 +75,14 @@ async def test_a_consumer_that_was_stuck_begins_anew_once_and_goes_on(
     assert "InvalidStateError" not in caplog.text
 
 
-@pytest.mark.parametrize("turns", range(1, 12))
+@pytest.mark.parametrize("iterations", range(1, 12))
 async def test_a_stop_ends_a_start_that_is_under_way(
-    turns: int, monkeypatch: pytest.MonkeyPatch
+    iterations: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     calls = Calls(monkeypatch, "open")
     consumer = ScriptedConsumer(Broker(), double)
     starting = asyncio.ensure_future(consumer.start())
-    for _ in range(turns):
+    for _ in range(iterations):
         await asyncio.sleep(0)
     await consumer.stop()
     await until(starting.done)

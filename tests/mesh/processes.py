@@ -22,7 +22,7 @@ START = "import sys; from holon_actors.cli.main import main; sys.argv[0] = 'holo
 PATIENT = """
 from holon_actors.mesh import node_link, router
 from holon_actors.serving import health
-node_link.CONNECT_S = router.CONNECT_S = health.TURN_S = 30.0
+node_link.CONNECT_S = router.CONNECT_S = health.LOOP_TIMEOUT_S = 30.0
 router.Router.__init__.__kwdefaults__["heartbeat"] = 30.0
 """
 

@@ -61,7 +61,7 @@ def run(first: Script, ask: Callable[[Router], Awaitable[Any]]) -> Any:
         sim.node("other", start=start)
         discovery = StaticDiscovery(["sim://own", "sim://other"])
         async with Router(discovery=discovery, system=system, strategy="round-robin") as router:
-            while not calls or calls[-1].input is ITEMS:  # until it is the turn of the own node
+            while not calls or calls[-1].input is ITEMS:  # until the own node is chosen
                 await router.call("work", ITEMS)
             scripts.append(first)
             results.append(await ask(router))

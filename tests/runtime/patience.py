@@ -31,5 +31,5 @@ class LoopClock:
         loop.time = lambda: real() + self._skipped_s  # type: ignore[method-assign]
 
     def skip(self, seconds: float) -> None:
-        """Move the clock forward. Timers that are due then run in the next turn of the loop."""
+        """Move the clock forward. Timers that are due then run in the next loop iteration."""
         self._skipped_s += seconds

@@ -355,7 +355,7 @@ async def test_an_abandoned_thread_keeps_its_slot_until_it_returns(until: Until)
         stuck.cancel()
         assert str(stuck.status) == "abandoned"
         waiting = engine.submit(echo, "next")
-        # Several turns of the loop, in which a free slot would have been used.
+        # Several iterations of the loop, in which a free slot would have been used.
         for _ in range(20):
             await asyncio.sleep(0)
         stats = engine.stats()

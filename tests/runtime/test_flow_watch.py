@@ -17,7 +17,7 @@ from tests.runtime.sample_flows import echo, fail
 
 async def watched(engine: Engine) -> dict[str, Any]:
     """Return the flows by name."""
-    await asyncio.sleep(0)  # the end of an execution is noted in a turn of its own
+    await asyncio.sleep(0)  # the end of an execution is noted in an iteration of its own
     found = await engine.ref.ask(WatchFlows())
     return {each["name"]: each for each in found["flows"]}
 

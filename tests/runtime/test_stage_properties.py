@@ -170,7 +170,7 @@ async def test_a_cancel_or_timeout_at_any_point_leaves_nothing_behind(
         for _ in range(count if "process" not in isolations else count // 4):
             composition = made.new()
             executions = [engine.submit(composition, n, timeout=HOUR_S) for n in range(3)]
-            for _turn in range(made.rng.choice([0, 1, 3, 10, 30, 100])):
+            for _iteration in range(made.rng.choice([0, 1, 3, 10, 30, 100])):
                 await asyncio.sleep(0)
             if made.rng.random() < 0.5:
                 clock.skip(HOUR_S)

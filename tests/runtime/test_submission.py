@@ -310,7 +310,7 @@ async def test_a_flow_in_a_thread_begins_through_the_scheduler(engine: Engine) -
     assert await execution == 1
 
 
-async def test_many_slow_flows_in_a_row_leave_the_event_loop_its_turns(engine: Engine) -> None:
+async def test_many_slow_flows_in_a_row_let_the_event_loop_run(engine: Engine) -> None:
     state = engine._engine_state
     state.at_once_until = asyncio.get_running_loop().time() + HOUR_S
     execution = submit_now(engine, inline, 1)
@@ -346,7 +346,7 @@ class Blocker:
         return threading.get_ident()
 
     def start(self, engine: Engine) -> Execution[int]:
-        """Return once the flow runs, without a turn of the event loop."""
+        """Return once the flow runs, without an iteration of the event loop."""
         execution = submit_now(engine, flow(self.wait), 0)
         assert self.entered.wait(30)
         return execution

@@ -70,7 +70,7 @@ async def test_any_mix_of_outcomes_leaves_no_slot_occupied(seed: int) -> None:
         return sum(range(rounds))
 
     @flow
-    async def turns(count: int) -> int:
+    async def iterations(count: int) -> int:
         for _ in range(count):
             await asyncio.sleep(0)
         return count
@@ -82,9 +82,9 @@ async def test_any_mix_of_outcomes_leaves_no_slot_occupied(seed: int) -> None:
     async with Engine(max_concurrency=3) as engine:
         executions = []
         for _ in range(count):
-            work: Any = rng.choice([spin, turns, broken, echo])
+            work: Any = rng.choice([spin, iterations, broken, echo])
             isolation: Any = rng.choice(["inline", "thread", "auto"])
-            if work is turns:
+            if work is iterations:
                 isolation = "auto"
             timeout = rng.choice([None, None, 0.0, 0.001, 5.0])
             executions.append(

@@ -367,7 +367,7 @@ async def test_a_timeout_at_the_moment_of_the_reply_does_not_end_the_next_flow()
         for _ in range(runs(30, quick=8)):
             first = one.submit(add, (1, 2))
             # The answer has been read, and the executor has not been told yet.
-            while not first.done() and not _answered(first):  # noqa: ASYNC110  # turn by turn
+            while not first.done() and not _answered(first):  # noqa: ASYNC110  # in each iteration
                 await asyncio.sleep(0)
             first.cancel()
             assert await one.execute(add, (3, 4)) == 7

@@ -1,6 +1,6 @@
 """What holds for the start of every server that listens: a suite that each of them inherits.
 
-Each test interrupts the start after every number of turns of the event loop.
+Each test interrupts the start after every number of iterations of the event loop.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def listening() -> set[int]:
     return {each.laddr.port for each in found if each.status == psutil.CONN_LISTEN}
 
 
-async def turns(count: int) -> None:
+async def iterations(count: int) -> None:
     for _ in range(count):
         await asyncio.sleep(0)
 
@@ -41,7 +41,7 @@ class Starts:
         for count in itertools.count(1):
             server = self.kind(flows=[len])
             starting = asyncio.ensure_future(server.start())
-            await turns(count)
+            await iterations(count)
             if not starting.cancel():
                 await server.stop()
                 return
@@ -56,7 +56,7 @@ class Starts:
         for count in itertools.count(1):
             server = self.kind(flows=[len])
             starting = asyncio.ensure_future(server.start())
-            await turns(count)
+            await iterations(count)
             was_over = starting.done()
             await asyncio.gather(server.stop(), server.stop(), starting)
             assert not server.ready
@@ -81,7 +81,7 @@ class Starts:
         starts = [asyncio.ensure_future(each.start()) for each in (first, second)]
         try:
             await until(lambda: engine.state == "starting")
-            await turns(100)
+            await iterations(100)
             assert not second.ready
             if gives_up:
                 starts[0].cancel()

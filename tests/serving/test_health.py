@@ -33,7 +33,7 @@ class Server:
 @pytest.fixture(autouse=True)
 def _patient_probe(monkeypatch: pytest.MonkeyPatch) -> None:
     """A busy machine does not count as a blocked event loop."""
-    monkeypatch.setattr(health, "TURN_S", 30.0)
+    monkeypatch.setattr(health, "LOOP_TIMEOUT_S", 30.0)
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ async def test_a_server_whose_event_loop_is_blocked_is_not_alive(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as meanwhile, ThreadPoolExecutor() as threads:
-        meanwhile.setattr(health, "TURN_S", 0.05)
+        meanwhile.setattr(health, "LOOP_TIMEOUT_S", 0.05)
         asking = threads.submit(get, f"{server.health.url}/healthz")
         status, text = asking.result()  # blocks the loop until the answer has come
     assert (status, text) == (503, "the event loop has been blocked for 0.05 s\n")

@@ -365,7 +365,7 @@ def test_the_attributes_of_an_unregistered_error_are_not_sent() -> None:
     assert b"hunter2" not in dumps(describe(error))
 
 
-def test_a_damaged_record_leaves_the_summary_of_an_error() -> None:
+def test_damaged_details_leave_the_summary_of_an_error() -> None:
     described = describe(KeyError("tea"))
     described[4] = dict.fromkeys(described[4], b"\xc1")
     assert repr(rebuild(described)) == "KeyError('tea')"

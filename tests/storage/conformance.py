@@ -139,7 +139,7 @@ class DiskSuite:
         await disk.sync_names()
         await asyncio.gather(*(file.sync() for _ in range(20)), disk.sync_names())
 
-    async def test_who_is_told_of_a_sync_by_a_call_is_told_in_a_later_turn(self, disk: Disk):
+    async def test_who_is_told_of_a_sync_by_a_call_is_told_in_a_later_iteration(self, disk: Disk):
         file = disk.open("log", create=True)
         file.append(b"x")
         told: asyncio.Queue[BaseException | None] = asyncio.Queue()

@@ -30,7 +30,7 @@ async def flusher(request: pytest.FixtureRequest) -> Iterator[Flusher]:
 async def flushed(flusher: Flusher, fd: int, names: bool = False) -> int:
     end: asyncio.Future[int] = asyncio.get_running_loop().create_future()
     flusher.begin(fd, names, end.set_result)
-    assert not end.done(), "it is told in a later turn"
+    assert not end.done(), "it is told in a later iteration"
     return await end
 
 

@@ -1,6 +1,6 @@
 """Test cases: reads them from parsed JSON, and decides whether a result or error satisfies a case.
 
-Pure: JSON in, `Case` records and reasons out. Flows are run elsewhere, in `suite.py`.
+Pure: JSON in, `Case` objects and reasons out. Flows are run elsewhere, in `suite.py`.
 
 A cell of a CSV file can have two *readings*: `5` is a number or a string. Its `Document` has the
 first reading as `value`, and the second as `other`.

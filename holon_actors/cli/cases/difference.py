@@ -1,6 +1,6 @@
 """Compares two JSON values and lists their differences.
 
-Pure: values in, `Difference` records out. An int and a float with the same value are equal, as in
+Pure: values in, `Difference` objects out. An int and a float with the same value are equal, as in
 JSON, but true does not equal 1. A `Tolerance` applies to numbers only.
 """
 

@@ -1,6 +1,6 @@
 """Reports the outcomes of `holon test` as text, JSON or JUnit XML.
 
-Pure: records in, text out.
+Pure: outcomes in, text out.
 """
 
 from __future__ import annotations

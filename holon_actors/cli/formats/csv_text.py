@@ -48,7 +48,7 @@ def parse_csv(text: str, where: str) -> tuple[list[dict[str, str]], tuple[str, .
     header = _header(rows[0], where)
     unclear = None if delimiter == "," else _UNCLEAR.search(body)
     notes = () if unclear is None else (_note_on(unclear, skipped),)
-    return [_record(header, row, where) for row in rows[1:]], notes
+    return [_by_column(header, row, where) for row in rows[1:]], notes
 
 
 def _note_on(unclear: re.Match[str], skipped: int) -> str:
@@ -165,7 +165,7 @@ def _header(row: Row, where: str) -> list[str]:
     return names
 
 
-def _record(header: list[str], row: Row, where: str) -> dict[str, str]:
+def _by_column(header: list[str], row: Row, where: str) -> dict[str, str]:
     line, cells = row
     width = len(header)
     is_too_long = len(cells) > width and any(cell.strip() for cell in cells[width:])

@@ -41,8 +41,8 @@ class Document:
 
     value: Any
     notes: tuple[str, ...] = ()  # explain how unclear parts were read
-    records: bool = False  # `value` is the list of the records of a CSV or JSON Lines file
-    cells: bool = False  # the records are CSV rows, whose cells are all text
+    has_rows: bool = False  # `value` is the list of the rows of a CSV or JSON Lines file
+    cells: bool = False  # the rows are from CSV, whose cells are all text
     other: Document | None = None
     other_note: str = ""
 
@@ -76,11 +76,11 @@ def parse_text(text: str, where: str, form: Format, *, exact: bool = False) -> D
             case "jsonl":
                 values = parse_json_lines(text, where, exact=exact)
                 notes = () if values else (f"{where} is empty, and read as an empty list",)
-                return Document(values, notes, records=True)
+                return Document(values, notes, has_rows=True)
             case "csv":
                 from holon_actors.cli.formats.csv_text import parse_csv  # noqa: PLC0415
 
-                return Document(*parse_csv(text, where), records=True, cells=True)
+                return Document(*parse_csv(text, where), has_rows=True, cells=True)
             case "yaml":
                 from holon_actors.cli.formats.yaml_text import parse_yaml  # noqa: PLC0415
 
@@ -100,4 +100,4 @@ def _with_only_list(table: dict[str, Any]) -> Document:
     document's other reading.
     """
     only = next(iter(table.values())) if len(table) == 1 else None
-    return Document(table, other=Document(only, records=True) if type(only) is list else None)
+    return Document(table, other=Document(only, has_rows=True) if type(only) is list else None)

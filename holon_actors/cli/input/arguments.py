@@ -81,12 +81,12 @@ class FlowInput:
     def _fits_better(self, other: Document, first_error: FlowInputError) -> bool:
         """Return whether to use the second reading, after the flow has rejected the first.
 
-        If the flow rejects both, prefer the reading whose error names a single record.
+        If the flow rejects both, prefer the reading whose error names a single row.
         """
         error = self.misfit(self._argument(other))
         if error is None:
             return True
-        return other.records and _names_list_item(error) and not _names_list_item(first_error)
+        return other.has_rows and _names_list_item(error) and not _names_list_item(first_error)
 
     def _accepts(self, document: Document) -> bool:
         return self.misfit(self._argument(document)) is None
@@ -127,10 +127,10 @@ class FlowInput:
     def _argument(self, document: Document) -> Any:
         """Return a document's value as the input of the flow.
 
-        A flow with several parameters unpacks a list. So a list of records is wrapped in another
+        A flow with several parameters unpacks a list. So a list of rows is wrapped in another
         list, to arrive whole as the first argument.
         """
-        would_unpack = document.records and self.parameters.shape == "many"
+        would_unpack = document.has_rows and self.parameters.shape == "many"
         return [document.value] if would_unpack else document.value
 
     def _document(self, source: str) -> Document:

@@ -98,7 +98,9 @@ def _with_list_reading(document: Document, expected_format: Format | None) -> Do
     if expected_format != "jsonl":
         return document
     note = "one line of JSON Lines is read as its value; for a list, pass --input-format jsonl"
-    return Document(document.value, other=Document([document.value], records=True), other_note=note)
+    return Document(
+        document.value, other=Document([document.value], has_rows=True), other_note=note
+    )
 
 
 def read_bytes(path: str, description: str, limit: int) -> bytes:

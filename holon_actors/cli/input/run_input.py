@@ -93,7 +93,7 @@ def _reading(document: Document, item_input: FlowInput) -> Document:
     A TOML file with one list, and a JSON Lines file with one line, have two readings. If that line
     is itself a list, it counts as a single item if the flow accepts it.
     """
-    if document.other is None or not document.other.records:
+    if document.other is None or not document.other.has_rows:
         return document
     if type(document.value) is not list:
         return document.other
@@ -138,7 +138,7 @@ def _row(row: dict[str, str], item_input: FlowInput, list_input: FlowInput) -> F
         return FittedInput(fitted.value, (*ignored, *fitted.unknown_keys))
     # Only `FlowInput.fit` handles empty cells, and it takes a whole table. So pass a table of one
     # row.
-    fitted, _ = list_input.fit(Document([row], records=True, cells=True))
+    fitted, _ = list_input.fit(Document([row], has_rows=True, cells=True))
     keys = (replace(key, path=key.path.replace("$[0]", "$", 1)) for key in fitted.unknown_keys)
     return FittedInput(fitted.value[0], (*ignored, *keys))
 

@@ -8,8 +8,7 @@ process cannot run any Python code.
 In the supervisor, `process_watch.py` reads the pipe and feeds a `ProcessWatchdog`, which decides
 whether to kill the process.
 
-To *drain* is to finish the work in flight before exiting. A *turn* is one iteration of the event
-loop.
+To *drain* is to finish the work in flight before exiting.
 """
 
 from __future__ import annotations
@@ -170,8 +169,8 @@ def _beat(loop: asyncio.AbstractEventLoop, stopped: threading.Event) -> None:
     loop.call_soon_threadsafe(has_turned.set)
     last_task = id(None)
     while not stopped.wait(CHECK_S):
-        # One turn takes long if many calls each block the loop briefly. So a change of the running
-        # task counts as progress too.
+        # One iteration of the loop takes long if many calls each block it briefly. So a change of
+        # the running task counts as progress too.
         task = id(asyncio.current_task(loop))
         if has_turned.is_set() or task != last_task:
             report_to_watchdog("alive")

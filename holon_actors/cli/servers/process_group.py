@@ -57,7 +57,7 @@ if IS_POSIX:  # Elsewhere `--processes` is rejected.
 Address = tuple[str, int]
 
 _BACKLOG = 2048
-_ACCEPTS_MAX = 128  # in one turn of the event loop
+_ACCEPTS_MAX = 128  # in one iteration of the event loop
 _RETRY_S = 0.05  # the pause in accepting, if no process can take a connection
 _BLOCKED_S = 0.5  # a process that leaves a connection unread for this long counts as blocked
 

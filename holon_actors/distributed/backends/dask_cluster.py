@@ -1,7 +1,7 @@
 """Adapts a Dask cluster to `Cluster`. Nothing of Dask is imported before `connect`.
 
 Dask's scheduler places the batches. `dask_plugin` makes sure that each starts at most once, so that
-the coordinator decides about retries. The plugin's record of this client is the *session*.
+the coordinator decides about retries. The plugin's state for this client is the *session*.
 
 Each poll asks `dask_moves` about the tasks that make no progress. Such a task is first *recalled*,
 which ensures that it never starts, and then submitted again or handed back to the coordinator.

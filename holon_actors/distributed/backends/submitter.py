@@ -85,7 +85,7 @@ class Submitter:
         self.workers: Mapping[str, Capacity] = {}
         self.batch_s = _UNKNOWN_S  # The moving average of the time that a batch takes.
         # For each worker that has batches with a `hash_key`: a semaphore that counts its slots.
-        self._turns: dict[str, asyncio.Semaphore] = {}
+        self._keyed_slots: dict[str, asyncio.Semaphore] = {}
         # How many batches with a `hash_key` run or wait at each worker.
         self._keyed_counts: Counter[str] = Counter()
 
@@ -96,29 +96,29 @@ class Submitter:
         worker = worker_of_key(batch.hash_key, frozenset(batch.requires or ()), self.workers)
         if worker is None:
             raise NotStarted("no worker has its labels")
-        async with self._turn_at(worker, report):
+        async with self._slot_at(worker, report):
             if worker not in self.workers:
                 raise NotStarted(f"worker {worker} has left")
             return await self._run(batch, worker, report)
 
     @asynccontextmanager
-    async def _turn_at(self, worker: str, report: Callable[[Status], None]) -> AsyncIterator[None]:
+    async def _slot_at(self, worker: str, report: Callable[[Status], None]) -> AsyncIterator[None]:
         """Wait for a slot of one worker, and occupy it during the block.
 
         Until then the batch is reported as waiting, so that the coordinator can send other batches
         to the rest of the cluster.
         """
-        turns = self._turns.setdefault(worker, asyncio.Semaphore(self.workers[worker].slots))
+        slots = self._keyed_slots.setdefault(worker, asyncio.Semaphore(self.workers[worker].slots))
         self._keyed_counts[worker] += 1
         try:
-            report(Status(is_waiting=turns.locked()))
-            async with turns:
+            report(Status(is_waiting=slots.locked()))
+            async with slots:
                 report(Status())
                 yield
         finally:
             self._keyed_counts[worker] -= 1
             if not self._keyed_counts[worker]:
-                del self._keyed_counts[worker], self._turns[worker]
+                del self._keyed_counts[worker], self._keyed_slots[worker]
 
     async def _run(
         self, batch: RunBatch, worker: str | None, report: Callable[[Status], None]

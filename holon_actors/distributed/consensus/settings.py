@@ -31,8 +31,8 @@ class RaftSettings:
       higher value takes more memory and makes snapshots larger. The least recently used is evicted
       first.
     - `batch_bytes`: the maximum size of a batch of commands. Larger batches lower the cost per
-      command but increase latency. It must not exceed `proposal_bytes_max`. Commands from one turn
-      of the event loop form a batch, which is one log entry.
+      command but increase latency. It must not exceed `proposal_bytes_max`. Commands from one
+      iteration of the event loop form a batch, which is one log entry.
     - `batches_max`: the number of batches that a client may have in flight. With more, commands
       wait less for each other, but batches are smaller.
     - `attempt_s`: how long a client waits for one member before it tries another. A higher value

@@ -46,7 +46,7 @@ class FlowWork:
     versions: set[str] = field(default_factory=set)  # the codes of the workers that take tasks
     slots: int = 0  # the slots of all workers
     # When a job of this queue last got a batch, as a number that grows with each batch assigned.
-    turn: int = 0
+    last_batch: int = 0
     # Whether a job with a `hash_key` was put here since the last `take_all`.
     has_keys: bool = False
     _ring: PoolRing | None = None
@@ -123,7 +123,7 @@ class FlowWork:
     # --- jobs ---
 
     def put(self, job: JobTasks) -> None:
-        """Let a job wait for its turn."""
+        """Let a job wait in line."""
         rank = job.plan.rank
         line = self._lines.get(rank)
         if line is None:
@@ -138,7 +138,7 @@ class FlowWork:
         return self._ranks[-1] if self._ranks else None
 
     def next_job(self) -> JobTasks:
-        """Remove and return the job whose turn it is. There must be one."""
+        """Remove and return the next job in line. There must be one."""
         rank = self._ranks[-1]
         line = self._lines[rank]
         job = line.popleft()

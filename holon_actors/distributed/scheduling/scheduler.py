@@ -91,8 +91,8 @@ class Scheduler:
         self.paused: dict[Hashable, list[JobTasks]] = {}
         self._placement = Placement(self.workers)
         self._waiting: dict[FlowWork, None] = {}  # each `FlowWork` that has jobs in a line
-        # Numbers the assigned batches, for `FlowWork.turn`.
-        self._turns = count(1)
+        # Numbers the assigned batches, for `FlowWork.last_batch`.
+        self._batch_numbers = count(1)
         self._workers_changed = False  # If so, jobs may belong in other lines now.
         # The workers that have rejected a batch, with the time until which they get no other.
         self._backing_off: dict[str, float] = {}
@@ -199,7 +199,7 @@ class Scheduler:
         return job
 
     def _queue(self, job: JobTasks) -> None:
-        """Let a job wait for its turn, if it has tasks that wait."""
+        """Let a job wait in line, if it has tasks that wait."""
         if job.waiting.count and not job.is_queued:
             job.is_queued = True
             work = self._placement.work_of(job)
@@ -305,7 +305,7 @@ class Scheduler:
             job.is_queued = False
             if not job.waiting.count or job.is_held:
                 continue  # The job was removed, or is held until `hold` queues it again.
-            work.turn = next(self._turns)
+            work.last_batch = next(self._batch_numbers)
             span = job.take(work.slots, self._settings)
             worker = self.workers[self._chosen(work, job, span, now).endpoint.instance]
             assignment = self._assign_to(job, worker, span, now)
@@ -341,7 +341,7 @@ class Scheduler:
         """
         ready = [work for work in self._waiting if work.pool.usable]
         if len(ready) > 1:
-            return max(ready, key=lambda work: (work.rank(), -work.whole.load, -work.turn))
+            return max(ready, key=lambda work: (work.rank(), -work.whole.load, -work.last_batch))
         return ready[0] if ready else None
 
     def _chosen(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> PoolMember:

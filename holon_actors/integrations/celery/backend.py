@@ -28,7 +28,7 @@ _POLL_S = 0.5
 # Listening takes a further connection, and gains nothing while polls are this frequent.
 _LISTEN_AFTER_S = 0.05
 
-Meta = dict[str, Any]  # Celery's record of a task: "status", "result", "traceback" and more.
+Meta = dict[str, Any]  # Celery's metadata of a task: "status", "result", "traceback" and more.
 
 
 class Backend(BaseBackend):

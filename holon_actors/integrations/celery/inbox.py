@@ -11,8 +11,8 @@ from contextlib import suppress
 from typing import Any
 
 # The pool "solo" runs a task while its message is delivered. So after this time, the worker's loop
-# gets its turn to send heartbeats and to notice a shutdown.
-_TURN_S = 0.05
+# gets to send heartbeats and to notice a shutdown.
+_TIME_SLICE_S = 0.05
 
 Action = Callable[[], object]
 
@@ -82,8 +82,8 @@ class Inbox:
     def _on_wakeup(self, reader: socket.socket) -> None:
         with suppress(BlockingIOError):
             reader.recv(4_096)
-        turn_ends_at = time.monotonic() + _TURN_S
+        slice_ends_at = time.monotonic() + _TIME_SLICE_S
         while self._run_one():
-            if time.monotonic() > turn_ends_at:
+            if time.monotonic() > slice_ends_at:
                 self._wake_hub()
                 return

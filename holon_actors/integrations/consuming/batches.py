@@ -174,7 +174,7 @@ class Batches:
         self._start_soon(pairs[len(answers) :])
 
     def _start_soon(self, pairs: Pairs) -> None:
-        """Restart messages in the next turn of the event loop, in batches of the current size."""
+        """Restart messages in the next loop iteration, in batches of the current size."""
         for first in range(0, len(pairs), self.size):
             together = pairs[first : first + self.size]
             asyncio.get_running_loop().call_soon(self._again, together)

@@ -162,7 +162,7 @@ class Consumer(FlowServing):
     @property
     def last_progress(self) -> float | None:
         """The event loop's time at which the last poll finished, even an unsuccessful one."""
-        return None if self._session is None else self._session.last_turn
+        return None if self._session is None else self._session.last_poll
 
     @property
     def lag(self) -> int | None:

@@ -90,7 +90,7 @@ class Intake:
         self._by_key = by_key  # False: messages with the same key may run at the same time
         self._slots = slots
         self._sources: dict[Hashable, _Source] = {}
-        self._turns: deque[Hashable] = deque()  # names of sources; the first has the next turn
+        self._rotation: deque[Hashable] = deque()  # names of sources; the first is served next
         self._idle_sources = 0  # the number of sources that have nothing in flight
         self._alone: Message | None = None  # the running message that may crash the process
         self._has_replays = False  # Before the first replay, no message is kept `apart`.
@@ -108,7 +108,7 @@ class Intake:
         source = self._sources.get(name)
         if source is None:
             source = self._sources[name] = _Source()
-            self._turns.append(name)
+            self._rotation.append(name)
             self._idle_sources += 1
         return source
 
@@ -124,9 +124,9 @@ class Intake:
         """Return a message that starts now, or None if all have to wait."""
         if self._alone is not None or not self._free_slots:
             return None
-        for _ in range(len(self._turns)):
-            source = self._sources[self._turns[0]]
-            self._turns.rotate(-1)
+        for _ in range(len(self._rotation)):
+            source = self._sources[self._rotation[0]]
+            self._rotation.rotate(-1)
             if source.halted_by or not source.count or not self._has_free_slot(source):
                 continue
             message = self._take(source)
@@ -273,7 +273,7 @@ class Intake:
         """Forget a source. Its running messages still have to finish."""
         removed = self._sources.pop(source, None)
         if removed is not None:
-            self._turns.remove(source)
+            self._rotation.remove(source)
             if not removed.in_flight:
                 self._idle_sources -= 1
             for message in removed.left():

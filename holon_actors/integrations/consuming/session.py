@@ -192,7 +192,7 @@ class Session:
     ) -> None:
         self.source = source
         self.intake = Intake(settings.slots, by_key=not is_durable(settings.flow))
-        self.last_turn = clock()  # when the last poll ended, even if it failed
+        self.last_poll = clock()  # when the last poll ended, even if it failed
         self.last_read = clock()  # when a poll last succeeded, even without messages
         self.last_message = clock()  # when a poll last brought messages
         self.lost = 0  # messages that the broker has deleted before the group had processed them
@@ -347,7 +347,7 @@ class Session:
                 self.note_problem(subject, log_failure(self.source, error))
                 if isinstance(error, BrokerRefused):  # A new session would be rejected too.
                     self.pauses_until = max(self.pauses_until, self._clock() + REJECTED_S)
-                self.last_turn = self._clock()
+                self.last_poll = self._clock()
                 failed()
                 await asyncio.sleep(retry_delay_s(self._rng))
             else:
@@ -360,9 +360,9 @@ class Session:
 
     async def _read_once(self) -> None:
         messages = await self.source.read(self)
-        self.last_turn = self.last_read = self._clock()
+        self.last_poll = self.last_read = self._clock()
         if messages:
-            self.last_message = self.last_turn
+            self.last_message = self.last_poll
             self.intake.add(messages)
             self._start_next()
 

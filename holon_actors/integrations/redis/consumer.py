@@ -66,7 +66,7 @@ class RedisStreamConsumer(Consumer):
     It uses `XGROUP`, `XINFO`, `XREADGROUP`, `XPENDING`, `XCLAIM`, `XACK`, `XRANGE`, `XADD`, `XLEN`,
     `EVAL` and `EXISTS`.
 
-    Redis keeps no record of the entries that a group has missed, so the consumer checks for losses
+    Redis does not track the entries that a group has missed, so the consumer checks for losses
     every 0.1 seconds. A group with several members can overlook a sudden trim between two checks.
     Redis 6.2 does not count entries. There, a trim counts as one loss if the ids prove it, and an
     `XDEL` of unread entries is not detected.

@@ -45,7 +45,7 @@ class LockLost(errors.LockLost, RuntimeError):
     """The lock was lost while it was held: it could not be renewed in time, or Redis lost it."""
 
 
-class _Turn:
+class _LocalLock:
     """Lets tasks take turns in the order of their arrival, also if they run in different threads.
 
     An `asyncio.Lock` would not do, as it cannot wake a task of another event loop.
@@ -57,7 +57,7 @@ class _Turn:
         self._waiters: deque[Future[None]] = deque()
 
     async def acquire(self) -> None:
-        """Wait until all earlier tasks have had their turn."""
+        """Wait until all earlier tasks have released this lock."""
         with self._mutex:
             if not self._is_taken:
                 self._is_taken = True
@@ -67,13 +67,13 @@ class _Turn:
         try:
             await asyncio.wrap_future(waiter)
         except asyncio.CancelledError:
-            # A waiter that cannot be cancelled has just been given the turn, and must pass it on.
+            # A waiter that cannot be cancelled has just been given the lock, and must pass it on.
             if not waiter.cancel():
                 self.release()
             raise
 
     def release(self) -> None:
-        """Give the turn to the first task that still waits."""
+        """Give the lock to the first task that still waits."""
         with self._mutex:
             while self._waiters:
                 waiter = self._waiters.popleft()
@@ -124,7 +124,7 @@ class RedisLock:
         # The task that is in the block. None once it has been told that the lock is lost.
         self._holder: asyncio.Task[object] | None = None
         # Tasks that share this object take turns, because they also share its connection.
-        self._turn = _Turn()
+        self._local_lock = _LocalLock()
 
     @property
     def _owner(self) -> str:
@@ -137,13 +137,13 @@ class RedisLock:
         # The task would wait for itself forever, because the lock keeps being renewed.
         if self._holder is asyncio.current_task():
             raise ConfigError(f"{self._key} is already held by this task, and is not reentrant")
-        await self._turn.acquire()
+        await self._local_lock.acquire()
         try:
             token, asked_at = await self._take()
         except BaseException as error:
             if is_outage(error):
                 mark_store_outage(error)
-            await self._end_turn()
+            await self._leave()
             raise
         self._holder = asyncio.current_task()
         assert self._holder is not None
@@ -233,9 +233,9 @@ class RedisLock:
                 mark_store_outage(lost)
                 raise lost from error
         finally:
-            await self._end_turn(frees=not is_lost)
+            await self._leave(frees=not is_lost)
 
-    async def _end_turn(self, *, frees: bool = False) -> None:
+    async def _leave(self, *, frees: bool = False) -> None:
         """Disconnect, and let the next task use this object.
 
         With `frees`, the lock is released first.
@@ -248,4 +248,4 @@ class RedisLock:
             try:
                 await disconnect(self._client)
             finally:
-                self._turn.release()
+                self._local_lock.release()

@@ -111,14 +111,14 @@ _KEPT_MIN = 0.1
 
 
 def _round_robin() -> Choose:
-    turn = -1
+    position = -1
 
     def choose(pool: Pool, now: float, rng: UniformSource) -> PoolMember:
-        nonlocal turn
+        nonlocal position
         if not pool.is_even(now):
             return pool.draw(now, rng)
-        turn += 1
-        return pool.usable[turn % len(pool.usable)]
+        position += 1
+        return pool.usable[position % len(pool.usable)]
 
     return choose
 

@@ -95,14 +95,14 @@ class Dashboard(Lifecycle):
         self._tokens = BearerTokens(tokens)
         self._server: PageServer | None = None
         self._runner: web.AppRunner | None = None
-        self._turn = asyncio.Lock()  # held by `start` and `stop`, so that they do not overlap
+        self._lifecycle_lock = asyncio.Lock()  # keeps `start` and `stop` from overlapping
 
     async def start(self) -> None:
         """Start listening. Raises `EndpointInUse`, an `OSError`, if the port is taken,
         `MissingExtra` without aiohttp, and `ConfigError` if the dashboard has already been
         started, the system has `attach=False`, or the store does not exist.
         """
-        async with self._turn:
+        async with self._lifecycle_lock:
             await self._start()
 
     async def _start(self) -> None:
@@ -184,7 +184,7 @@ class Dashboard(Lifecycle):
 
     async def stop(self) -> None:
         """Stop serving the page."""
-        async with self._turn:
+        async with self._lifecycle_lock:
             await self._stop()
 
     async def _stop(self) -> None:

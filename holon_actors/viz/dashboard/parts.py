@@ -60,7 +60,7 @@ class PartsReader:
     def __init__(self, source: Source, clock: Callable[[], float]) -> None:
         self._source = source
         self._clock = clock
-        self._turn = asyncio.Lock()  # held during a read, which other pages then share
+        self._read_lock = asyncio.Lock()  # held during a read, which other pages then share
         self._parts: dict[str, Any] = {}
         self._read_at = self._found_at = float("-inf")
         self._paths_by_part: dict[str, list[str]] = {}
@@ -68,7 +68,7 @@ class PartsReader:
 
     async def read(self) -> dict[str, Any]:
         """Return the parts by name. Raises `HolonError` if the system does not respond."""
-        async with self._turn:
+        async with self._read_lock:
             if self._clock() - self._read_at >= _READ_EVERY_S:
                 self._parts = await self._read()
                 self._read_at = self._clock()

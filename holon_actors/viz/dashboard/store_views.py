@@ -131,8 +131,8 @@ async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
     }
 
 
-def _fields_of(record: Any) -> Data | None:
-    return None if record is None else asdict(record)
+def _fields_of(struct: Any) -> Data | None:
+    return None if struct is None else asdict(struct)
 
 
 async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:

@@ -1,6 +1,6 @@
 """`TraceRecorder`: gives actor systems a tracer, keeps their spans and exports them.
 
-A *trace* is all the work that one request or message causes, and a *span* is the record of one
+A *trace* is all the work that one request or message causes, and a *span* describes one
 piece of that work. A system's `Tracer` makes the spans.
 """
 

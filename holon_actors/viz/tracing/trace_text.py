@@ -1,6 +1,6 @@
 """Traces as text: what caused what, and when each part ran.
 
-A *span* is the record of one piece of work. A `Span` is one run of a node (a part of a flow) within
+A *span* describes one piece of work. A `Span` is one run of a node (a part of a flow) within
 one execution. A `SpanRecord` belongs to a *trace*, which may cross actors and hosts.
 """
 

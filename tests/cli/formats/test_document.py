@@ -141,7 +141,7 @@ def test_numbers_are_finite_and_can_keep_all_digits(form, text):
 def test_a_list_that_is_all_of_a_toml_file_may_be_its_value():
     document = parse_text("[[orders]]\ncount = 1\n", "here", "toml")
     assert document.value == {"orders": [{"count": 1}]}
-    assert document.other == Document([{"count": 1}], records=True)
+    assert document.other == Document([{"count": 1}], has_rows=True)
     for text in ("a = 1", "a = []\nb = []", ""):
         assert parse_text(text, "here", "toml").other is None
 

@@ -76,7 +76,7 @@ async def test_any_member_and_any_client_takes_commands_and_reads(sim, group) ->
 
 
 @with_group
-async def test_calls_of_one_turn_go_together_and_each_has_its_own_answer(sim, group) -> None:
+async def test_calls_of_one_iteration_go_together_and_each_has_its_own_answer(sim, group) -> None:
     async with group.client() as client:
         calls = [client.propose(["append", str(n), n]) for n in range(100)]
         assert await asyncio.gather(*calls) == [[n] for n in range(100)]

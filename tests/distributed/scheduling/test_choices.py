@@ -70,9 +70,9 @@ def test_least_loaded_fills_workers_by_their_size() -> None:
 def test_jobs_with_one_key_go_to_one_worker_and_stay_there_when_others_join() -> None:
     scheduler = scheduler_of(4, 4, 4, strategy="consistent-hash")
     places: dict[str, set[str]] = {}
-    for turn in range(3):
+    for repeat in range(3):
         for number in range(20):
-            plan = JobPlan(id=f"{turn}/{number}", flow=FLOW, count=1, hash_key=f"user {number}")
+            plan = JobPlan(id=f"{repeat}/{number}", flow=FLOW, count=1, hash_key=f"user {number}")
             scheduler.add_job(plan, 0.0)
             (assignment,) = run(scheduler)
             places.setdefault(f"user {number}", set()).add(assignment.worker.name)
@@ -156,9 +156,8 @@ def test_slices_end_where_the_input_was_cut_unless_they_take_long() -> None:
             scheduler.extend("a", start, start + 100)
         assignments = run(scheduler, task_s)
         assert sum(assignment.span[1] - assignment.span[0] for assignment in assignments) == 1_000
-        later = [
-            assignment for assignment in assignments if assignment.span[0] >= 200
-        ]  # the pace is known
+        # From task 200 on, the pace is known.
+        later = [assignment for assignment in assignments if assignment.span[0] >= 200]
         assert all(assignment.span[1] % 100 == 0 for assignment in later) == whole
 
 

@@ -26,10 +26,10 @@ def test_tasks_that_take_turns_are_named_and_those_that_wait_beside_them_are_not
 
 
 def test_tasks_that_hold_the_gil_for_seconds_are_named() -> None:
-    turns = [
+    samples = [
         Sample(4.0, True, 4.0, {(at % 2, "f"): 4.0, (1 - at % 2, "f"): 0.0}) for at in range(5)
     ]
-    assert verdicts(turns) == [["f"]]
+    assert verdicts(samples) == [["f"]]
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from starlette.routing import Mount
 from holon_actors import flow
 from holon_actors.integrations.http import HttpServer
 from tests.integrations.http.test_app import Browser
-from tests.serving.starts import turns
+from tests.serving.starts import iterations
 from tests.support.waiting import until
 
 
@@ -100,7 +100,7 @@ async def test_a_stop_before_or_during_the_first_request_leaves_no_engine_runnin
     for count in itertools.count():
         server = HttpServer(flows=[add])
         first = asyncio.ensure_future(Browser(server).send("POST", "/add", {"x": 5}))
-        await turns(count)
+        await iterations(count)
         had_begun = server.ready
         await server.stop()
         assert (await first)[0] in (200, 503)

@@ -136,12 +136,12 @@ def test_a_cancellation_that_meets_the_loss_of_a_lock_still_cancels(
         run_virtual(work())
 
 
-def test_a_copy_in_another_process_does_not_wait_for_the_turn_of_its_original(monkeypatch):
+def test_a_copy_in_another_process_does_not_wait_for_the_local_lock_of_its_original(monkeypatch):
     Server(monkeypatch)
 
     async def main() -> int:
         lock = RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S)
-        await lock._turn.acquire()  # as a task of the parent has, which a fork does not copy
+        await lock._local_lock.acquire()  # as a task of the parent has, which a fork does not copy
         monkeypatch.setattr(forks, "_PROGRAM", "another")
         async with asyncio.timeout(1), lock as token:
             return token
@@ -162,7 +162,7 @@ def test_tasks_of_two_threads_take_turns(monkeypatch):
         async with lock as token:
             tokens.append(token)
             other_thread.start()
-            await until(lambda: lock._turn._waiters)
+            await until(lambda: lock._local_lock._waiters)
 
     other_thread = threading.Thread(target=asyncio.run, args=(enter(),), daemon=True)
     asyncio.run(main())
@@ -171,15 +171,15 @@ def test_tasks_of_two_threads_take_turns(monkeypatch):
     assert len(tokens) == 2
 
 
-def test_a_task_that_is_cancelled_as_it_gets_its_turn_passes_it_on(monkeypatch):
+def test_a_task_that_is_cancelled_as_it_gets_the_local_lock_passes_it_on(monkeypatch):
     Server(monkeypatch)
 
     async def main() -> int:
         lock = RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S)
-        await lock._turn.acquire()
+        await lock._local_lock.acquire()
         waiter = asyncio.create_task(lock.__aenter__())
         await asyncio.sleep(0)
-        lock._turn.release()
+        lock._local_lock.release()
         waiter.cancel()
         async with asyncio.timeout(1), lock as token:
             return token

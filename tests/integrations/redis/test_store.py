@@ -342,7 +342,7 @@ async def test_a_cached_result_that_this_code_cannot_read_is_replaced(
     assert ran == {1: 2}
 
 
-async def test_a_raised_rate_limit_does_not_wait_for_the_turns_of_the_rate_before(
+async def test_a_raised_rate_limit_does_not_wait_for_the_permits_of_the_rate_before(
     stores: list[RedisStore],
 ) -> None:
     before, after = stores

@@ -132,7 +132,7 @@ class Applier:
         try:
             readings = self._reader.read_all(datas)
         except CodecError:
-            return []  # `apply` reports the error in its turn
+            return []  # `apply` reports the error when it gets there
         return readings if len(readings) == len(datas) else []
 
     def apply_ahead(
@@ -283,7 +283,7 @@ class Applier:
     def parts(self) -> Iterator[bytes | Work]:
         """Yield the parts of a snapshot of the current state: bytes, or work that returns bytes.
         The first part of the state, which for most state machines is the only one, is packed by
-        this call, later parts when their turn comes. Raises the errors of the state machine, and
+        this call, later parts when they are needed. Raises the errors of the state machine, and
         `CodecError` for a state that cannot be packed.
         """
         assert self.unfinished is None

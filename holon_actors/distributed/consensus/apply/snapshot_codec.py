@@ -43,7 +43,7 @@ BLOCK_BYTES = 1 << 20
 PART_BYTES_MAX = 1 << 30  # the codec's limit
 _SIZE = struct.Struct(">Q")
 _LENGTH = struct.Struct(">I")
-# The fastest level of Zstandard. It leaves a third of the bytes of ordinary records, at several
+# The fastest level of Zstandard. It leaves a third of the bytes of ordinary data, at several
 # times the speed of a disk.
 _LEVEL = 1
 # Blocks of this many bytes become `Work`. Smaller ones do not hold up the event loop for long.
@@ -68,7 +68,7 @@ class UnreadableSnapshot(ValueError):
 
 def packed(head: Any, first: Iterable[bytes], parts: Iterable[Any]) -> Iterator[bytes | Work]:
     """Yield the bytes of a snapshot, or work that returns bytes: the head, the parts in `first`,
-    which are packed already, and the values in `parts`, each packed in its turn. Raises
+    which are packed already, and the values in `parts`, which are packed one at a time. Raises
     `CodecError`; for the head at once.
     """
     data = dumps(head)

@@ -1,7 +1,7 @@
 """The pipelines from a client to its group: one for commands, one for each kind of read.
 
 A *batch* is the calls that are sent in one request. If a client makes one call at a time, each is
-sent immediately. Calls made in the same *turn* (iteration) of the event loop share a batch.
+sent immediately. Calls made in the same iteration of the event loop share a batch.
 
 While the maximum number of batches is in flight, new calls wait, and are sent together when a batch
 returns. So the busier the group is, the larger the batches are, and the cheaper each call is. A
@@ -199,7 +199,7 @@ class Pipeline:
     def _may_go_at_once(self) -> bool:
         """Whether a new call is sent immediately, without waiting for others to join its batch."""
         # In a system that is shutting down a call fails at once. Its caller may retry in an endless
-        # loop, and must leave the event loop its turns.
+        # loop, and must let the event loop run.
         if self._system._shutdown is not None:
             return False
         if self._running or self._starting:
@@ -215,7 +215,7 @@ class Pipeline:
         )
 
     def _start_soon(self) -> None:
-        """Send the first batch in the next turn of the loop; until then it accepts more calls."""
+        """Send the first batch in the next loop iteration; until then it accepts more calls."""
         if self._waiting and len(self._running) < self._batches_max:
             self._starting = True
             self._system._start_task(self._run())

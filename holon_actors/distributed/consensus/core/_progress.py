@@ -43,7 +43,7 @@ SNAPSHOT: Final = Sending.SNAPSHOT
 
 @dataclass(slots=True, eq=False, repr=False)
 class Progress:
-    """A leader's record of another member."""
+    """What a leader knows about another member."""
 
     next: int  # the index of the next entry to send
     proof_index: int = 0  # `match` is proven from this index on

@@ -44,7 +44,7 @@ class NotSynced:
 @dataclass(slots=True, eq=False, repr=False)
 class LogWriter:
     """Writes records and keeps them in sync with the disk. `tell` sends the result of each sync to
-    the member, in a later turn of the event loop.
+    the member, in a later iteration of the event loop.
 
     Invariant: at most one sync is running, and one is running unless all records are durable.
     """

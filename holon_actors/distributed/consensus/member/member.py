@@ -2,7 +2,7 @@
 
 The actor passes each message to the core and carries out the returned effects at once. Only syncs
 and whole snapshots run outside of the event loop; their results come back as messages. Commands and
-reads that arrive in the same turn of the loop go to the core together.
+reads that arrive in the same iteration of the loop go to the core together.
 
 After an error of the disk, the state machine or a step of the core, the memory cannot be trusted,
 and the member acknowledges nothing more. It fails its open calls with `MemberStopped` and stops; a
@@ -11,8 +11,7 @@ new `RaftGroup` recovers from the disk. Any other error restarts the actor. The 
 
 The *core* is the pure Raft algorithm (`core/`). One *step* of it handles one event and returns
 *effects*: messages to send, a record to write, committed entries to apply. It counts time in
-*ticks*, which this actor sends. A *turn* is one iteration of the event loop. A *call* is a request
-of a client that waits for its reply.
+*ticks*, which this actor sends. A *call* is a request of a client that waits for its reply.
 """
 
 from __future__ import annotations
@@ -48,8 +47,8 @@ from holon_actors.errors import HolonError
 
 T = TypeVar("T")
 
-# The share of a tick for which commands are applied in one turn of the loop. It is small because a
-# heartbeat takes several turns.
+# The share of a tick for which commands are applied in one iteration of the loop. It is small
+# because a heartbeat takes several iterations.
 _APPLY_TICKS = 0.1
 
 
@@ -462,7 +461,7 @@ class RaftMember(Actor):
             self._step(inputs.Unreachable(member))
 
     def _later(self, mark: _Mark) -> None:
-        """Send a mark in a later turn of the loop. Sent directly it would be received in the
+        """Send a mark in a later iteration of the loop. Sent directly it would be received in the
         current one.
         """
         self.system.loop.call_soon(self.ref.tell, mark)

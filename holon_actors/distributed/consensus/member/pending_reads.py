@@ -2,11 +2,11 @@
 
 A kept read is repeated after its topic has changed. It needs no new read index: a later state
 contains everything that an earlier one had. A small change may concern many reads, so the member
-repeats only some per turn of the event loop, in the order in which they became due.
+repeats only some per iteration of the event loop, in the order in which they became due.
 
 A *read index* is the log index that has to be applied before a read is served. A *topic* is a
 string by which the state machine names what a read waits for, such as a key. A kept read is *due*
-once a changed topic starts with its own. A *turn* is one iteration of the event loop.
+once a changed topic starts with its own.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ _ASKED_AT_ONCE = 256
 
 @dataclass(slots=True, eq=False, repr=False)
 class PendingReads:
-    """The reads of a member. `_ask_soon` schedules a call of `ask_again` in a later turn of the
-    loop. At most `reads_max` reads are kept, the same limit as for reads that wait for a round of
-    heartbeats.
+    """The reads of a member. `_ask_soon` schedules a call of `ask_again` in a later iteration of
+    the loop. At most `reads_max` reads are kept, the same limit as for reads that wait for a round
+    of heartbeats.
     """
 
     _member_state: MemberState

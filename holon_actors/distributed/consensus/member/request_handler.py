@@ -1,12 +1,12 @@
 """Receives the requests of clients and passes them to the core.
 
 A request to an idle member goes to the core at once. While other calls wait, the commands and reads
-of one turn of the event loop are collected, and `flush` passes them on at its end. Entries are
+of one iteration of the event loop are collected, and `flush` passes them on at its end. Entries are
 decoded here before they are proposed, so that no unreadable entry gets into the log.
 
-The *core* is the pure Raft algorithm (`core/`). It counts time in *ticks*. A *turn* is one
-iteration of the event loop. A read by *lease* relies on the leader's recent heartbeats instead of
-sending new ones. The *group's time* is a clock that all members share through the log.
+The *core* is the pure Raft algorithm (`core/`). It counts time in *ticks*. A read by *lease* relies
+on the leader's recent heartbeats instead of sending new ones. The *group's time* is a clock that
+all members share through the log.
 """
 
 from __future__ import annotations
@@ -226,7 +226,7 @@ class RequestHandler:
         return self._request
 
     def _flush_in_time(self, idle: bool) -> None:
-        """Flush now if the member was `idle`, and otherwise at the end of this turn of the loop."""
+        """Flush now if the member was `idle`, and otherwise at the end of this loop iteration."""
         if self._flushing:
             return
         if idle:

@@ -42,9 +42,9 @@ from holon_actors.storage import DiskFull, FileMissing
 _SLICE_S = 0.001
 # A slice also ends after this many steps, as a simulated clock stands still while plain code runs.
 _STEPS_MAX = 100
-# Turns of the event loop after each slice: a message that came meanwhile takes several turns until
-# it gets a reply. Idle turns cost little.
-_TURNS_AFTER_SLICE = 4
+# Iterations of the event loop after each slice: a message that came meanwhile takes several
+# iterations until it gets a reply. Idle iterations cost little.
+_ITERATIONS_AFTER_SLICE = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,7 +260,7 @@ class Slices:
         return self._time() >= self._due
 
     async def stepped(self) -> None:
-        """Count a step. At the end of a slice, let other tasks have their turns."""
+        """Count a step. At the end of a slice, let other tasks run."""
         self._steps += 1
         if self._steps < _STEPS_MAX and not self.late():
             return
@@ -268,7 +268,7 @@ class Slices:
             # Linux flushes files in kernel threads bound to this processor. They would wait for
             # milliseconds while it is busy, and commands would wait for them.
             os.sched_yield()
-        for _ in range(_TURNS_AFTER_SLICE):
+        for _ in range(_ITERATIONS_AFTER_SLICE):
             await asyncio.sleep(0)
         self._steps = 0
         self._due = self._time() + _SLICE_S

@@ -406,7 +406,7 @@ async def test_a_system_that_ends_is_not_held_up_by_who_asks_again_and_again() -
         ending = asyncio.create_task(system.shutdown())
         await asyncio.sleep(0)
         asking = calls.propose("x", 5.0)
-        asking.send(None)  # it waits, so that the loop has its turns
+        asking.send(None)  # it waits, so that the loop can run
         asking.close()
         calls.close()
         await ending

@@ -57,7 +57,7 @@ class Clients:
         self._agenda = simulator.agenda
         self._plan = simulator.plan
         # What is put on the agenda again and again, bound once.
-        self._on_turn, self._on_impatience = self._turn, self._lose_patience
+        self._on_move, self._on_impatience = self._move, self._lose_patience
         self._request = 0
         self._names = 0
         self._values = 0
@@ -80,11 +80,11 @@ class Clients:
         if self.open:
             draw = self._random
             delay = 1 + int(self._plan.think_mean * 2 * draw())
-            self._agenda.at(delay, self._on_turn, client)
+            self._agenda.at(delay, self._on_move, client)
 
     # Calls
 
-    def _turn(self, client: Any, _: object) -> None:
+    def _move(self, client: Any, _: object) -> None:
         if not self.open:
             return
         draw, plan = self._random, self._plan

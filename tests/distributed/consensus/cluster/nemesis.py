@@ -41,9 +41,9 @@ class Nemesis:
 
     def _later(self) -> None:
         delay = 1 + int(self._sim.plan.fault_every * 2 * self._rng.random())
-        self._sim.agenda.at(delay, self._turn, None)
+        self._sim.agenda.at(delay, self._move, None)
 
-    def _turn(self, _: Any, __: Any) -> None:
+    def _move(self, _: Any, __: Any) -> None:
         if self._stopped or self.count == self._faults_max:
             return
         self.count += 1

@@ -63,7 +63,7 @@ class Plan:
     clients: int
     keys: int
     think_mean: int
-    noise: float  # share of turns that propose without caring for the answer
+    noise: float  # share of clients' moves that propose without caring for the answer
     attempt_timeout: int
     events: int  # before the end
     audit_every: int  # steps between two calls of check_invariants

@@ -34,30 +34,30 @@ def one_at_a_time(**changes: Any) -> RaftSettings:
     return replace(settings, **changes)
 
 
-class Turns(Registers):
-    """Counts the turns of the event loop in which commands were applied."""
+class Iterations(Registers):
+    """Counts the iterations of the event loop in which commands were applied."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.turn = 0
+        self.iteration = 0
         self.seen: set[int] = set()
 
     def apply(self, command: Any) -> Any:
         if not self.seen:
             self.count()
-        self.seen.add(self.turn)
+        self.seen.add(self.iteration)
         return super().apply(command)
 
     def count(self) -> None:
-        self.turn += 1
-        if self.turn < 2 * ENTRIES:
+        self.iteration += 1
+        if self.iteration < 2 * ENTRIES:
             asyncio.get_running_loop().call_soon(self.count)
 
 
 @pytest.mark.slow
 def test_a_long_log_is_applied_in_slices_between_other_work() -> None:
     async def scenario(sim: Simulation) -> None:
-        group = SimGroup(sim, "a", machine=Turns, settings=one_at_a_time(apply_slice=1))
+        group = SimGroup(sim, "a", machine=Iterations, settings=one_at_a_time(apply_slice=1))
         await eventually(lambda: group.leader, within=30)
         async with group.client() as client:
             await asyncio.gather(
@@ -67,7 +67,7 @@ def test_a_long_log_is_applied_in_slices_between_other_work() -> None:
             sim.restart("a")
             assert await client.read("applied", timeout=60) == ENTRIES
         machine = group.groups["a"]._machine
-        assert isinstance(machine, Turns)
+        assert isinstance(machine, Iterations)
         assert len(machine.seen) > ENTRIES / 2
 
     Simulation(seed=1).run(scenario)
