@@ -11,6 +11,7 @@ folder of their own that has a copy of `examples`.
   `<!-- numbers vary -->` above the block makes all numbers alike. A command without output below it
   may print what it likes.
 - `<!-- eventually -->` above a block repeats each command until it prints what is shown.
+- `<!-- A or B -->` makes the texts A and B alike. One comment can join these rules with "; ".
 - Every `127.0.0.1:PORT` and `--port PORT` of the page and of the examples is a free one here.
 - `<!-- run by TEST -->` above a block leaves it to a test of its own, whose module lists the whole
   commands that it runs in `COMMANDS`.
@@ -76,6 +77,17 @@ def same(shown: str, printed: str, numbers_vary: bool) -> bool:
     return doctest.OutputChecker().check_output(shown, printed, options)
 
 
+def is_as_shown(command: Command, printed: str, rules: list[str]) -> bool:
+    """Compare the output of a command, by the rules in the comment above its block."""
+    shown = command.output
+    for rule in rules:
+        text, _, alternative = rule.partition(" or ")
+        if alternative:
+            shown = shown.replace(alternative, text)
+            printed = printed.replace(alternative, text)
+    return same(shown, printed, "numbers vary" in rules)
+
+
 class Shell:
     """Runs the commands of one page."""
 
@@ -126,11 +138,11 @@ class Shell:
                 return self._code, printed
             time.sleep(0.1)
 
-    def wait_for_output(self, command: Command) -> None:
+    def wait_for_output(self, command: Command, rules: list[str]) -> None:
         """Repeat a command until it prints the output below it, or the time is up."""
         deadline = time.monotonic() + _STARTS_S
         while time.monotonic() < deadline:
-            if same(command.output, self.run(command)[1], numbers_vary=False):
+            if is_as_shown(command, self.run(command)[1], rules):
                 return
             time.sleep(0.1)
 
@@ -235,13 +247,13 @@ def ran(page: list[Block]) -> Iterator[Ran]:
                 opened.save(block.saved_as, block.text)
             if block.language != "console" or block.source.startswith("run by "):
                 continue
-            vary = block.source == "numbers vary"
+            rules = block.source.split("; ")
             shown = commands(block.text)
             for command, after in itertools.zip_longest(shown, shown[1:]):
-                if block.source == "eventually":
-                    opened.wait_for_output(command)
+                if "eventually" in rules:
+                    opened.wait_for_output(command, rules)
                 code, printed = opened.run(command, after is not None and after.line == CODE)
-                as_shown = not command.output or same(command.output, printed, vary)
+                as_shown = not command.output or is_as_shown(command, printed, rules)
                 yield Ran(block, command, code, printed, as_shown)
 
 
