@@ -65,6 +65,7 @@ LEFT_OUT = {
         "become",
         "drop",
         "fail",
+        "lease",
         "succeed",
         # For the engine and the event loop.
         "alone",

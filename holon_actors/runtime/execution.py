@@ -350,6 +350,12 @@ class Execution(asyncio.Future[T]):
         """Whether the execution needs its own grant."""
         return self.nested
 
+    @property
+    @deprecated
+    def lease(self) -> SlotGrant[Execution[Any]] | None:
+        """The former name of `grant`."""
+        return self.grant
+
     @deprecated
     def become(self, status: Status) -> None:
         """Change the status."""
