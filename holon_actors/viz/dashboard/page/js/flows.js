@@ -1,7 +1,7 @@
 // Engines with their flows, and the graph of one flow with the time that each node takes.
 
 import { fill, h } from "./dom.js";
-import { count, duration, plural } from "./words.js";
+import { count, duration, plural } from "./format.js";
 
 export class Flows {
   constructor(container) {

@@ -1,7 +1,7 @@
 // Lists that grow at their end: events, and the log.
 
 import { h } from "./dom.js";
-import { errorIn, uncolored } from "./words.js";
+import { errorIn, uncolored } from "./format.js";
 
 const KEPT = 500;
 

@@ -2,11 +2,11 @@
 
 import { Actors } from "./actors.js";
 import { freeze, get, isFrozen, poll } from "./api.js";
-import { showFindings } from "./attention.js";
+import { showFindings } from "./alert_panel.js";
 import { control } from "./control.js";
-import { Detail } from "./detail.js";
+import { Detail } from "./actor_detail.js";
 import { find, h } from "./dom.js";
-import { worstFirst } from "./findings.js";
+import { worstFirst } from "./alerts.js";
 import { Lines, line } from "./lines.js";
 import { follow } from "./news.js";
 import { OtherProcesses } from "./other_processes.js";
@@ -17,7 +17,7 @@ import { themeButton } from "./theme.js";
 import { Tiles } from "./tiles.js";
 import { Tree } from "./tree.js";
 import { VIEWS } from "./views.js";
-import { clock, count, duration } from "./words.js";
+import { clock, count, duration } from "./format.js";
 
 const STATES = {
   live: "live",

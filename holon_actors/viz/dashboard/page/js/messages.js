@@ -4,7 +4,7 @@
 import { isFrozen } from "./api.js";
 import { find, h } from "./dom.js";
 import { Lines, line } from "./lines.js";
-import { clock, duration } from "./words.js";
+import { clock, duration } from "./format.js";
 
 const EVERY_MS = 1_000;
 

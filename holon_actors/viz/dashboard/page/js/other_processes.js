@@ -3,7 +3,7 @@
 
 import { Actors } from "./actors.js";
 import { get } from "./api.js";
-import { findings } from "./findings.js";
+import { findings } from "./alerts.js";
 import { actorsHref, shownProcess } from "./process.js";
 
 const EVERY_S = 3; // for each process, at most

@@ -1,7 +1,7 @@
 // Jobs, mesh, Raft groups and nodes, as tables.
 
 import { fill, h } from "./dom.js";
-import { count, duration } from "./words.js";
+import { count, duration } from "./format.js";
 
 const ROWS_MAX = 100;
 

@@ -1,7 +1,7 @@
 // The numbers at the top, each with its course over the last minutes.
 
 import { h, svg } from "./dom.js";
-import { bytes, compact, count, rate } from "./words.js";
+import { bytes, compact, count, rate } from "./format.js";
 
 const KEPT = 90;
 const WIDTH = 120;

@@ -2,7 +2,7 @@
 
 import { arranged, isOwn } from "./actors.js";
 import { fill, find, h } from "./dom.js";
-import { count, duration, plural, rate } from "./words.js";
+import { count, duration, plural, rate } from "./format.js";
 
 const ROW = 30; // pixels, as in actors.css
 const SPARE = 8; // rows above and below the view

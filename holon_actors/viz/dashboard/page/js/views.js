@@ -7,7 +7,7 @@ import * as flows from "./calls/view.js";
 import * as jobs from "./cluster/jobs.js";
 import * as workers from "./cluster/workers.js";
 import { STORE_VIEWS } from "./store/index.js";
-import * as system from "./system.js";
+import * as system from "./actors_view.js";
 
 export const VIEWS = [
   flows,

@@ -3,7 +3,7 @@
 import { post } from "./api.js";
 import { control } from "./control.js";
 import { fill, h } from "./dom.js";
-import { clock, duration } from "./words.js";
+import { clock, duration } from "./format.js";
 
 const LEVELS = {
   good: ["ok", "done", "succeeded", "alive", "up", "active"],

@@ -6,7 +6,7 @@ import { fill, h } from "../dom.js";
 import { href } from "../router.js";
 import { traceback } from "../traceback.js";
 import { badge, block, dateTime, link, panel, properties, showError } from "../widgets.js";
-import { duration, place } from "../words.js";
+import { duration, place } from "../format.js";
 
 export function showCall(element, { flow, n, engine }, facts) {
   const body = h("div", { class: "stack" });

@@ -6,8 +6,8 @@ import { graph } from "../flows.js";
 import { href } from "../router.js";
 import { table } from "../tables.js";
 import { link, panel } from "../widgets.js";
-import { clock, duration, place, plural } from "../words.js";
-import * as shared from "./figures.js";
+import { clock, duration, place, plural } from "../format.js";
+import * as shared from "./charts.js";
 
 export function showFlow(element, params) {
   const { flow } = params;

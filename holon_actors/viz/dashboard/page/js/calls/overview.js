@@ -6,8 +6,8 @@ import { engineLine } from "../flows.js";
 import { href, remember } from "../router.js";
 import { table } from "../tables.js";
 import { link, panel } from "../widgets.js";
-import { count, plural, rate } from "../words.js";
-import * as shared from "./figures.js";
+import { count, plural, rate } from "../format.js";
+import * as shared from "./charts.js";
 
 const COLUMNS = [
   ["Flow"],

@@ -1,9 +1,9 @@
 // The Flows view: all flows, one flow, or one call. Also the alerts that name a flow.
 
 import { href } from "../router.js";
-import { count, duration, plural } from "../words.js";
+import { count, duration, plural } from "../format.js";
 import { showCall } from "./call.js";
-import { percent, raisedAt } from "./figures.js";
+import { percent, raisedAt } from "./charts.js";
 import { showFlow } from "./flow.js";
 import { showFlows } from "./overview.js";
 

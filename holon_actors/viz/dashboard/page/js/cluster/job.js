@@ -6,7 +6,7 @@ import { href } from "../router.js";
 import { table } from "../tables.js";
 import { traceback } from "../traceback.js";
 import { badge, dateTime, link, panel, properties, showError } from "../widgets.js";
-import { clock, count, duration, plural, uncolored } from "../words.js";
+import { clock, count, duration, plural, uncolored } from "../format.js";
 
 const LINES_MAX = 1_000;
 const LEVELS = { WARNING: "warn", ERROR: "bad", CRITICAL: "bad" };

@@ -5,7 +5,7 @@ import { fill, h } from "../dom.js";
 import { href, remember } from "../router.js";
 import { table } from "../tables.js";
 import { badge, link, pager, panel, showError, when } from "../widgets.js";
-import { count } from "../words.js";
+import { count } from "../format.js";
 import { progress, renderJob, timeOf } from "./job.js";
 
 const STATUSES = ["running", "done", "failed", "cancelled"];

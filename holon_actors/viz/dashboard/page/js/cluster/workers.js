@@ -5,7 +5,7 @@ import { fill, h } from "../dom.js";
 import { href } from "../router.js";
 import { table } from "../tables.js";
 import { badge, link, pager, panel, properties, showError } from "../widgets.js";
-import { count, plural } from "../words.js";
+import { count, plural } from "../format.js";
 
 const PAGE_SIZE = 100;
 const SHOWN_MAX = 5; // flows in a row of the list, and workers in an alert

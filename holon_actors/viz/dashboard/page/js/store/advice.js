@@ -1,8 +1,8 @@
 // What needs attention in a store, and what to do about it.
 
 import { href } from "../router.js";
-import { count, plural } from "../words.js";
-import { atLeast, jobHref, jobsHref } from "./parts.js";
+import { count, plural } from "../format.js";
+import { atLeast, jobHref, jobsHref } from "./elements.js";
 
 const ALERTS_MAX = 3; // of single jobs with one status
 

@@ -3,7 +3,7 @@
 import { post } from "../api.js";
 import { control } from "../control.js";
 import { h } from "../dom.js";
-import { jobLink } from "./parts.js";
+import { jobLink } from "./elements.js";
 
 const RESUME = "The steps that stopped it run again, and the others keep their results.";
 const FORCE = "It accepts the changed code, and runs the steps that have no record.";

@@ -2,9 +2,9 @@
 
 import { h } from "../dom.js";
 import { badge, panel, when } from "../widgets.js";
-import { count } from "../words.js";
-import { Live } from "./live.js";
-import { rowsOf } from "./parts.js";
+import { count } from "../format.js";
+import { Live } from "./polled_region.js";
+import { rowsOf } from "./elements.js";
 
 export const title = "Engines";
 export const routes = ["/store/engines"];

@@ -4,9 +4,9 @@ import { control } from "../control.js";
 import { h } from "../dom.js";
 import { href, remember } from "../router.js";
 import { badge, block, link, pager, panel, properties, when } from "../widgets.js";
-import { count, duration, plural } from "../words.js";
-import { Live } from "./live.js";
-import { atLeast, entityLink, message, quiet, rowsOf, searchField } from "./parts.js";
+import { count, duration, plural } from "../format.js";
+import { Live } from "./polled_region.js";
+import { atLeast, entityLink, message, quiet, rowsOf, searchField } from "./elements.js";
 
 export const title = "Entities";
 export const routes = ["/store/entities", "/store/entities/:type", "/store/entities/:type/:key"];

@@ -3,10 +3,10 @@
 import { control } from "../control.js";
 import { h } from "../dom.js";
 import { dateTime, link, panel, when } from "../widgets.js";
-import { count, plural, visible } from "../words.js";
+import { count, plural, visible } from "../format.js";
 import { button, Commands } from "./commands.js";
-import { Live } from "./live.js";
-import { jobLink, jobsHref, oneLine, quiet, rowsOf } from "./parts.js";
+import { Live } from "./polled_region.js";
+import { jobLink, jobsHref, oneLine, quiet, rowsOf } from "./elements.js";
 import { Selection } from "./selection.js";
 
 export const title = "Errors";

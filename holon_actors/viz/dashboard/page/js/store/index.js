@@ -5,7 +5,7 @@ import * as engines from "./engines.js";
 import * as entities from "./entities.js";
 import * as errors from "./errors.js";
 import * as jobs from "./jobs.js";
-import * as letters from "./letters.js";
+import * as letters from "./dead_letters.js";
 import * as schedules from "./schedules.js";
 
 const isAvailable = (facts) => facts.store;

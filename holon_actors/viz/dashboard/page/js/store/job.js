@@ -5,13 +5,13 @@ import { control } from "../control.js";
 import { h } from "../dom.js";
 import { remember } from "../router.js";
 import { badge, block, dateTime, link, panel, properties, when } from "../widgets.js";
-import { count, duration } from "../words.js";
+import { count, duration } from "../format.js";
 import { adviceFor } from "./advice.js";
 import { Commands } from "./commands.js";
-import { Live, show } from "./live.js";
+import { Live, show } from "./polled_region.js";
 import { OutputPanel } from "./output.js";
-import { choice, jobBadge, jobHref, jobLink, jobsHref, keyLink } from "./parts.js";
-import { progressOf, quiet, rowsOf, searchField, tagLinks, value } from "./parts.js";
+import { choice, jobBadge, jobHref, jobLink, jobsHref, keyLink } from "./elements.js";
+import { progressOf, quiet, rowsOf, searchField, tagLinks, value } from "./elements.js";
 import { Timeline } from "./timeline.js";
 
 const LOCKED = "They are shown only with control rights, and so are progress and output.";

@@ -5,10 +5,10 @@ import { control } from "../control.js";
 import { h } from "../dom.js";
 import { remember } from "../router.js";
 import { badge, link, pager, panel, when } from "../widgets.js";
-import { count, duration } from "../words.js";
+import { count, duration } from "../format.js";
 import { Commands } from "./commands.js";
 import { renderJob } from "./job.js";
-import { Live } from "./live.js";
+import { Live } from "./polled_region.js";
 import {
   atLeast,
   choice,
@@ -23,7 +23,7 @@ import {
   searchField,
   tagLinks,
   timeField,
-} from "./parts.js";
+} from "./elements.js";
 import { filtersIn, Selection } from "./selection.js";
 
 export const title = "Durable jobs";

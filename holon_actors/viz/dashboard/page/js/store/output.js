@@ -2,9 +2,9 @@
 
 import { h } from "../dom.js";
 import { badge, panel } from "../widgets.js";
-import { count, visible } from "../words.js";
-import { Live } from "./live.js";
-import { value } from "./parts.js";
+import { count, visible } from "../format.js";
+import { Live } from "./polled_region.js";
+import { value } from "./elements.js";
 
 const NEAR_END_PX = 8;
 

@@ -3,9 +3,9 @@
 import { h } from "../dom.js";
 import { href, remember } from "../router.js";
 import { badge, dateTime, link, pager, panel, when } from "../widgets.js";
-import { count } from "../words.js";
-import { Live } from "./live.js";
-import { jobBadge, jobHref, jobsHref, rowsOf, searchField } from "./parts.js";
+import { count } from "../format.js";
+import { Live } from "./polled_region.js";
+import { jobBadge, jobHref, jobsHref, rowsOf, searchField } from "./elements.js";
 
 export const title = "Schedules";
 export const routes = ["/store/schedules"];

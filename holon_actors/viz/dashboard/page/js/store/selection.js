@@ -3,7 +3,7 @@
 import { control } from "../control.js";
 import { h } from "../dom.js";
 import { dateTime } from "../widgets.js";
-import { plural, visible } from "../words.js";
+import { plural, visible } from "../format.js";
 import { send } from "./commands.js";
 
 // Each filter, with the words for the jobs "that have" it.

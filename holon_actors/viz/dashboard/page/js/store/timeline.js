@@ -4,8 +4,8 @@ import { get } from "../api.js";
 import { control } from "../control.js";
 import { h } from "../dom.js";
 import { badge, block, dateTime, link, properties, when } from "../widgets.js";
-import { count, duration, plural } from "../words.js";
-import { jobHref, jobLink, quiet } from "./parts.js";
+import { count, duration, plural } from "../format.js";
+import { jobHref, jobLink, quiet } from "./elements.js";
 
 const KINDS = { backoff: "wait before a retry", child: "child job", stop: "job stopped" };
 const DUE = { sleep: "ends", backoff: "retry", event: "times out", timeout: "expires" };

@@ -4,8 +4,8 @@ import { isFrozen } from "./api.js";
 import { fill, h } from "./dom.js";
 import { PROCESS } from "./process.js";
 import { Messages } from "./messages.js";
-import { Orders } from "./orders.js";
-import { count, duration, place } from "./words.js";
+import { Orders } from "./actor_commands.js";
+import { count, duration, place } from "./format.js";
 
 const AGAIN_MS = 2_000;
 

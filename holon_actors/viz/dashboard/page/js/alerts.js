@@ -1,7 +1,7 @@
 // Decides what needs attention, the worst first. Plain functions of what the page knows.
 
 import { href } from "./router.js";
-import { count, duration, errorIn, plural } from "./words.js";
+import { count, duration, errorIn, plural } from "./format.js";
 
 export const STUCK_S = 5; // at one message
 export const WAITING_S = 5; // the oldest unread message

@@ -24,7 +24,7 @@ pytestmark = [
 
 ASK = """
 async (cases) => {
-  const { findings } = await import("/js/findings.js");
+  const { findings } = await import("/js/alerts.js");
   const nothing = { parts: {}, trouble: null, events: [], now: 1000 };
   return cases.map(({ rows, ...given }) => {
     const actors = { now: 100, rows: new Map(rows.map((row, number) => [number, row])) };
@@ -33,9 +33,9 @@ async (cases) => {
   });
 }
 """
-DURATIONS = 'async (times) => times.map((await import("/js/words.js")).duration)'
-ERRORS = 'async (texts) => texts.map((await import("/js/words.js")).errorIn)'
-RATES = 'async (rates) => rates.map((await import("/js/words.js")).rate)'
+DURATIONS = 'async (times) => times.map((await import("/js/format.js")).duration)'
+ERRORS = 'async (texts) => texts.map((await import("/js/format.js")).errorIn)'
+RATES = 'async (rates) => rates.map((await import("/js/format.js")).rate)'
 # The alerts of the processes a (which is shown), b and c.
 OF_PROCESSES = """
 async ([common, unreachable]) => {

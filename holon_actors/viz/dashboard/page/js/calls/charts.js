@@ -2,7 +2,7 @@
 
 import { fill, h, svg } from "../dom.js";
 import { go, href } from "../router.js";
-import { clock, count, duration, rate } from "../words.js";
+import { clock, count, duration, rate } from "../format.js";
 
 const WIDTH = 600;
 const HEIGHT = 100;

@@ -1,7 +1,7 @@
 // Shows what needs attention.
 
 import { fill, h } from "./dom.js";
-import { plural } from "./words.js";
+import { plural } from "./format.js";
 
 export function showFindings(section, container, found, onPath) {
   const level = found.length ? found[0].level : "good";

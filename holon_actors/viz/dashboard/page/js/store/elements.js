@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { href } from "../router.js";
 import { table } from "../tables.js";
 import { badge, block, dateTime, link } from "../widgets.js";
-import { count, visible } from "../words.js";
+import { count, visible } from "../format.js";
 
 const TYPING_MS = 200;
 const INLINE_MAX = 80; // characters

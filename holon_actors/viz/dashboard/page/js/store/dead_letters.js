@@ -5,8 +5,8 @@ import { h } from "../dom.js";
 import { href } from "../router.js";
 import { block, pager, panel, when } from "../widgets.js";
 import { Commands } from "./commands.js";
-import { Live } from "./live.js";
-import { entityLink, jobLink, message, rowsOf } from "./parts.js";
+import { Live } from "./polled_region.js";
+import { entityLink, jobLink, message, rowsOf } from "./elements.js";
 
 export const title = "Dead letters";
 export const routes = ["/store/dead-letters"];
