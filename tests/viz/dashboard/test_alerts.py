@@ -24,12 +24,12 @@ pytestmark = [
 
 ASK = """
 async (cases) => {
-  const { findings } = await import("/js/alerts.js");
+  const { systemAlerts } = await import("/js/alerts.js");
   const nothing = { parts: {}, trouble: null, events: [], now: 1000 };
   return cases.map(({ rows, ...given }) => {
     const actors = { now: 100, rows: new Map(rows.map((row, number) => [number, row])) };
-    const found = findings({ ...nothing, ...given, actors });
-    return found.map(({ level, title }) => `${level} ${title}`);
+    const alerts = systemAlerts({ ...nothing, ...given, actors });
+    return alerts.map(({ level, title }) => `${level} ${title}`);
   });
 }
 """
@@ -42,20 +42,21 @@ async ([common, unreachable]) => {
   const { OtherProcesses } = await import("/js/other_processes.js");
   const others = new OtherProcesses({ processes: ["a", "b", "c"], calls: { unreachable } });
   const known = { actors: { rows: new Map() }, trouble: null, ...common };
-  others.known.set("b", { ...known, name: "b" });
-  others.known.set("c", { ...known, name: "c", trouble: { kind: "lost" } });
-  return others.findings(known, 1000).map(({ title, href }) => [title, href ?? null]);
+  others.states.set("b", { ...known, name: "b" });
+  others.states.set("c", { ...known, name: "c", trouble: { kind: "lost" } });
+  return others.alerts(known, 1000).map(({ title, href }) => [title, href ?? null]);
 }
 """
 SCROLLED = """
 async () => {
   const { fill, h } = await import("/js/dom.js");
   const { Lines } = await import("/js/lines.js");
-  const { table } = await import("/js/tables.js");
+  const { showTable } = await import("/js/tables.js");
   const frame = () => new Promise(requestAnimationFrame);
   const [list, log] = [h("div"), h("div", { class: "lines", hidden: true })];
   fill(document.getElementById("main").appendChild(h("div")), list, log);
-  const update = () => table(list, "Flows", [["Flow"]], [[h("p", { style: { width: "9000px" } })]]);
+  const wideCell = () => h("p", { style: { width: "9000px" } });
+  const update = () => showTable(list, "Flows", ["Flow"], [[wideCell()]]);
   update();
   list.firstChild.scrollLeft = 70;
   update();
@@ -69,7 +70,7 @@ async () => {
 
 def actor(name: str, **values: Any) -> dict[str, Any]:
     idle = {"state": "running", "unread": 0, "since": None, "oldest": None, "handling": ""}
-    return {"path": f"/user/{name}", "kind": "shop.Till", "label": "Till", **idle, **values}
+    return {"path": f"/user/{name}", "className": "shop.Till", "label": "Till", **idle, **values}
 
 
 def event(kind: str, path: str, at: float = 990) -> dict[str, Any]:
@@ -86,7 +87,7 @@ def raft(**values: Any) -> dict[str, Any]:
 
 
 BUSY = {"since": 94.0, "handling": "Pay"}
-EXECUTOR = {"kind": "holon_actors.runtime.executor.Executor"}
+EXECUTOR = {"className": "holon_actors.runtime.executor.Executor"}
 DOWN = {"name": "n", "state": "down"}
 FULL = {"stats": {"queued": 9, "running": 4, "max_concurrency": 4}, "name": "orders"}
 

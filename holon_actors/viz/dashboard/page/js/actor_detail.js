@@ -1,125 +1,132 @@
-// Everything about the selected actor, and what may be done to it.
+// Shows the selected actor: its state, mailbox, stack and last failure.
+//
+// With control rights (see control.js), it also offers commands and a trace of the messages.
 
+import { ActorCommands } from "./actor_commands.js";
 import { isFrozen } from "./api.js";
 import { fill, h } from "./dom.js";
-import { PROCESS } from "./process.js";
-import { Messages } from "./messages.js";
-import { Orders } from "./actor_commands.js";
-import { count, duration, place } from "./format.js";
+import { count, duration, frameLocation } from "./format.js";
+import { MessageTrace, NO_SENDER } from "./messages.js";
+import { PROCESS_QUERY } from "./process.js";
+import { block, quiet } from "./widgets.js";
 
-const AGAIN_MS = 2_000;
+const REFRESH_MS = 2_000;
 
-export class Detail {
+export class ActorDetail {
   constructor(container, control) {
     this.container = container;
     this.control = control;
-    this.path = null;
-    this.orders = new Orders(control, () => this.refresh());
-    this.messages = new Messages(control);
-    this.found = null;
-    this.empty();
-    // A frozen page still asks, which keeps a paused actor paused.
-    setInterval(() => this.refresh({ isAsked: false }), AGAIN_MS);
-  }
-
-  empty() {
-    const text = "Select an actor to see its mailbox, its stack and its last failure.";
-    fill(this.container, h("h2", {}, "Actor"), h("p", { class: "quiet" }, text));
+    this.path = null; // The path of the selected actor, if there is one.
+    this.description = null; // The server's last response. It has `error` if the request failed.
+    this.commands = new ActorCommands(control, () => this.refresh());
+    this.messages = new MessageTrace(control);
+    const hint = "Select an actor to see its mailbox, its stack and its last failure.";
+    fill(container, h("h2", {}, "Actor"), quiet(hint));
+    // A frozen page also sends these requests, because an actor's pause expires without them.
+    setInterval(() => this.refresh({ isPeriodic: true }), REFRESH_MS);
   }
 
   async show(path) {
     this.path = path;
-    this.orders.clear();
+    this.commands.clear();
     await this.refresh();
   }
 
-  async refresh({ isAsked = true } = {}) {
+  async refresh({ isPeriodic = false } = {}) {
     const path = this.path;
     if (path === null || document.hidden) return;
     try {
-      const headers = this.control.headers();
-      const answer = await fetch(`actor?${PROCESS}&path=${encodeURIComponent(path)}`, { headers });
-      const found = await answer.json();
-      if (path !== this.path) return; // another one was selected meanwhile
-      this.found = found;
+      const url = `actor?${PROCESS_QUERY}&path=${encodeURIComponent(path)}`;
+      const response = await fetch(url, { headers: this.control.headers() });
+      const description = await response.json();
+      if (path !== this.path) return; // The user has selected another actor meanwhile.
+      this.description = description;
     } catch {
-      return; // the state of the connection is shown at the top
+      return; // The header already shows that the connection is lost.
     }
-    if (isAsked || !isFrozen()) this.paint();
+    if (isPeriodic && isFrozen()) return;
+    this.render();
   }
 
-  paint() {
-    const { found, path } = this;
-    this.messages.offer(this.control.allowed && !found.error ? path : null);
-    if (found.error) {
-      fill(this.container, h("h2", {}, path), h("p", { class: "quiet" }, found.error));
+  render() {
+    const { description, path } = this;
+    const canTrace = this.control.allowed && !description.error;
+    this.messages.setActor(canTrace ? path : null);
+    if (description.error) {
+      fill(this.container, h("h2", {}, path), quiet(description.error));
       return;
     }
-    const typing = document.activeElement?.id === "message";
-    if (typing) return; // the field would lose its cursor
+    const isTyping = document.activeElement?.id === "message";
+    if (isTyping) return; // Replacing the field would lose the position of the cursor.
     fill(
       this.container,
       h("h2", { class: "path" }, path),
-      this.control.allowed ? this.orders.form(path, found.row.state) : null,
-      h(
-        "dl",
-        { class: "facts" },
-        facts(found).flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]),
-      ),
-      ...block("Unread messages", mailbox_of(found.mailbox_page)),
-      ...block("Stack", stack_of(found.stack)),
-      ...block("Last failure", found.last_failure),
+      this.control.allowed ? this.commands.form(path, description.row.state) : null,
+      propertyList(description),
+      ...titledBlock("Unread messages", mailboxText(description.mailbox_page)),
+      ...titledBlock("Stack", stackText(description.stack)),
+      ...titledBlock("Last failure", description.last_failure),
     );
   }
 }
 
-function facts(found) {
-  const { row } = found;
-  const all = {
-    State: row.state,
-    Class: found.class_name,
-    Node: row.node,
-    Handling: row.current_message && `${row.current_message} for ${duration(row.current_age)}`,
-    Unread: row.mailbox_depth && count(row.mailbox_depth),
-    "Oldest unread": row.oldest_age && duration(row.oldest_age),
-    Handled: count(row.processed),
-    Restarts: row.restarts && count(row.restarts),
-    Mailbox: found.mailbox,
-    Runs: { loop: "on the event loop", thread: "on a thread", process: `in process ${found.pid}` }[
-      found.dispatcher
-    ],
-    Supervises: row.children && `${count(row.children)} by ${found.supervision}`,
-    Stashed: found.stashed && count(found.stashed),
-    Timers: found.timers && count(found.timers),
-    Watchers: found.watchers && count(found.watchers),
-    Watches: found.watching.join("\n"),
-    Groups: found.groups.join(", "),
+function propertyList(description) {
+  const { row } = description;
+  const dispatchers = {
+    loop: "on the event loop",
+    thread: "on a thread",
+    process: `in process ${description.pid}`,
   };
-  return Object.entries(all).filter(([, value]) => value);
+  const unlessZero = (number) => (number ? count(number) : null);
+  const values = {
+    State: row.state,
+    Class: description.class_name,
+    Node: row.node,
+    Handling: row.current_message
+      ? `${row.current_message} for ${duration(row.current_age)}`
+      : null,
+    Unread: unlessZero(row.mailbox_depth),
+    "Oldest unread": row.oldest_age ? duration(row.oldest_age) : null,
+    Handled: count(row.processed),
+    Restarts: unlessZero(row.restarts),
+    Mailbox: description.mailbox,
+    Runs: dispatchers[description.dispatcher],
+    Supervises: row.children ? `${count(row.children)} by ${description.supervision}` : null,
+    Stashed: unlessZero(description.stashed),
+    Timers: unlessZero(description.timers),
+    Watchers: unlessZero(description.watchers),
+    Watches: description.watching.join("\n"),
+    Groups: description.groups.join(", "),
+  };
+  const list = h("dl", { class: "facts" });
+  for (const [name, value] of Object.entries(values)) {
+    if (value) list.append(h("dt", {}, name), h("dd", {}, value));
+  }
+  return list;
 }
 
-function mailbox_of(page) {
+function mailboxText(page) {
   if (!page?.messages?.length) return "";
   const lines = page.messages.map(({ verb, sender, text }) => {
-    return `${verb} ${text}${sender === "-" ? "" : ` from ${sender}`}`;
+    const from = sender === NO_SENDER ? "" : ` from ${sender}`;
+    return `${verb} ${text}${from}`;
   });
   if (page.total > lines.length) lines.push(`and ${count(page.total - lines.length)} more`);
   return lines.join("\n");
 }
 
-function stack_of(stack) {
+function stackText(stack) {
   if (!stack) return "";
-  const frames = stack.frames.map(
-    (f) => `${place(f.file)}:${f.line} in ${f.function}${f.code ? `\n    ${f.code}` : ""}`,
-  );
-  if (stack.waits_for) frames.push(`waits for ${stack.waits_for}`);
-  return frames.join("\n");
+  const lines = [];
+  for (const frame of stack.frames) {
+    lines.push(frameLocation(frame));
+    if (frame.code) lines.push(`    ${frame.code}`);
+  }
+  if (stack.waits_for) lines.push(`waits for ${stack.waits_for}`);
+  return lines.join("\n");
 }
 
-function block(title, text) {
+function titledBlock(title, text) {
   if (!text) return [];
-  return [
-    h("h3", {}, title),
-    h("pre", { tabindex: "0", "data-key": title, role: "group", "aria-label": title }, text),
-  ];
+  return [h("h3", {}, title), block(title, text)];
 }

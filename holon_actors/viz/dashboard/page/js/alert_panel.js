@@ -1,32 +1,24 @@
-// Shows what needs attention.
+// Shows the alerts (see alerts.js) in the panel above every view. The CSS calls them findings.
 
 import { fill, h } from "./dom.js";
 import { plural } from "./format.js";
 
-export function showFindings(section, container, found, onPath) {
-  const level = found.length ? found[0].level : "good";
-  section.dataset.level = level;
+// The worst of `alerts` must come first. A click on an actor's alert calls `selectActor(path)`.
+export function showAlerts(section, container, alerts, selectActor) {
+  section.dataset.level = alerts.length ? alerts[0].level : "good";
   const heading = section.querySelector("h2");
-  const title = found.length
-    ? plural(found.length, "problem")
-    : "Nothing needs attention";
+  const title = alerts.length ? plural(alerts.length, "problem") : "Nothing needs attention";
   if (heading.textContent !== title) heading.textContent = title;
-  fill(
-    container,
-    found.map((each) => {
-      const body = [
-        h("span", { class: "title" }, each.title),
-        h("span", { class: "quiet" }, each.text),
-        each.stack?.length ? h("pre", {}, each.stack.join("\n")) : null,
-      ];
-      if (each.href) {
-        const link = { href: each.href, class: `finding ${each.level}`, "data-key": each.href };
-        return h("a", link, body);
-      }
-      if (!each.path) return h("div", { class: `finding ${each.level}` }, body);
-      const attributes = { type: "button", class: `finding ${each.level}`, "data-key": each.path };
-      return h("button", { ...attributes, onclick: () => onPath(each.path) }, body);
-    }),
-  );
-  return level;
+  const elements = alerts.map((alert) => alertElement(alert, selectActor));
+  fill(container, elements);
+}
+
+function alertElement({ level, title, text, stack, href, path }, selectActor) {
+  const className = `finding ${level}`;
+  const body = [h("span", { class: "title" }, title), h("span", { class: "quiet" }, text)];
+  if (stack?.length) body.push(h("pre", {}, stack.join("\n")));
+  if (href) return h("a", { href, class: className, "data-key": href }, body);
+  if (!path) return h("div", { class: className }, body);
+  const onclick = () => selectActor(path);
+  return h("button", { type: "button", class: className, "data-key": path, onclick }, body);
 }

@@ -1,112 +1,129 @@
-// Decides what needs attention, the worst first. Plain functions of what the page knows.
+// Derives the alerts of one actor system from its news (see news.js), without touching the DOM.
+//
+// An *alert* describes a problem with `level` ("bad" or "warn"), `title` and `text`. It may have a
+// `stack`, and what a click on it opens: an `href`, or the `path` of an actor.
 
-import { href } from "./router.js";
+import { handlingAge, hasHolonClass, unreadAge } from "./actors.js";
 import { count, duration, errorIn, plural } from "./format.js";
+import { href } from "./router.js";
 
-export const STUCK_S = 5; // at one message
-export const WAITING_S = 5; // the oldest unread message
-const SHOWN_MAX = 3; // of each kind; the others are one line
-const RECENT_S = 300;
-const EXECUTOR = /\/enginesupervisor~[^/]*\/executor-\d+$/; // runs the async flows of an engine
+const STUCK_S = 5; // An actor is stuck if it handles one message for longer.
+const BEHIND_S = 5; // An actor is behind if a message waits for longer in its mailbox.
+const RECENT_S = 300; // Older events and log lines cause no alert.
+const SHOWN_MAX = 3; // Further alerts of the same kind are summarized in one.
+const SUMMARY_NAMES_MAX = 5; // Such a summary names so many actors or classes.
+const QUEUED_PER_SLOT_MAX = 2; // An engine with a longer queue counts as full.
+// An executor is an actor that runs the async flows of an engine.
+const EXECUTOR_PATH = /\/enginesupervisor~[^/]*\/executor-\d+$/;
 
-// Each finding has `level` ("bad" or "warn"), `title`, `text` and perhaps the `path` of an actor.
-export function findings({ actors, parts, trouble, events, log = [], now }) {
-  const blocking = ofBlockingFlows(log, now);
+export function systemAlerts({ actors, parts, trouble, events, log = [], now }) {
+  const blocking = blockingFlowAlerts(log, now);
   return worstFirst([
-    ...ofSystem(trouble),
-    ...ofActors(actors, trouble?.path),
+    ...troubleAlerts(trouble),
+    ...actorAlerts(actors, trouble?.path),
     ...blocking,
-    ...ofEvents(events, now, blocking.length > 0),
-    ...ofFlows(parts.flows ?? []),
-    ...ofMesh(parts.mesh ?? []),
-    ...ofRaft(parts.raft ?? []),
-    ...ofNodes(parts.nodes ?? []),
+    ...eventAlerts(events, now, blocking.length > 0),
+    ...engineAlerts(parts.flows ?? []),
+    ...meshAlerts(parts.mesh ?? []),
+    ...raftAlerts(parts.raft ?? []),
+    ...nodeAlerts(parts.nodes ?? []),
   ]);
 }
 
-export function worstFirst(found) {
+export function worstFirst(alerts) {
   const rank = { bad: 0, warn: 1 };
-  return found.sort((a, b) => rank[a.level] - rank[b.level]);
+  return alerts.sort((a, b) => rank[a.level] - rank[b.level]);
 }
 
-function ofSystem(trouble) {
+function troubleAlerts(trouble) {
   if (!trouble) return [];
-  if (trouble.kind === "lost")
+  if (trouble.kind === "lost") {
     return [{ level: "bad", title: "The system is not responding", text: trouble.text }];
-  let who = trouble.path ? `${trouble.path} is handling ${trouble.message}` : "not caused by an actor";
-  if (EXECUTOR.test(trouble.path)) who = "by an async flow";
+  }
   return [
     {
       level: "bad",
       title: `The event loop has been blocked for ${duration(trouble.seconds)}`,
-      text: who,
+      text: blockingCause(trouble),
       path: trouble.path,
       stack: trouble.stack,
     },
   ];
 }
 
-function ofActors(actors, blocking) {
-  const now = actors.now;
+function blockingCause({ path, message }) {
+  if (!path) return "not caused by an actor";
+  if (EXECUTOR_PATH.test(path)) return "by an async flow";
+  return `${path} is handling ${message}`;
+}
+
+function actorAlerts(actors, blockingPath) {
+  const { now } = actors;
   const stuck = [];
   const behind = [];
   const down = [];
   const paused = [];
   const unplaced = [];
   for (const row of actors.rows.values()) {
-    const atMessage = row.since === null ? 0 : now - row.since;
-    const waiting = row.oldest === null ? 0 : now - row.oldest;
-    if (row.path === blocking) continue;
-    if (row.state === "paused") paused.push([row, row.unread]);
-    else if (row.state === "waiting") unplaced.push([row, row.unread]);
-    else if (row.state === "failed" || row.state === "restarting") down.push([row, 0]);
-    else if (atMessage > STUCK_S && (row.unread || !isInternal(row))) stuck.push([row, atMessage]);
-    else if (waiting > WAITING_S) behind.push([row, waiting]);
+    if (row.path === blockingPath) continue; // The alert about the event loop covers this actor.
+    if (row.state === "paused") paused.push(row);
+    else if (row.state === "waiting") unplaced.push(row);
+    else if (row.state === "failed" || row.state === "restarting") down.push(row);
+    else if (isStuck(row, now)) stuck.push(row);
+    else if (unreadAge(row, now) > BEHIND_S) behind.push(row);
   }
+  paused.sort((a, b) => b.unread - a.unread);
+  unplaced.sort((a, b) => b.unread - a.unread);
+  stuck.sort((a, b) => handlingAge(b, now) - handlingAge(a, now));
+  behind.sort((a, b) => unreadAge(b, now) - unreadAge(a, now));
   return [
-    ...gathered(down, "bad", "not running", (row) => [`${row.path} is ${row.state}`, row.label]),
-    ...gathered(paused, "warn", "paused", (row) => [
-      `${row.path} is paused`,
-      plural(row.unread, "unread message"),
-    ]),
-    ...gathered(unplaced, "warn", "waiting for a host", (row) => [
-      `${row.path} is waiting for a host`,
-      plural(row.unread, "unread message"),
-    ]),
-    ...gathered(stuck, "bad", "stuck on a message", (row, age) => [
-      `${row.path} has been handling ${row.handling} for ${duration(age)}`,
-      row.unread ? `${plural(row.unread, "message")} waiting behind it` : "no messages waiting",
-    ]),
-    ...gathered(behind, "warn", "falling behind", (row, age) => [
-      `${row.path} is behind: ${plural(row.unread, "unread message")}`,
-      `the oldest has waited for ${duration(age)}`,
-    ]),
+    ...alertsForRows(down, "bad", "not running", (row) => ({
+      title: `${row.path} is ${row.state}`,
+      text: row.label,
+    })),
+    ...alertsForRows(paused, "warn", "paused", (row) => ({
+      title: `${row.path} is paused`,
+      text: plural(row.unread, "unread message"),
+    })),
+    ...alertsForRows(unplaced, "warn", "waiting for a host", (row) => ({
+      title: `${row.path} is waiting for a host`,
+      text: plural(row.unread, "unread message"),
+    })),
+    ...alertsForRows(stuck, "bad", "stuck on a message", (row) => ({
+      title: `${row.path} has been handling ${row.handling} for ${duration(handlingAge(row, now))}`,
+      text: row.unread
+        ? `${plural(row.unread, "message")} waiting behind it`
+        : "no messages waiting",
+    })),
+    ...alertsForRows(behind, "warn", "falling behind", (row) => ({
+      title: `${row.path} is behind: ${plural(row.unread, "unread message")}`,
+      text: `the oldest has waited for ${duration(unreadAge(row, now))}`,
+    })),
   ];
 }
 
-// Executors and the like are at one message for as long as a flow runs.
-function isInternal(row) {
-  return row.kind.startsWith("holon_actors.");
+function isStuck(row, now) {
+  if (handlingAge(row, now) <= STUCK_S) return false;
+  // Holon's executors handle one message for as long as a flow runs, which alone is no problem.
+  return row.unread > 0 || !hasHolonClass(row);
 }
 
-// The worst few by name, and one line for all others.
-function gathered(found, level, what, describe) {
-  found.sort((a, b) => b[1] - a[1]);
-  const lines = found.slice(0, SHOWN_MAX).map(([row, age]) => {
-    const [title, text] = describe(row, age);
-    return { level, title, text, path: row.path };
-  });
-  const others = found.length - lines.length;
-  if (others > 0) {
-    const kinds = [...new Set(found.slice(SHOWN_MAX).map(([row]) => row.label))];
-    const text = kinds.slice(0, 5).join(", ") + (kinds.length > 5 ? ", ..." : "");
-    lines.push({ level, title: `${plural(others, "more actor")} ${what}`, text });
+// Returns an alert for each of the first rows, and a summary with the classes of the others.
+function alertsForRows(rows, level, problem, describe) {
+  const alertOf = (row) => ({ level, path: row.path, ...describe(row) });
+  const alerts = rows.slice(0, SHOWN_MAX).map(alertOf);
+  const others = rows.slice(SHOWN_MAX);
+  if (others.length) {
+    const classes = [...new Set(others.map((row) => row.label))];
+    let text = classes.slice(0, SUMMARY_NAMES_MAX).join(", ");
+    if (classes.length > SUMMARY_NAMES_MAX) text += ", ...";
+    alerts.push({ level, title: `${plural(others.length, "more actor")} ${problem}`, text });
   }
-  return lines;
+  return alerts;
 }
 
-// From the engine's warnings in the log: a flow that starts without an executor causes no event.
-function ofBlockingFlows(log, now) {
+// This reads the log, because a flow that starts without an executor causes no system event.
+function blockingFlowAlerts(log, now) {
   const latest = new Map();
   for (const { at, blocking_flow: flow, text } of log) {
     if (flow && now - at < RECENT_S) latest.set(flow, text);
@@ -119,97 +136,105 @@ function ofBlockingFlows(log, now) {
   }));
 }
 
-function ofEvents(events, now, isFlowNamed) {
+// `isFlowNamed` is true if another alert already names a flow that has blocked the event loop.
+function eventAlerts(events, now, isFlowNamed) {
   const recent = events.filter((event) => now - event.at < RECENT_S);
-  const failures = latestByPath(recent, "ActorFailed").map(([path, event, times]) => ({
-    level: "warn",
-    title: `${path} failed ${times === 1 ? "once" : `${count(times)} times`} recently`,
-    text: errorIn(event.text),
-    path,
-  }));
-  const letters = latestByPath(recent, "DeadLetter").map(([path, event, times]) => ({
-    level: "warn",
-    title: `${plural(times, "dead letter")} to ${path} recently`,
-    text: event.text,
-    path,
-  }));
-  const blockers = latestByPath(recent, "BlockingHandler");
-  const ofFlow = blockers.find(([path]) => EXECUTOR.test(path));
-  const blocking = blockers.filter(([path]) => !EXECUTOR.test(path)).map(([path, event]) => ({
-    level: "warn",
-    title: `${path} blocked the event loop recently`,
-    text: event.text,
-    path,
-  }));
-  if (ofFlow && !isFlowNamed) {
-    const text = "Look at the slowest calls to find out which.";
-    const title = "A flow blocked the event loop recently";
-    blocking.unshift({ level: "warn", title, text, href: "#/flows" });
-  }
+  const failures = groupByActor(recent, "ActorFailed").map(({ path, latest, times }) => {
+    const howOften = times === 1 ? "once" : `${count(times)} times`;
+    const title = `${path} failed ${howOften} recently`;
+    return { level: "warn", title, text: errorIn(latest.text), path };
+  });
+  const deadLetters = groupByActor(recent, "DeadLetter").map(({ path, latest, times }) => {
+    const title = `${plural(times, "dead letter")} to ${path} recently`;
+    return { level: "warn", title, text: latest.text, path };
+  });
   return [
-    ...first(failures, "failed recently"),
-    ...first(blocking, "blocked the event loop recently"),
-    ...first(letters, "got dead letters recently"),
+    ...summarizeExcess(failures, "failed recently"),
+    ...summarizeExcess(
+      blockingHandlerAlerts(recent, isFlowNamed),
+      "blocked the event loop recently",
+    ),
+    ...summarizeExcess(deadLetters, "got dead letters recently"),
   ];
 }
 
-function first(found, what) {
-  const others = found.length - SHOWN_MAX;
-  if (others <= 0) return found;
-  const text = found.slice(SHOWN_MAX, SHOWN_MAX + 5).map((each) => each.path);
-  const more = {
-    level: "warn",
-    title: `${plural(others, "more actor")} ${what}`,
-    text: text.join(", "),
-  };
-  return [...found.slice(0, SHOWN_MAX), more];
+function blockingHandlerAlerts(events, isFlowNamed) {
+  const blockers = groupByActor(events, "BlockingHandler");
+  const alerts = [];
+  if (!isFlowNamed && blockers.some(({ path }) => EXECUTOR_PATH.test(path))) {
+    const title = "A flow blocked the event loop recently";
+    const text = "Look at the slowest calls to find out which.";
+    alerts.push({ level: "warn", title, text, href: "#/flows" });
+  }
+  for (const { path, latest } of blockers) {
+    if (EXECUTOR_PATH.test(path)) continue;
+    const title = `${path} blocked the event loop recently`;
+    alerts.push({ level: "warn", title, text: latest.text, path });
+  }
+  return alerts;
 }
 
-function latestByPath(events, kind) {
-  const found = new Map();
+// Returns the first alerts, and a summary with the paths of the others.
+function summarizeExcess(alerts, problem) {
+  const others = alerts.slice(SHOWN_MAX);
+  if (!others.length) return alerts;
+  const title = `${plural(others.length, "more actor")} ${problem}`;
+  const paths = others.slice(0, SUMMARY_NAMES_MAX).map((alert) => alert.path);
+  return [...alerts.slice(0, SHOWN_MAX), { level: "warn", title, text: paths.join(", ") }];
+}
+
+// Counts each actor's events of one kind. The actor with the most comes first.
+function groupByActor(events, kind) {
+  const groups = new Map();
   for (const event of events) {
     if (event.kind !== kind) continue;
-    found.set(event.path, [event.path, event, (found.get(event.path)?.[2] ?? 0) + 1]);
+    const timesBefore = groups.get(event.path)?.times ?? 0;
+    groups.set(event.path, { path: event.path, latest: event, times: timesBefore + 1 });
   }
-  return [...found.values()].sort((a, b) => b[2] - a[2]);
+  return [...groups.values()].sort((a, b) => b.times - a.times);
 }
 
-function ofFlows(engines) {
+function engineAlerts(engines) {
   return engines
-    .filter(({ found }) => found.stats.queued > 2 * found.stats.max_concurrency)
-    .map(({ found }) => ({
+    .map(({ found: engine }) => engine)
+    .filter(({ stats }) => stats.queued > QUEUED_PER_SLOT_MAX * stats.max_concurrency)
+    .map(({ name, stats }) => ({
       level: "warn",
-      title: `Engine ${found.name} is full: ${plural(found.stats.queued, "flow")} waiting`,
-      text: `${found.stats.running} of ${found.stats.max_concurrency} slots in use`,
+      title: `Engine ${name} is full: ${plural(stats.queued, "flow")} waiting`,
+      text: `${stats.running} of ${stats.max_concurrency} slots in use`,
     }));
 }
 
-function ofMesh(nodes) {
-  const broken = new Map();
-  for (const { found } of nodes)
-    for (const service of found.services)
-      for (const endpoint of service.endpoints)
-        if (endpoint.health !== "ok") broken.set(`${service.name} ${endpoint.instance}`, endpoint);
-  return [...broken].map(([name, endpoint]) => ({
+function meshAlerts(nodes) {
+  const services = nodes.flatMap(({ found: node }) => node.services);
+  const unhealthy = new Map(); // Several nodes may report the same endpoint.
+  for (const service of services) {
+    for (const endpoint of service.endpoints) {
+      if (endpoint.health !== "ok") unhealthy.set(`${service.name} ${endpoint.instance}`, endpoint);
+    }
+  }
+  return [...unhealthy].map(([name, endpoint]) => ({
     level: "warn",
     title: `Service ${name} gets no calls`,
     text: `${endpoint.address}: ${endpoint.health}`,
   }));
 }
 
-function ofRaft(members) {
-  return members.flatMap(({ path, found }) => {
-    if (found.stopped)
-      return [
-        { level: "bad", title: `Raft group ${found.group} stopped`, text: found.stopped, path },
-      ];
-    if (found.leader) return [];
-    const text = `${found.node} is ${found.role} in term ${found.term}`;
-    return [{ level: "bad", title: `Raft group ${found.group} has no leader`, text, path }];
-  });
+function raftAlerts(members) {
+  const alerts = [];
+  for (const { path, found: member } of members) {
+    const group = `Raft group ${member.group}`;
+    if (member.stopped) {
+      alerts.push({ level: "bad", title: `${group} stopped`, text: member.stopped, path });
+    } else if (!member.leader) {
+      const text = `${member.node} is ${member.role} in term ${member.term}`;
+      alerts.push({ level: "bad", title: `${group} has no leader`, text, path });
+    }
+  }
+  return alerts;
 }
 
-function ofNodes(members) {
+function nodeAlerts(members) {
   return members
     .filter((member) => !["alive", "left"].includes(member.state))
     .map((member) => ({

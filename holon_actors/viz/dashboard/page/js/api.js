@@ -1,10 +1,12 @@
-// Requests to the routes of routes.py. The token is sent if the page has one.
+// Sends requests to the JSON routes of routes.py, with the user's token if there is one.
+//
+// The page is *frozen* while the user has stopped its updates with the Freeze button.
 
 import { control } from "./control.js";
 
 let frozen = false;
 
-// Both throw an Error with the text of the server.
+// `get` and `post` throw an Error with the server's message if the request is rejected.
 export function get(name, query = {}) {
   const given = Object.entries(query).filter(([, value]) => value !== null && value !== undefined);
   return request(`api/${name}?${new URLSearchParams(given)}`, {});
@@ -18,24 +20,25 @@ async function request(url, options) {
   const response = await fetch(url, { ...options, headers: control.headers() });
   const isJson = response.headers.get("Content-Type")?.startsWith("application/json");
   if (!isJson) throw new Error(await response.text());
-  const found = await response.json();
-  if (found?.error && Object.keys(found).length === 1) throw new Error(found.error);
-  return found;
+  const body = await response.json();
+  // Beside other fields, `error` is data, such as the error of a failed call.
+  if (body?.error && Object.keys(body).length === 1) throw new Error(body.error);
+  return body;
 }
 
-// Calls `update` now, and `seconds` after each call has ended, unless the page is hidden or frozen.
-// `seconds` may be a function. Returns a function that stops it.
+// Calls `update` now, and `seconds` after each call has finished, unless the page is hidden or
+// frozen. `seconds` may be a function. Returns a function that stops the polling.
 export function poll(update, seconds, onError = console.error) {
   let timer = 0;
   let stopped = false;
-  async function run(first) {
+  async function run(isFirst) {
     try {
-      if (first || !(frozen || document.hidden)) await update();
+      if (isFirst || !(frozen || document.hidden)) await update();
     } catch (error) {
       if (!stopped) onError(error);
     }
-    const pause = typeof seconds === "function" ? seconds() : seconds;
-    if (!stopped) timer = setTimeout(run, pause * 1e3, false);
+    const delaySeconds = typeof seconds === "function" ? seconds() : seconds;
+    if (!stopped) timer = setTimeout(run, delaySeconds * 1e3, false);
   }
   run(true);
   return () => {
@@ -44,8 +47,7 @@ export function poll(update, seconds, onError = console.error) {
   };
 }
 
-// Stops all updates, or resumes them.
-export function freeze() {
+export function toggleFrozen() {
   frozen = !frozen;
 }
 

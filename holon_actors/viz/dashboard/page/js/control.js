@@ -1,42 +1,51 @@
-// Orders to the system. They need a token, which is kept until the tab is closed.
+// Manages the user's control rights, and sends commands to the actor system.
+//
+// *Control rights* allow the user to see inputs and results, and to make changes. The server grants
+// them for a token, which is kept until the tab is closed, or by the application's own login.
+// `control` dispatches a "change" event when the user gains or loses them.
 
 import { find } from "./dom.js";
-import { PROCESS } from "./process.js";
+import { PROCESS_QUERY } from "./process.js";
 
-const KEY = "holon-token";
+const STORAGE_KEY = "holon-token";
 
 class Control extends EventTarget {
   constructor() {
     super();
-    this.allowed = false;
-    this.token = sessionStorage.getItem(KEY) ?? "";
-    this.button = find("unlock");
-    this.dialog = find("token-dialog");
-    this.button.addEventListener("click", () =>
-      this.allowed ? this.lock() : this.dialog.showModal(),
-    );
-    find("token-cancel").addEventListener("click", () => this.dialog.close());
-    this.dialog.querySelector("form").addEventListener("submit", (event) => {
+    this.allowed = false; // Whether the user has control rights.
+    this.token = sessionStorage.getItem(STORAGE_KEY) ?? ""; // It is empty if there is none.
+    this.lockButton = find("unlock");
+    this.tokenDialog = find("token-dialog");
+    this.lockButton.addEventListener("click", () => {
+      if (this.allowed) this.lock();
+      else this.tokenDialog.showModal();
+    });
+    find("token-cancel").addEventListener("click", () => this.tokenDialog.close());
+    this.tokenDialog.querySelector("form").addEventListener("submit", (event) => {
       event.preventDefault();
       this.unlock(find("token").value);
     });
-    this.checked = this.check().catch(() => {}); // the page says that the connection is lost
+    // This promise ignores errors, because the header already shows that the connection is lost.
+    this.firstCheck = this.check().catch(() => {});
   }
 
   // Without a token, the browser may need the Authorization header for a proxy's password.
   headers() {
     const type = { "Content-Type": "application/json" };
-    const bytes = String.fromCharCode(...new TextEncoder().encode(this.token)); // as headers need
-    return bytes ? { Authorization: `Bearer ${bytes}`, ...type } : type;
+    if (!this.token) return type;
+    // A header can hold only bytes, so each byte of the token's UTF-8 becomes one character.
+    const encoded = String.fromCharCode(...new TextEncoder().encode(this.token));
+    return { Authorization: `Bearer ${encoded}`, ...type };
   }
 
+  // Asks the server whether the user has control rights, and whether a token could grant them.
   async check() {
-    const answer = await fetch("control", { headers: this.headers() });
-    const { possible, allowed } = await answer.json();
+    const response = await fetch("control", { headers: this.headers() });
+    const { possible, allowed } = await response.json();
     const changed = allowed !== this.allowed;
     this.allowed = allowed;
-    this.button.hidden = !possible;
-    this.button.textContent = allowed ? "Lock control" : "Unlock control";
+    this.lockButton.hidden = !possible;
+    this.lockButton.textContent = allowed ? "Lock control" : "Unlock control";
     if (changed) this.dispatchEvent(new Event("change"));
   }
 
@@ -46,21 +55,22 @@ class Control extends EventTarget {
     find("token").value = "";
     find("token-error").textContent = this.allowed ? "" : "Invalid token.";
     if (!this.allowed) return;
-    sessionStorage.setItem(KEY, token);
-    this.dialog.close();
+    sessionStorage.setItem(STORAGE_KEY, token);
+    this.tokenDialog.close();
   }
 
   lock() {
     this.token = "";
-    sessionStorage.removeItem(KEY);
+    sessionStorage.removeItem(STORAGE_KEY);
     this.check();
   }
 
-  confirm(verb, path, text, yes = verb) {
+  // Shows a dialog, and resolves to whether the user has confirmed it.
+  confirm(verb, subject, text, buttonText = verb) {
     const dialog = find("confirm-dialog");
-    find("confirm-title").textContent = `${verb} ${path}?`;
+    find("confirm-title").textContent = `${verb} ${subject}?`;
     find("confirm-text").textContent = text;
-    find("confirm-yes").textContent = yes;
+    find("confirm-yes").textContent = buttonText;
     dialog.returnValue = "no";
     dialog.showModal();
     return new Promise((resolve) => {
@@ -68,22 +78,15 @@ class Control extends EventTarget {
     });
   }
 
-  // Gives an order, and returns the answer of the system.
-  async ask(order) {
-    const options = { method: "POST", headers: this.headers(), body: JSON.stringify(order) };
+  // Sends a command for an actor. Returns the response, with an `error` if the command has failed.
+  async send(command) {
+    const options = { method: "POST", headers: this.headers(), body: JSON.stringify(command) };
     try {
-      return await (await fetch(`control?${PROCESS}`, options)).json();
+      const response = await fetch(`control?${PROCESS_QUERY}`, options);
+      return await response.json();
     } catch {
       return { error: "The dashboard has not responded. The command may have taken effect." };
     }
-  }
-
-  // Gives an order, and returns in words what became of it.
-  async give(order) {
-    const said = await this.ask(order);
-    return (
-      said.error ?? (said.outcome ? `${said.message ?? "No message"}: ${said.outcome}` : "Done.")
-    );
   }
 }
 

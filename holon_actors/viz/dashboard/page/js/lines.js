@@ -1,59 +1,64 @@
-// Lists that grow at their end: events, and the log.
+// A scrolling list that grows at its end, for events, the log and traced messages.
+//
+// An *entry* is the data of one item, and a *line* is its element.
 
 import { h } from "./dom.js";
 import { errorIn, uncolored } from "./format.js";
 
-const KEPT = 500;
+const ENTRIES_MAX = 500;
+const NEAR_END_PX = 8; // A list that is scrolled so close to its end counts as being there.
 
 export class Lines {
-  // `make(entry)` returns the element of a line, `fits(entry)` whether it is to be seen.
-  constructor(container, make) {
+  constructor(container, lineOf) {
     this.container = container;
-    this.make = make;
-    this.entries = [];
-    this.fits = () => true;
-    container.append(nothing());
-    let wasHidden = true; // then it could not be scrolled
+    this.lineOf = lineOf; // It returns the line for an entry.
+    this.entries = []; // The latest entries, including those that the filter hides.
+    this.isShown = () => true; // The filter, which is called with an entry.
+    container.append(placeholder());
+    // A hidden element cannot be scrolled, so the list scrolls to its end when it appears.
+    let wasHidden = true;
     new ResizeObserver(() => {
       if (wasHidden) container.scrollTop = container.scrollHeight;
       wasHidden = !container.clientHeight;
     }).observe(container);
   }
 
-  add(entries, anew) {
-    if (anew) this.entries = [];
-    this.entries = [...this.entries, ...entries].slice(-KEPT);
-    if (anew) this.restrict(this.fits);
-    else if (entries.length) this.paint(entries.filter(this.fits));
+  add(entries, { replace = false } = {}) {
+    if (replace) this.entries = [];
+    this.entries = [...this.entries, ...entries].slice(-ENTRIES_MAX);
+    if (replace) this.setFilter(this.isShown);
+    else if (entries.length) this.appendLines(entries.filter(this.isShown));
   }
 
-  restrict(fits) {
-    this.fits = fits;
+  setFilter(isShown) {
+    this.isShown = isShown;
     this.container.replaceChildren();
-    this.paint(this.entries.filter(fits));
+    this.appendLines(this.entries.filter(isShown));
   }
 
   // Follows the end, unless the reader has scrolled away from it.
-  paint(entries) {
+  appendLines(entries) {
     const { container } = this;
-    const atEnd = container.scrollTop + container.clientHeight >= container.scrollHeight - 8;
+    const isAtEnd =
+      container.scrollTop + container.clientHeight >= container.scrollHeight - NEAR_END_PX;
     container.querySelector(".quiet.empty")?.remove();
-    container.append(...entries.map(this.make));
-    while (container.childElementCount > KEPT) container.firstElementChild.remove();
-    if (!container.childElementCount) container.append(nothing());
-    if (atEnd) container.scrollTop = container.scrollHeight;
+    container.append(...entries.map(this.lineOf));
+    while (container.childElementCount > ENTRIES_MAX) container.firstElementChild.remove();
+    if (!container.childElementCount) container.append(placeholder());
+    if (isAtEnd) container.scrollTop = container.scrollHeight;
   }
 }
 
-function nothing() {
+function placeholder() {
   return h("p", { class: "quiet empty" }, "Nothing yet.");
 }
 
-// A line whose text may have more lines: its error or last line is shown, and all on demand.
-export function line(parts, text) {
-  const [first, ...more] = uncolored(text).trimEnd().split("\n");
-  const head = more.length ? first.replace(/:? ?Traceback \(.*$/, "") : first;
-  const all = more.join("\n");
-  const rest = all ? h("details", {}, h("summary", {}, errorIn(all)), h("pre", {}, all)) : null;
-  return h("div", { class: "line" }, parts, h("span", {}, head), rest);
+// Shows `labels` and the first line of `text`. Further lines, such as a traceback, are collapsed.
+export function expandableLine(labels, text) {
+  const [first, ...others] = uncolored(text).trimEnd().split("\n");
+  if (!others.length) return h("div", { class: "line" }, labels, h("span", {}, first));
+  const headline = first.replace(/:? ?Traceback \(.*$/, "");
+  const rest = others.join("\n");
+  const details = h("details", {}, h("summary", {}, errorIn(rest)), h("pre", {}, rest));
+  return h("div", { class: "line" }, labels, h("span", {}, headline), details);
 }

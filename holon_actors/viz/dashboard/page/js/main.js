@@ -1,25 +1,39 @@
-// Passes the news on to what shows them.
+// Starts the page, and passes the server's data on to the components that show it.
+//
+// Two kinds of data arrive whichever view is open:
+//
+// - The *facts* summarize what the server can show: its processes, engines, cluster and store. They
+//   are polled, and decide which views are available.
+// - The *news* are the changes in one actor system, and are streamed (see news.js). They include
+//   its *parts*: its engines, coordinators, mesh nodes, Raft members and links to other nodes.
+//
+// This file updates the header, the alerts and the Actors view. Other views poll their own data.
 
+import { ActorDetail } from "./actor_detail.js";
 import { Actors } from "./actors.js";
-import { freeze, get, isFrozen, poll } from "./api.js";
-import { showFindings } from "./alert_panel.js";
-import { control } from "./control.js";
-import { Detail } from "./actor_detail.js";
-import { find, h } from "./dom.js";
+import { showAlerts } from "./alert_panel.js";
 import { worstFirst } from "./alerts.js";
-import { Lines, line } from "./lines.js";
-import { follow } from "./news.js";
+import { get, isFrozen, poll, toggleFrozen } from "./api.js";
+import { control } from "./control.js";
+import { find, h } from "./dom.js";
+import { count, duration, nowSeconds, timeOfDay } from "./format.js";
+import { expandableLine, Lines } from "./lines.js";
+import { subscribe, withTimestamps } from "./news.js";
 import { OtherProcesses } from "./other_processes.js";
-import { ACTOR, showProcesses } from "./process.js";
-import { Router, decoded, go } from "./router.js";
+import { INITIAL_ACTOR, showProcesses } from "./process.js";
+import { decoded, navigate, Router } from "./router.js";
 import { Sections } from "./sections.js";
-import { themeButton } from "./theme.js";
+import { setUpThemeButton } from "./theme.js";
 import { Tiles } from "./tiles.js";
 import { Tree } from "./tree.js";
 import { VIEWS } from "./views.js";
-import { clock, count, duration } from "./format.js";
 
-const STATES = {
+const FACTS_POLL_S = 2;
+const LOADING_POLL_S = 0.2; // The facts are polled faster until they are complete.
+const OTHER_PROCESSES_POLL_S = 0.5;
+
+// The header's text for each state of the connection. The stylesheet also uses the keys.
+const CONNECTION_LABELS = {
   live: "live",
   wait: "connecting",
   blocked: "event loop blocked",
@@ -28,182 +42,203 @@ const STATES = {
   lost: "connection lost",
   frozen: "frozen",
 };
-const LEVELS = { DEBUG: 10, INFO: 20, WARNING: 30, ERROR: 40, CRITICAL: 50 };
+const LOG_LEVELS = { DEBUG: 10, INFO: 20, WARNING: 30, ERROR: 40, CRITICAL: 50 };
 
-const narrow = matchMedia("(width < 1100px)"); // as in layout.css
+// At this width, layout.css puts the selected actor's details below the tree.
+const narrowScreen = matchMedia("(width < 1100px)");
 
 const actors = new Actors();
 const parts = {};
 const facts = { parts };
 const router = new Router(VIEWS, facts);
-const others = new OtherProcesses(facts);
-let news = null;
-let trouble = null;
-let upSince = 0;
+const otherProcesses = new OtherProcesses(facts);
+let subscription = null; // The stream of news. It is null until the facts report an actor system.
+let trouble = null; // Why the system does not respond normally, according to the last news.
+let startedAt = 0; // When the system started, in seconds since 1970.
 
 const tiles = new Tiles(find("tiles"));
-const detail = new Detail(find("about"), control);
+const detail = new ActorDetail(find("about"), control);
 const tree = new Tree(find("tree"), actors, (row, clicked) => {
   detail.show(row.path);
-  if (clicked && narrow.matches) find("detail").scrollIntoView();
+  if (clicked && narrowScreen.matches) find("detail").scrollIntoView();
 });
 const sections = new Sections();
 const events = new Lines(find("event-lines"), eventLine);
 const log = new Lines(find("log-lines"), logLine);
 
-function take(news) {
-  if (news.actors) {
-    actors.take(news.actors);
-    const isFirst = facts.hasActors === undefined;
-    if (isFirst) {
-      facts.hasActors = actors.hasApplicationActors();
-      router.update();
-    }
-    tiles.show(actors, news.actors);
-    tree.update();
-    if (isFirst && ACTOR && location.hash === "#/actors") open(ACTOR);
-    const shown = actors.rows.size;
-    find("partial").textContent =
-      actors.total > shown
-        ? `Showing ${count(shown)} of ${count(actors.total)} actors: the first ones, and those with messages.`
-        : "";
-  }
+function applyNews(news) {
+  if (news.actors) applyActorChanges(news.actors);
   if (news.events) addEvents(news.events, news.anew);
-  if (news.log) log.add(news.log, news.anew);
+  if (news.log) log.add(news.log, { replace: news.anew });
   if (news.parts) {
     Object.assign(parts, news.parts);
-    if (news.parts.system) upSince = Date.now() / 1e3 - news.parts.system.uptime;
+    if (news.parts.system) startedAt = nowSeconds() - news.parts.system.uptime;
     sections.show(parts, news.parts);
     router.update();
   }
   trouble = news.trouble;
-  if (trouble) showState(trouble.kind === "blocked" ? "blocked" : "away");
-  attend();
+  if (trouble) showConnection(trouble.kind === "blocked" ? "blocked" : "away");
+  updateAlertsAndHeader();
+}
+
+function applyActorChanges(changes) {
+  actors.apply(changes);
+  const isFirst = facts.hasActors === undefined;
+  if (isFirst) {
+    facts.hasActors = actors.hasApplicationActors();
+    router.update();
+  }
+  tiles.show(actors, changes);
+  tree.update();
+  if (isFirst && INITIAL_ACTOR && location.hash === "#/actors") selectActor(INITIAL_ACTOR);
+  const share = `${count(actors.rows.size)} of ${count(actors.total)}`;
+  const note = `Showing ${share} actors: the first ones, and those with messages.`;
+  find("partial").textContent = actors.total > actors.rows.size ? note : "";
 }
 
 async function readFacts() {
   try {
     Object.assign(facts, await get("facts"));
   } catch {
-    if (!news) showState("lost");
+    // A subscription reports the state of the connection itself.
+    if (!subscription) showConnection("lost");
     return;
   }
-  if (facts.system) news ??= follow(take, showState);
-  if (!news) showState(isFrozen() ? "frozen" : "live");
+  if (facts.system) subscription ??= subscribe(applyNews, showConnection);
+  if (!subscription) showConnection(isFrozen() ? "frozen" : "live");
   showProcesses(facts.processes);
-  await control.checked;
+  await control.firstCheck; // What a view shows depends on the control rights.
   router.update();
-  attend();
+  updateAlertsAndHeader();
 }
 
-async function readOther() {
-  if (await others.update()) attend();
+async function readOtherProcess() {
+  if (await otherProcesses.update()) updateAlertsAndHeader();
 }
 
-function addEvents(found, anew) {
-  const now = Date.now() / 1e3;
-  events.add(
-    found.map((event) => ({ ...event, at: now - event.age_s })),
-    anew,
-  );
+function addEvents(newEvents, replace) {
+  events.add(withTimestamps(newEvents), { replace });
   const select = find("event-kind");
-  for (const { kind } of found) {
-    if (![...select.options].some((option) => option.value === kind))
-      select.add(new Option(kind, kind));
+  for (const { kind } of newEvents) {
+    const isListed = [...select.options].some((option) => option.value === kind);
+    if (!isListed) select.add(new Option(kind, kind));
   }
 }
 
 function eventLine({ at, kind, path, text }) {
-  const bad = kind === "ActorFailed" || kind === "LinkDown";
-  const place = path
-    ? h("button", { type: "button", class: "link", onclick: () => open(path) }, path)
-    : null;
-  return line(
-    [h("time", {}, clock(at)), h("span", { class: bad ? "tag bad" : "tag" }, kind), place],
-    text,
-  );
+  const isFailure = kind === "ActorFailed" || kind === "LinkDown";
+  const labels = [
+    h("time", {}, timeOfDay(at)),
+    h("span", { class: isFailure ? "tag bad" : "tag" }, kind),
+  ];
+  if (path) {
+    const onclick = () => selectActor(path);
+    labels.push(h("button", { type: "button", class: "link", onclick }, path));
+  }
+  return expandableLine(labels, text);
 }
 
 function logLine({ at, level, logger, text }) {
-  const grade = LEVELS[level] >= 40 ? "bad" : LEVELS[level] >= 30 ? "warn" : "";
-  return line(
-    [
-      h("time", {}, clock(at)),
-      h("span", { class: `tag ${grade}` }, level),
-      h("span", { class: "quiet" }, logger),
-    ],
-    text,
-  );
+  const labels = [
+    h("time", {}, timeOfDay(at)),
+    h("span", { class: `tag ${logLevelClass(level)}` }, level),
+    h("span", { class: "quiet" }, logger),
+  ];
+  return expandableLine(labels, text);
 }
 
-// Selects the actor at a path.
-function open(path) {
-  if (find("system").hidden) go("#/actors");
+function logLevelClass(level) {
+  if (LOG_LEVELS[level] >= LOG_LEVELS.ERROR) return "bad";
+  if (LOG_LEVELS[level] >= LOG_LEVELS.WARNING) return "warn";
+  return "";
+}
+
+function isActorsViewOpen() {
+  return !find("system").hidden;
+}
+
+function selectActor(path) {
+  if (!isActorsViewOpen()) navigate("#/actors");
   const row = actors.byPath(path);
   if (row) tree.select(row, { reveal: true });
   else detail.show(path);
   find("detail").focus({ preventScroll: false });
 }
 
-function attend() {
-  const now = Date.now() / 1e3;
-  const found = worstFirst([
-    ...VIEWS.flatMap((view) => (view.isAvailable(facts) && view.alerts?.(facts)) || []),
+function updateAlertsAndHeader() {
+  const availableViews = VIEWS.filter((view) => view.isAvailable(facts));
+  const shown = { actors, parts, trouble, events: events.entries, log: log.entries };
+  const alerts = worstFirst([
+    ...availableViews.flatMap((view) => view.alerts?.(facts) ?? []),
     ...facts.errors.map((text) => ({ level: "bad", title: "Some data cannot be read", text })),
-    ...others.findings({ actors, parts, trouble, events: events.entries, log: log.entries }, now),
+    ...otherProcesses.alerts(shown, nowSeconds()),
   ]);
-  const level = showFindings(find("attention"), find("findings"), found, open);
-  const system = parts.system;
-  if (!facts.system) find("facts").textContent = facts.store ? (facts.durable?.store ?? "store") : "no process";
-  const problems = level === "good" ? "" : `(${found.length}) `;
-  document.title = `${problems}${system ? `${system.name} · ` : ""}Holon`;
-  if (!system) return;
-  find("name").textContent = system.name;
-  const where = decoded(system.endpoint ?? "no endpoint");
-  const about = `pid ${system.pid} · up ${duration(now - upSince)} · holon ${system.version}`;
-  find("facts").textContent = find("facts").title = `${about} · ${where}`;
+  showAlerts(find("attention"), find("findings"), alerts, selectActor);
+  const title = parts.system ? `${parts.system.name} · Holon` : "Holon";
+  document.title = alerts.length ? `(${alerts.length}) ${title}` : title;
+  updateHeader();
 }
 
-function showState(state) {
+function updateHeader() {
+  const subtitle = find("facts");
+  if (!facts.system) {
+    const storeName = facts.durable?.store ?? "store";
+    subtitle.textContent = facts.store ? storeName : "no process";
+  }
+  const { system } = parts;
+  if (!system) return;
+  find("name").textContent = system.name;
+  const endpoint = decoded(system.endpoint ?? "no endpoint");
+  const uptime = duration(nowSeconds() - startedAt);
+  subtitle.textContent = `pid ${system.pid} · up ${uptime} · holon ${system.version} · ${endpoint}`;
+  subtitle.title = subtitle.textContent;
+}
+
+function showConnection(state) {
   const pill = find("state");
   if (pill.dataset.state === state) return;
   pill.dataset.state = state;
-  pill.textContent = STATES[state];
+  pill.textContent = CONNECTION_LABELS[state];
 }
 
-function arrange() {
+function arrangeTree() {
   tree.arrange(find("order").value, find("filter").value.trim());
 }
 
-find("own").addEventListener("change", arrange);
-find("order").addEventListener("change", arrange);
-find("filter").addEventListener("input", arrange);
+find("own").addEventListener("change", arrangeTree);
+find("order").addEventListener("change", arrangeTree);
+find("filter").addEventListener("input", arrangeTree);
 find("event-kind").addEventListener("change", ({ target }) => {
-  events.restrict((event) => !target.value || event.kind === target.value);
+  events.setFilter((event) => !target.value || event.kind === target.value);
 });
 find("log-level").addEventListener("change", ({ target }) => {
-  log.restrict((entry) => (LEVELS[entry.level] ?? 50) >= Number(target.value));
+  // A custom level counts as critical, so that the filter never hides it.
+  log.setFilter(
+    (entry) => (LOG_LEVELS[entry.level] ?? LOG_LEVELS.CRITICAL) >= Number(target.value),
+  );
 });
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.target.closest("input, textarea, select, dialog")) return;
   event.preventDefault();
-  (find("system").hidden ? find("view").querySelector("[type=search]") : find("filter"))?.focus();
+  if (isActorsViewOpen()) find("filter").focus();
+  else find("view").querySelector("[type=search]")?.focus();
 });
 
-themeButton(find("theme"));
-poll(readFacts, () => (facts.processes && router.isLoading ? 0.2 : 2));
-poll(readOther, 0.5, () => {}); // the page says that the connection is lost
+setUpThemeButton(find("theme"));
+poll(readFacts, () => (facts.processes && router.isLoading ? LOADING_POLL_S : FACTS_POLL_S));
+// Errors are ignored, because the header already shows that the connection is lost.
+poll(readOtherProcess, OTHER_PROCESSES_POLL_S, () => {});
 control.addEventListener("change", () => {
-  if (detail.found) detail.paint();
+  if (detail.description) detail.render();
   router.render();
 });
 document.querySelector(".skip").addEventListener("click", (event) => {
-  event.preventDefault(); // the fragment of the URL names the view
+  event.preventDefault(); // Following the link would replace the fragment, which names the view.
   find("main").focus();
 });
 find("freeze").addEventListener("click", ({ target }) => {
-  freeze();
+  toggleFrozen();
   target.setAttribute("aria-pressed", String(isFrozen()));
-  if (news) news.reopen();
-  else showState(isFrozen() ? "frozen" : "live");
+  if (subscription) subscription.reopen();
+  else showConnection(isFrozen() ? "frozen" : "live");
 });

@@ -1,63 +1,68 @@
-// The messages of the selected actor as they are handled. Following them slows the actor down a little,
-// so it takes the token, and the system stops it when nobody reads.
+// Shows the messages of the selected actor as they are handled.
+//
+// The Follow button starts a *trace*, in which the system records them. That slows the actor down a
+// little, so it needs control rights, and the system stops a trace that is no longer read.
 
 import { isFrozen } from "./api.js";
 import { find, h } from "./dom.js";
-import { Lines, line } from "./lines.js";
-import { clock, duration } from "./format.js";
+import { duration, nowSeconds, timeOfDay } from "./format.js";
+import { expandableLine, Lines } from "./lines.js";
 
-const EVERY_MS = 1_000;
+export const NO_SENDER = "-"; // The server's value for a message without a sender.
+const POLL_MS = 1_000;
 
-export class Messages {
+export class MessageTrace {
   constructor(control) {
     this.control = control;
-    this.path = null;
-    this.trace = null;
-    this.button = find("follow");
+    this.path = null; // The path of the actor, or null while the section is hidden.
+    this.trace = null; // The ID of the running trace, if there is one.
+    this.followButton = find("follow");
     this.lines = new Lines(find("message-lines"), recordLine);
-    this.button.addEventListener("click", () => (this.trace === null ? this.begin() : this.end()));
-    setInterval(() => this.read(), EVERY_MS);
+    this.followButton.addEventListener("click", () => {
+      if (this.trace === null) this.start();
+      else this.stop();
+    });
+    setInterval(() => this.read(), POLL_MS);
   }
 
-  // Shows the part for an actor, or hides it.
-  offer(path) {
+  // Shows the section for an actor, or hides it if `path` is null.
+  setActor(path) {
     find("messages").hidden = path === null;
     if (path === this.path) return;
     this.path = path;
-    this.end();
-    this.lines.add([], true);
+    this.stop();
+    this.lines.add([], { replace: true });
   }
 
-  async begin() {
-    const { trace } = await this.control.ask({ do: "trace", path: this.path });
-    this.set(trace ?? null);
+  async start() {
+    const { trace } = await this.control.send({ do: "trace", path: this.path });
+    this.setTrace(trace ?? null);
   }
 
-  end() {
-    if (this.trace !== null) this.control.ask({ do: "end", trace: this.trace });
-    this.set(null);
+  stop() {
+    if (this.trace !== null) this.control.send({ do: "end", trace: this.trace });
+    this.setTrace(null);
   }
 
-  set(trace) {
+  setTrace(trace) {
     this.trace = trace;
-    this.button.setAttribute("aria-pressed", String(trace !== null));
+    this.followButton.setAttribute("aria-pressed", String(trace !== null));
   }
 
   async read() {
     const { trace } = this;
     if (trace === null || document.hidden || isFrozen()) return;
-    const batch = await this.control.ask({ do: "read", trace });
-    if (trace !== this.trace) return; // it has ended meanwhile
-    if (batch.error) this.set(null);
+    const batch = await this.control.send({ do: "read", trace });
+    if (trace !== this.trace) return; // The trace was stopped during the request.
+    if (batch.error) this.setTrace(null);
     else this.lines.add(batch.records);
   }
 }
 
-function recordLine({ age_s, sender, recipient, verb, message, outcome, took_s }) {
-  const took = took_s === null ? "" : ` in ${duration(took_s)}`;
-  const time = h("time", {}, clock(Date.now() / 1e3 - age_s));
-  return line(
-    [time],
-    `${sender === "-" ? "" : `${sender} → `}${recipient} ${verb} ${message} ${outcome}${took}`,
-  );
+function recordLine(record) {
+  const { sender, recipient, verb, message, outcome } = record;
+  const from = sender === NO_SENDER ? "" : `${sender} → `;
+  const took = record.took_s === null ? "" : ` in ${duration(record.took_s)}`;
+  const time = h("time", {}, timeOfDay(nowSeconds() - record.age_s));
+  return expandableLine([time], `${from}${recipient} ${verb} ${message} ${outcome}${took}`);
 }

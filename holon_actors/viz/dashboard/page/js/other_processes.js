@@ -1,68 +1,87 @@
-// The alerts of all processes. Those that the Actors view does not show are read one at a time, so
-// that their number does not increase the load.
+// Collects the alerts of all processes, if the dashboard watches several.
+//
+// The news (see news.js) are streamed only for the process that the Actors view shows. The *other*
+// processes are polled one at a time, so that their number does not increase the load.
 
 import { Actors } from "./actors.js";
+import { systemAlerts } from "./alerts.js";
 import { get } from "./api.js";
-import { findings } from "./alerts.js";
+import { withTimestamps } from "./news.js";
 import { actorsHref, shownProcess } from "./process.js";
 
-const EVERY_S = 3; // for each process, at most
-const KEPT = 500; // events, and lines of the log
+const POLL_MIN_S = 3; // The shortest time between two requests for the same process.
+const ENTRIES_MAX = 500; // So many events are kept for each process, and as many log lines.
 
 export class OtherProcesses {
   constructor(facts) {
-    this.facts = facts;
-    this.known = new Map(); // by name
+    this.facts = facts; // The server's summary, which main.js keeps up to date.
+    this.states = new Map(); // The ProcessState of each other process, by name.
   }
 
   // Reads the process that is due. Returns whether there was one.
   async update() {
     const { processes = [] } = this.facts;
     const names = processes.filter((name) => name !== shownProcess(processes));
-    this.known = new Map(names.map((name) => [name, this.known.get(name) ?? unread(name)]));
-    const [next] = [...this.known.values()].sort((a, b) => a.due - b.due);
-    if (!next || next.due > performance.now()) return false;
-    next.due = performance.now() + EVERY_S * 1e3;
-    take(next, await get("news", { process: next.name, cursor: next.cursor }));
+    const states = names.map((name) => this.states.get(name) ?? new ProcessState(name));
+    this.states = new Map(states.map((state) => [state.name, state]));
+    const [next] = [...this.states.values()].sort((a, b) => a.dueMs - b.dueMs);
+    if (!next || next.dueMs > performance.now()) return false;
+    next.dueMs = performance.now() + POLL_MIN_S * 1e3;
+    next.apply(await get("news", { process: next.name, cursor: next.cursor }));
     return true;
   }
 
-  // `shown` is what the page knows of the process in the Actors view.
-  findings(shown, now) {
+  // Returns the alerts of all processes. `shown` is the state of the one in the Actors view.
+  alerts(shown, now) {
     const { processes, calls } = this.facts;
-    const name = shownProcess(processes);
-    if (processes.every((each) => each === name)) return findings({ ...shown, now });
-    const lost = new Map(Object.entries(calls?.unreachable ?? {}));
-    if (shown.trouble?.kind === "lost") lost.set(name, shown.trouble.text);
-    const found = [...lost].map(([each, text]) => {
-      const title = `Process ${each.replace(/^process /, "")} is not responding`;
+    const shownName = shownProcess(processes);
+    if (processes.every((name) => name === shownName)) return systemAlerts({ ...shown, now });
+    const unreachable = new Map(Object.entries(calls?.unreachable ?? {}));
+    if (shown.trouble?.kind === "lost") unreachable.set(shownName, shown.trouble.text);
+    const alerts = [...unreachable].map(([name, text]) => {
+      const title = `Process ${name.replace(/^process /, "")} is not responding`;
       return { level: "bad", title, text };
     });
-    const general = new Set(); // such as a lost node, which every process reports
-    for (const process of [{ ...shown, name }, ...this.known.values()]) {
+    const seenTitles = new Set();
+    for (const process of [{ ...shown, name: shownName }, ...this.states.values()]) {
       if (process.trouble?.kind === "lost") continue;
-      for (const each of findings({ ...process, now })) {
-        if (!each.path && general.has(each.title)) continue;
-        general.add(each.title);
-        const link = process.name === name ? {} : { href: actorsHref(process.name, each.path) };
-        found.push({ ...link, ...each, title: `${process.name}: ${each.title}` });
+      for (const alert of systemAlerts({ ...process, now })) {
+        // Every process reports a general problem, such as a lost node. It is shown only once.
+        if (!alert.path && seenTitles.has(alert.title)) continue;
+        seenTitles.add(alert.title);
+        const labelled = { ...alert, title: `${process.name}: ${alert.title}` };
+        if (process.name !== shownName) labelled.href ??= actorsHref(process.name, alert.path);
+        alerts.push(labelled);
       }
     }
-    return found;
+    return alerts;
   }
 }
 
-function unread(name) {
-  return { name, due: 0, cursor: "", actors: new Actors(), events: [], log: [], parts: {} };
-}
+class ProcessState {
+  constructor(name) {
+    this.name = name;
+    this.dueMs = 0; // When to poll next, on the clock of `performance.now()`.
+    this.cursor = ""; // It identifies the last news, so that the server sends only later changes.
+    // The other fields accumulate the fields of the news with the same names.
+    this.actors = new Actors();
+    this.events = [];
+    this.log = [];
+    this.parts = {};
+    this.trouble = null;
+  }
 
-function take(process, { cursor, next, anew, actors, events = [], log = [], parts, trouble }) {
-  const now = Date.now() / 1e3;
-  const added = events.map((event) => ({ ...event, at: now - event.age_s }));
-  if (actors) process.actors.take(actors);
-  process.events = [...(anew ? [] : process.events), ...added].slice(-KEPT);
-  process.log = [...(anew ? [] : process.log), ...log].slice(-KEPT);
-  process.due = Math.max(process.due, performance.now() + next * 1e3);
-  Object.assign(process.parts, parts);
-  Object.assign(process, { cursor, trouble });
+  apply({ cursor, next, anew, actors, events = [], log = [], parts, trouble }) {
+    if (actors) this.actors.apply(actors);
+    if (anew) {
+      this.events = [];
+      this.log = [];
+    }
+    this.events = [...this.events, ...withTimestamps(events)].slice(-ENTRIES_MAX);
+    this.log = [...this.log, ...log].slice(-ENTRIES_MAX);
+    this.dueMs = Math.max(this.dueMs, performance.now() + next * 1e3);
+    Object.assign(this.parts, parts);
+    this.cursor = cursor;
+    this.trouble = trouble;
+  }
 }

@@ -1,11 +1,13 @@
-// Which process the actors are shown of, if there are several: `?process=NAME`, or the first.
+// Chooses the process that the Actors view shows, if the dashboard watches several.
+//
+// It is the one that `?process=NAME` names, or else the first. Choosing another reloads the page.
 
 import { find } from "./dom.js";
 
 const QUERY = new URLSearchParams(location.search);
 const CHOSEN = QUERY.get("process") ?? "";
-export const ACTOR = QUERY.get("actor"); // the path to select when the page has loaded
-export const PROCESS = new URLSearchParams({ process: CHOSEN }).toString();
+export const INITIAL_ACTOR = QUERY.get("actor"); // The path to select when the page has loaded.
+export const PROCESS_QUERY = new URLSearchParams({ process: CHOSEN }).toString();
 
 export function shownProcess(names) {
   return CHOSEN || names[0];
@@ -15,11 +17,12 @@ export function actorsHref(process, actor) {
   return `?${new URLSearchParams(actor ? { process, actor } : { process })}#/actors`;
 }
 
+// Updates the drop-down list. The chosen process stays in it even after it has exited.
 export function showProcesses(names) {
   const select = find("process");
-  const all = CHOSEN && !names.includes(CHOSEN) ? [...names, CHOSEN] : names;
-  find("processes").hidden = all.length < 2;
-  if ([...select.options].map((option) => option.value).join() === all.join()) return;
-  select.replaceChildren(...all.map((name) => new Option(name, name, false, name === CHOSEN)));
+  const choices = CHOSEN && !names.includes(CHOSEN) ? [...names, CHOSEN] : names;
+  find("processes").hidden = choices.length < 2;
+  if ([...select.options].map((option) => option.value).join() === choices.join()) return;
+  select.replaceChildren(...choices.map((name) => new Option(name, name, false, name === CHOSEN)));
   select.onchange = () => location.assign(actorsHref(select.value));
 }

@@ -1,4 +1,7 @@
 // Shows the view that the fragment of the URL names, such as #/flows/search?window=60.
+//
+// A *view* is one screen of the page (see views.js). The *facts* are the server's summary of what
+// it can show (see main.js).
 
 import { fill, find, h } from "./dom.js";
 
@@ -6,25 +9,26 @@ import { fill, find, h } from "./dom.js";
 export function href(segments, query = {}) {
   const given = Object.entries(query).filter(([, value]) => (value ?? "") !== "");
   const search = new URLSearchParams(given).toString();
-  const path = segments.map((each) => encodeURIComponent(String(each).toWellFormed())).join("/");
-  return `#/${path}${search && `?${search}`}`;
+  const path = segments.map((part) => encodeURIComponent(String(part).toWellFormed())).join("/");
+  return search ? `#/${path}?${search}` : `#/${path}`;
 }
 
 // Shows another view.
-export function go(to) {
+export function navigate(to) {
   history.pushState(null, "", to);
   dispatchEvent(new Event("hashchange"));
 }
 
 // Changes the URL and leaves the view as it is, such as while the user types a search.
-export function remember(to) {
+export function replaceUrl(to) {
   history.replaceState(null, "", to);
 }
 
 // The parameters, if a route such as "/jobs/:id" matches the fragment; otherwise null.
 function match(route, fragment) {
   const [path, ...search] = fragment.slice(1).split("?");
-  const [wanted, given] = [route.split("/"), path.split("/")];
+  const wanted = route.split("/");
+  const given = path.split("/");
   if (wanted.length !== given.length) return null;
   const params = Object.fromEntries(new URLSearchParams(search.join("?")));
   for (const [index, segment] of wanted.entries()) {
@@ -136,7 +140,7 @@ export class Router {
     this.linked = linked;
     const links = shown.map((view) => {
       const to = `#${view.routes[0]}`;
-      const current = view === this.view && "page";
+      const current = view === this.view ? "page" : null;
       return h("a", { href: to, "aria-current": current, "data-key": to }, view.title);
     });
     fill(find("views"), links);

@@ -1,21 +1,26 @@
-// The sections that only some systems have.
+// Shows the sections of the Actors view that only some systems have.
+//
+// Each section shows one kind of the system's *parts*, such as its engines or its Raft members.
 
 import { find } from "./dom.js";
 import { Flows } from "./flows.js";
-import { showJobs, showMesh, showNodes, showRaft } from "./tables.js";
+import { showJobs, showMesh, showNodes, showRaft } from "./part_tables.js";
 
-// Whether a system has a part, and what to call it if not.
-const OPTIONAL = {
-  flows: [(parts) => parts.flows?.length > 0, "flows"],
-  jobs: [(parts) => parts.jobs?.length > 0, "jobs"],
-  mesh: [(parts) => parts.mesh?.length > 0, "a mesh"],
-  raft: [(parts) => parts.raft?.length > 0, "Raft groups"],
-  nodes: [(parts) => parts.nodes?.length > 1 || parts.links?.length > 0, "other nodes"],
+// The sections, by the ID of their element. `name` appears in the note about absent sections.
+const SECTIONS = {
+  flows: { name: "flows", isPresent: (parts) => parts.flows?.length > 0 },
+  jobs: { name: "jobs", isPresent: (parts) => parts.jobs?.length > 0 },
+  mesh: { name: "a mesh", isPresent: (parts) => parts.mesh?.length > 0 },
+  raft: { name: "Raft groups", isPresent: (parts) => parts.raft?.length > 0 },
+  nodes: {
+    name: "other nodes",
+    isPresent: (parts) => parts.nodes?.length > 1 || parts.links?.length > 0,
+  },
 };
 
 export class Sections {
   constructor() {
-    this.flows = new Flows(body("flows"));
+    this.flows = new Flows(body("flows")); // Only this section has state: the selected flow.
   }
 
   // Shows the parts that have changed. `parts` has all of them.
@@ -25,10 +30,10 @@ export class Sections {
     if (changed.mesh) showMesh(body("mesh"), changed.mesh);
     if (changed.raft) showRaft(body("raft"), changed.raft);
     if (changed.nodes || changed.links) showNodes(body("nodes"), parts.nodes, parts.links);
-    if (!parts.flows) return; // the name of the system comes first, alone
+    if (!parts.flows) return; // The first news names the system, but has no other part yet.
     const absent = [];
-    for (const [id, [isThere, name]] of Object.entries(OPTIONAL)) {
-      find(id).hidden = !isThere(parts);
+    for (const [id, { name, isPresent }] of Object.entries(SECTIONS)) {
+      find(id).hidden = !isPresent(parts);
       if (find(id).hidden) absent.push(name);
     }
     find("absent").textContent = absent.length ? `Not in this system: ${absent.join(", ")}.` : "";

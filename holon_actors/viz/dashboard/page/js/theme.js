@@ -1,19 +1,22 @@
-// Dark or light: as the system has it, or as the user has chosen.
+// Switches between the dark and the light theme. "Auto" follows the operating system.
 
-const KEY = "holon-theme";
-const NAMES = { auto: "Auto", dark: "Dark", light: "Light" };
-const NEXT = { auto: "dark", dark: "light", light: "auto" };
+const STORAGE_KEY = "holon-theme";
+const LABELS = { auto: "Auto", dark: "Dark", light: "Light" };
+const NEXT_THEME = { auto: "dark", dark: "light", light: "auto" };
 
-export function themeButton(button) {
+export function setUpThemeButton(button) {
   function apply(theme) {
     if (theme === "auto") delete document.documentElement.dataset.theme;
     else document.documentElement.dataset.theme = theme;
-    button.textContent = NAMES[theme];
-    button.setAttribute("aria-label", `Theme: ${NAMES[theme]}`);
-    localStorage.setItem(KEY, theme);
+    button.textContent = LABELS[theme];
+    button.setAttribute("aria-label", `Theme: ${LABELS[theme]}`);
+    localStorage.setItem(STORAGE_KEY, theme);
   }
-  const kept = localStorage.getItem(KEY);
-  let theme = kept in NEXT ? kept : "auto";
-  apply(theme);
-  button.addEventListener("click", () => apply((theme = NEXT[theme])));
+  const stored = localStorage.getItem(STORAGE_KEY);
+  let current = stored in NEXT_THEME ? stored : "auto";
+  apply(current);
+  button.addEventListener("click", () => {
+    current = NEXT_THEME[current];
+    apply(current);
+  });
 }

@@ -1,11 +1,15 @@
-// The numbers at the top, each with its course over the last minutes.
+// Shows the key figures above the actors. A *tile* is one figure with a chart of its last values.
 
 import { h, svg } from "./dom.js";
 import { bytes, compact, count, rate } from "./format.js";
 
-const KEPT = 90;
+const VALUES_MAX = 90;
+// The dimensions of a chart are in the units of its viewBox.
 const WIDTH = 120;
 const HEIGHT = 32;
+const MARGIN = 2;
+// The event loop runs on one core, so it is saturated at a load of about 1.
+const SATURATED_LOAD = 0.95;
 
 export class Tiles {
   constructor(container) {
@@ -14,29 +18,28 @@ export class Tiles {
       unread: new Tile("Unread", compact),
       total: new Tile("Actors", count),
       failures: new Tile("Actor failures", count),
-      dead_letters: new Tile("Dead letters", count),
-      processor: new Tile("CPU", (share) => `${Math.round(100 * share)} %`),
+      deadLetters: new Tile("Dead letters", count),
+      cpu: new Tile("CPU", (share) => `${Math.round(100 * share)} %`),
       memory: new Tile("Memory", bytes),
     };
     container.append(...Object.values(this.tiles).map((tile) => tile.element));
   }
 
   show(actors, { counts, usage }) {
-    // The event loop has one core, so 100 % is all that it can do.
-    this.tiles.processor.show(actors.processor, actors.processor > 0.95);
+    this.tiles.cpu.show(actors.cpuLoad, actors.cpuLoad > SATURATED_LOAD);
     this.tiles.memory.show(usage.memory_bytes);
     this.tiles.rate.show(actors.rate);
     this.tiles.unread.show(actors.unread);
     this.tiles.total.show(counts.actors);
     this.tiles.failures.show(counts.failures, counts.failures > 0);
-    this.tiles.dead_letters.show(counts.dead_letters, counts.dead_letters > 0);
+    this.tiles.deadLetters.show(counts.dead_letters, counts.dead_letters > 0);
   }
 }
 
 class Tile {
-  constructor(title, words) {
-    this.words = words;
-    this.values = [];
+  constructor(title, format) {
+    this.format = format; // It turns a value into text.
+    this.values = []; // The values in the chart, with the newest last.
     this.number = h("span", { class: "value" }, "–");
     this.line = svg("polyline", { class: "line" });
     this.area = svg("polygon", { class: "area" });
@@ -52,19 +55,25 @@ class Tile {
   }
 
   show(value, notable = false) {
-    this.number.textContent = this.words(value);
+    this.number.textContent = this.format(value);
     this.element.classList.toggle("notable", notable);
     this.values.push(value);
-    if (this.values.length > KEPT) this.values.shift();
-    const low = Math.min(...this.values);
-    const span = Math.max(...this.values) - low;
-    const points = this.values.map((each, index) => {
-      const x = WIDTH - (this.values.length - 1 - index) * (WIDTH / (KEPT - 1));
-      const y = span ? HEIGHT - 2 - ((each - low) / span) * (HEIGHT - 4) : HEIGHT - 2;
+    if (this.values.length > VALUES_MAX) this.values.shift();
+    this.drawChart();
+  }
+
+  drawChart() {
+    const lowest = Math.min(...this.values);
+    const range = Math.max(...this.values) - lowest;
+    const step = WIDTH / (VALUES_MAX - 1);
+    const points = this.values.map((value, index) => {
+      const share = range ? (value - lowest) / range : 0;
+      const x = WIDTH - (this.values.length - 1 - index) * step;
+      const y = HEIGHT - MARGIN - share * (HEIGHT - 2 * MARGIN);
       return `${x.toFixed(1)},${y.toFixed(1)}`;
     });
     this.line.setAttribute("points", points.join(" "));
-    const left = points[0].split(",")[0];
+    const [left] = points[0].split(",");
     this.area.setAttribute("points", `${left},${HEIGHT} ${points.join(" ")} ${WIDTH},${HEIGHT}`);
   }
 }

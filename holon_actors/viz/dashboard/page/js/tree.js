@@ -1,27 +1,38 @@
-// The table of actors. Only the rows in view exist as elements, so any number of actors will do.
+// Shows the actors as a tree, or as a flat list while they are sorted or filtered.
+//
+// A *row* describes one actor (see actors.js). Only the rows in view exist as elements, so that
+// the page stays fast with any number of actors.
 
-import { arranged, isOwn } from "./actors.js";
+import { handlingAge, isInternal, rowsToShow, unreadAge } from "./actors.js";
 import { fill, find, h } from "./dom.js";
 import { count, duration, plural, rate } from "./format.js";
 
-const ROW = 30; // pixels, as in actors.css
-const SPARE = 8; // rows above and below the view
-const OPEN_CHILDREN_MAX = 200; // more are shown once somebody opens their parent
+const ROW_HEIGHT_PX = 30; // It must equal the height of a row in actors.css.
+const INDENT_PX = 18;
+const OVERSCAN_ROWS = 8; // So many rows above and below the view also get elements.
+// A deeper row, or one with more children, is collapsed until the user expands it.
+const EXPANDED_DEPTH_MAX = 3;
+const EXPANDED_CHILDREN_MAX = 200;
+// A message changes its color when it has been handled, or has waited, for longer than these times.
+const WARN_AGE_S = 1;
+const BAD_AGE_S = 5;
+// The bar of unread messages is logarithmic. Ten times as many messages add this much to its width.
+const BAR_STEP_PERCENT = 20;
 const COLUMNS = ["Actor", "Messages", "Unread", "Handling", "Handled", "Restarts"];
 
 export class Tree {
   constructor(container, actors, onSelect) {
     this.actors = actors;
-    this.onSelect = onSelect;
-    this.order = "tree";
-    this.filter = "";
-    this.selected = ""; // the path
-    this.toggled = new Map(); // by path, what the user has opened or closed
-    this.rows = [];
-    this.shape = -1;
+    this.onSelect = onSelect; // It is called with the row, and with whether it was clicked.
+    this.order = "tree"; // The value of the drop-down list of sort orders.
+    this.filter = ""; // The text in the filter field.
+    this.selectedPath = ""; // The path of the selected actor.
+    this.toggled = new Map(); // By path, whether the user has expanded or collapsed a row.
+    this.rows = []; // The rows to show, including those that are scrolled out of view.
+    this.treeRevision = null; // The revision of the actors that `rows` was computed from.
     const heads = COLUMNS.map((name) => h("span", { role: "columnheader" }, name));
     this.body = h("div", { role: "rowgroup", class: "rows" });
-    this.empty = h("p", { class: "quiet empty", hidden: true }, "No actor matches the filter.");
+    this.emptyNote = h("p", { class: "quiet empty", hidden: true }, "No actor matches the filter.");
     this.element = h(
       "div",
       {
@@ -29,8 +40,8 @@ export class Tree {
         "aria-label": "Actors",
         tabindex: "0",
         class: "tree",
-        onkeydown: (event) => this.press(event),
-        onscroll: () => this.paint(),
+        onkeydown: (event) => this.onKeyDown(event),
+        onscroll: () => this.render(),
       },
       h(
         "div",
@@ -39,184 +50,217 @@ export class Tree {
       ),
       this.body,
     );
-    this.body.addEventListener("click", (event) => this.click(event));
-    container.append(this.element, this.empty);
-    new ResizeObserver(() => this.paint()).observe(this.element);
+    this.body.addEventListener("click", (event) => this.onClick(event));
+    container.append(this.element, this.emptyNote);
+    new ResizeObserver(() => this.render()).observe(this.element);
+  }
+
+  get isFlat() {
+    return this.order !== "tree" || this.filter !== "";
   }
 
   arrange(order, filter) {
-    Object.assign(this, { order, filter, shape: -1 });
+    this.order = order;
+    this.filter = filter;
     this.element.scrollTop = 0;
-    this.update();
+    this.rebuild();
   }
 
   // To be called after each change of the actors.
   update() {
-    if (this.order !== "tree" || this.shape !== this.actors.shape) {
-      const isOpen = (row) => this.isOpen(row);
-      this.rows = arranged(this.actors, this.order, this.filter, isOpen, find("own").checked);
-      this.shape = this.actors.shape;
-    }
-    this.paint();
+    // Any change can affect a sort order, but only added and removed actors affect the tree.
+    if (this.order !== "tree" || this.treeRevision !== this.actors.treeRevision) this.rebuild();
+    else this.render();
   }
 
-  isOpen(row) {
-    const usual = row.level < 4 && row.name !== "system" && row.children.size <= OPEN_CHILDREN_MAX;
-    return this.toggled.get(row.path) ?? (usual || row.path === "/user");
+  rebuild() {
+    this.rows = rowsToShow(this.actors, {
+      order: this.order,
+      filter: this.filter,
+      isExpanded: (row) => this.isExpanded(row),
+      withInternal: find("own").checked,
+    });
+    this.treeRevision = this.actors.treeRevision;
+    this.render();
   }
 
-  toggle(row, open) {
+  isExpanded(row) {
+    if (this.toggled.has(row.path)) return this.toggled.get(row.path);
+    if (row.path === "/user") return true;
+    if (row.name === "system") return false;
+    return row.depth <= EXPANDED_DEPTH_MAX && row.children.size <= EXPANDED_CHILDREN_MAX;
+  }
+
+  setExpanded(row, isExpanded) {
     if (!row.children.size) return;
-    this.toggled.set(row.path, open);
-    this.shape = -1;
-    this.update();
+    this.toggled.set(row.path, isExpanded);
+    this.rebuild();
   }
 
+  // With `reveal`, a row that is internal or below a collapsed one is made visible first.
   select(row, { reveal = false, clicked = false } = {}) {
-    this.selected = row.path;
-    if (reveal && this.order === "tree" && !this.filter) {
-      find("own").checked ||= isOwn(row);
-      for (let each = row.parent; each; each = each.parent) this.toggled.set(each.path, true);
-      this.shape = -1;
-      this.update();
+    this.selectedPath = row.path;
+    if (reveal && !this.isFlat) {
+      if (isInternal(row)) find("own").checked = true;
+      for (let ancestor = row.parent; ancestor; ancestor = ancestor.parent) {
+        this.toggled.set(ancestor.path, true);
+      }
+      this.rebuild();
     }
-    this.show(this.rows.indexOf(row));
+    this.scrollTo(row);
+    this.render();
     this.onSelect(row, clicked);
   }
 
-  show(index) {
-    if (index < 0) return this.paint();
-    const top = index * ROW;
+  scrollTo(row) {
+    const index = this.rows.indexOf(row);
+    if (index < 0) return;
+    const top = index * ROW_HEIGHT_PX;
+    const bottom = top + ROW_HEIGHT_PX;
     const view = this.element;
-    const height = view.clientHeight - ROW; // without the heads
+    const height = view.clientHeight - ROW_HEIGHT_PX; // The column headers cover one row.
     if (top < view.scrollTop) view.scrollTop = top;
-    else if (top + ROW > view.scrollTop + height) view.scrollTop = top + ROW - height;
-    this.paint();
+    else if (bottom > view.scrollTop + height) view.scrollTop = bottom - height;
   }
 
-  click(event) {
+  onClick(event) {
     const element = event.target.closest("[data-number]");
-    const row = element && this.actors.rows.get(Number(element.dataset.number));
+    if (!element) return;
+    const row = this.actors.rows.get(Number(element.dataset.number));
     if (!row) return;
-    if (event.target.closest(".caret")) this.toggle(row, !this.isOpen(row));
+    if (event.target.closest(".caret")) this.setExpanded(row, !this.isExpanded(row));
     else this.select(row, { clicked: true });
   }
 
-  press(event) {
+  onKeyDown(event) {
     if (event.target !== this.element || event.ctrlKey || event.metaKey || event.altKey) return;
-    const at = this.rows.findIndex((row) => row.path === this.selected);
-    const selected = this.rows[at];
-    const page = Math.max(1, Math.floor(this.element.clientHeight / ROW) - 2);
-    const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page };
-    const last = this.rows.length - 1;
-    const inTree = this.order === "tree" && !this.filter;
-    if (event.key in steps) this.go(Math.min(Math.max(at + steps[event.key], 0), last));
-    else if (event.key === "Home") this.go(0);
-    else if (event.key === "End") this.go(last);
-    else if (event.key === "ArrowRight" && at >= 0 && inTree) {
-      if (this.isOpen(selected)) this.go(Math.min(at + 1, last));
-      else this.toggle(selected, true);
-    } else if (event.key === "ArrowLeft" && at >= 0 && inTree) {
-      const { children, parent } = selected;
-      if (children.size && this.isOpen(selected)) this.toggle(selected, false);
-      else if (parent) this.select(parent);
-    } else return;
+    const index = this.rows.findIndex((row) => row.path === this.selectedPath);
+    // The column headers cover one row, and one row of the previous page stays in view.
+    const pageRows = Math.max(1, Math.floor(this.element.clientHeight / ROW_HEIGHT_PX) - 2);
+    const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: pageRows, PageUp: -pageRows };
+    const isInTree = index >= 0 && !this.isFlat;
+    if (event.key in steps) this.selectNearest(index + steps[event.key]);
+    else if (event.key === "Home") this.selectNearest(0);
+    else if (event.key === "End") this.selectNearest(this.rows.length - 1);
+    else if (event.key === "ArrowRight" && isInTree) this.expandOrSelectNext(index);
+    else if (event.key === "ArrowLeft" && isInTree) this.collapseOrSelectParent(index);
+    else return;
     event.preventDefault();
   }
 
-  go(index) {
-    if (this.rows[index]) this.select(this.rows[index]);
+  expandOrSelectNext(index) {
+    const row = this.rows[index];
+    if (this.isExpanded(row)) this.selectNearest(index + 1);
+    else this.setExpanded(row, true);
   }
 
-  // Makes the elements of the rows in view.
-  paint() {
+  collapseOrSelectParent(index) {
+    const row = this.rows[index];
+    if (row.children.size && this.isExpanded(row)) this.setExpanded(row, false);
+    else if (row.parent) this.select(row.parent);
+  }
+
+  selectNearest(index) {
+    if (!this.rows.length) return;
+    const nearest = Math.min(Math.max(index, 0), this.rows.length - 1);
+    this.select(this.rows[nearest]);
+  }
+
+  // Creates the elements of the rows in view.
+  render() {
     const { scrollTop, clientHeight } = this.element;
-    const first = Math.max(0, Math.floor(scrollTop / ROW) - SPARE);
-    const last = Math.min(this.rows.length, Math.ceil((scrollTop + clientHeight) / ROW) + SPARE);
-    const now = this.actors.now;
-    const flat = this.order !== "tree" || this.filter !== "";
-    const shown = this.rows.slice(first, last).map((row, index) => {
-      return this.element_of(row, first + index, now, flat);
-    });
-    this.body.style.setProperty("height", `${this.rows.length * ROW}px`);
-    fill(this.body, shown);
+    const start = Math.max(0, Math.floor(scrollTop / ROW_HEIGHT_PX) - OVERSCAN_ROWS);
+    const end = Math.ceil((scrollTop + clientHeight) / ROW_HEIGHT_PX) + OVERSCAN_ROWS;
+    const rowsInView = this.rows.slice(start, end);
+    const elements = rowsInView.map((row, offset) => this.rowElement(row, start + offset));
+    this.body.style.setProperty("height", `${this.rows.length * ROW_HEIGHT_PX}px`);
+    fill(this.body, elements);
     this.element.setAttribute("aria-rowcount", this.rows.length + 1);
-    const active = shown.find((each) => each.getAttribute("aria-selected") === "true");
+    const active = elements.find((element) => element.getAttribute("aria-selected") === "true");
     if (active) this.element.setAttribute("aria-activedescendant", active.id);
     else this.element.removeAttribute("aria-activedescendant");
-    this.element.classList.toggle("flat", flat);
-    this.empty.hidden = this.rows.length > 0 || !this.actors.rows.size;
+    this.element.classList.toggle("flat", this.isFlat);
+    this.emptyNote.hidden = this.rows.length > 0 || !this.actors.rows.size;
   }
 
-  element_of(row, index, now, flat) {
-    const open = this.isOpen(row);
-    const parent = row.children.size > 0 && !flat;
-    const age = row.since === null ? 0 : now - row.since;
+  isExpandable(row) {
+    return row.children.size > 0 && !this.isFlat;
+  }
+
+  rowElement(row, index) {
+    const { now } = this.actors;
     const cells = [
-      this.name_of(row, parent, open, flat),
-      number(row.rate ? rate(row.rate) : "", "rate"),
-      unread_of(row, now),
-      h(
-        "span",
-        { role: "gridcell", class: `handling ${age > 5 ? "bad" : age > 1 ? "warn" : ""}` },
-        row.handling ? `${row.handling} ${duration(age)}` : "",
-      ),
-      number(row.handled ? count(row.handled) : "", "handled"),
-      number(row.restarts ? count(row.restarts) : "", row.restarts ? "restarts warn" : "restarts"),
+      this.nameCell(row),
+      numberCell(row.rate ? rate(row.rate) : "", "rate"),
+      unreadCell(row, now),
+      handlingCell(row, now),
+      numberCell(row.handled ? count(row.handled) : "", "handled"),
+      row.restarts ? numberCell(count(row.restarts), "restarts warn") : numberCell("", "restarts"),
     ];
     const attributes = {
       role: "row",
       id: `actor-${row.number}`,
       class: "row",
       "data-number": row.number,
-      "aria-rowindex": index + 2,
-      "aria-level": flat ? 1 : row.level,
-      "aria-selected": String(row.path === this.selected),
-      "aria-expanded": parent ? String(open) : null,
-      style: { top: `${index * ROW}px` },
+      "aria-rowindex": index + 2, // ARIA counts from 1, and the column headers come first.
+      "aria-level": this.isFlat ? 1 : row.depth,
+      "aria-selected": String(row.path === this.selectedPath),
+      "aria-expanded": this.isExpandable(row) ? String(this.isExpanded(row)) : null,
+      style: { top: `${index * ROW_HEIGHT_PX}px` },
     };
     return h("div", attributes, cells);
   }
 
-  name_of(row, parent, open, flat) {
-    const caret = h(
-      "span",
-      { class: "caret", "aria-hidden": "true" },
-      parent ? (open ? "▾" : "▸") : "",
-    );
-    const inside = parent && !open ? h("span", { class: "count" }, count(row.children.size)) : null;
+  nameCell(row) {
+    const caret = h("span", { class: "caret", "aria-hidden": "true" });
+    let childCount = null;
+    if (this.isExpandable(row)) {
+      const isExpanded = this.isExpanded(row);
+      caret.append(isExpanded ? "▾" : "▸");
+      if (!isExpanded) childCount = h("span", { class: "count" }, count(row.children.size));
+    }
     const state = row.state === "running" ? null : h("span", { class: "tag bad" }, row.state);
     const host = row.node ? ` on ${row.node}` : "";
-    const indent = flat ? 0 : (row.level - 1) * 18;
+    const indent = this.isFlat ? 0 : (row.depth - 1) * INDENT_PX;
     return h(
       "span",
       {
         role: "gridcell",
         class: "name",
-        title: `${row.path}\n${row.kind}${host}`,
+        title: `${row.path}\n${row.className}${host}`,
         style: { "padding-left": `${indent}px` },
       },
       caret,
-      h("span", { class: "text" }, shortened(flat ? row.path : row.name)),
-      inside,
+      h("span", { class: "text" }, shortened(this.isFlat ? row.path : row.name)),
+      childCount,
       state,
       row.parent ? h("span", { class: "kind" }, row.label + host) : null,
     );
   }
 }
 
-function number(text, kind) {
-  return h("span", { role: "gridcell", class: `number ${kind}` }, text);
+function numberCell(text, className) {
+  return h("span", { role: "gridcell", class: `number ${className}` }, text);
 }
 
-function unread_of(row, now) {
-  if (!row.unread) return number("", "unread");
-  const waiting = row.oldest === null ? 0 : now - row.oldest;
-  const title = `${plural(row.unread, "unread message")}, the oldest waiting for ${duration(waiting)}`;
-  // Ten times as many messages make the bar a fifth longer.
-  const width = Math.min(100, 20 * (1 + Math.log10(row.unread)));
-  const level = waiting > 5 ? "bad" : waiting > 1 ? "warn" : "";
-  const bar = h("span", { class: `bar ${level}`, style: { width: `${width}%` } });
+function ageClass(seconds) {
+  if (seconds > BAD_AGE_S) return "bad";
+  if (seconds > WARN_AGE_S) return "warn";
+  return "";
+}
+
+function handlingCell(row, now) {
+  const age = handlingAge(row, now);
+  const text = row.handling ? `${row.handling} ${duration(age)}` : "";
+  return h("span", { role: "gridcell", class: `handling ${ageClass(age)}` }, text);
+}
+
+function unreadCell(row, now) {
+  if (!row.unread) return numberCell("", "unread");
+  const age = unreadAge(row, now);
+  const title = `${plural(row.unread, "unread message")}, the oldest waiting for ${duration(age)}`;
+  const width = Math.min(100, BAR_STEP_PERCENT * (1 + Math.log10(row.unread)));
+  const bar = h("span", { class: `bar ${ageClass(age)}`, style: { width: `${width}%` } });
   return h(
     "span",
     { role: "gridcell", class: "number unread", title },
@@ -225,7 +269,7 @@ function unread_of(row, now) {
   );
 }
 
-// Actors without a given name have one with a long number, whose end tells them apart.
+// A generated name has a long number. Its last digits are enough to tell actors apart.
 function shortened(name) {
   return name.replace(/~\d{5,}(\d{4})(?=\/|$)/g, "~…$1");
 }

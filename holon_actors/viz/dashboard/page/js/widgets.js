@@ -1,19 +1,31 @@
-// Elements that several views use.
+// Creates the small elements that several views use.
+//
+// A *level* is the CSS class that colors an element: "good", "busy", "warn" or "bad".
 
-import { post } from "./api.js";
-import { control } from "./control.js";
 import { fill, h } from "./dom.js";
-import { clock, duration } from "./format.js";
+import { dateTime, duration, isAfterYear9999, nowSeconds } from "./format.js";
 
-const LEVELS = {
+const STATUSES_BY_LEVEL = {
   good: ["ok", "done", "succeeded", "alive", "up", "active"],
   warn: ["paused", "retrying", "draining", "suspect", "slow", "cancelling"],
   bad: ["failed", "timed_out", "dead", "lost", "down", "rejected"],
 };
 
-export function badge(status, level) {
-  level ??= Object.keys(LEVELS).find((each) => LEVELS[each].includes(status)) ?? "";
+// A colored label. Without a `level`, the status decides the color.
+export function badge(status, level = levelOf(status)) {
   return h("span", { class: `tag ${level}` }, status.replaceAll("_", " "));
+}
+
+function levelOf(status) {
+  for (const [level, statuses] of Object.entries(STATUSES_BY_LEVEL)) {
+    if (statuses.includes(status)) return level;
+  }
+  return "";
+}
+
+// A paragraph in a muted color.
+export function quiet(...children) {
+  return h("p", { class: "quiet" }, ...children);
 }
 
 export function link(to, ...children) {
@@ -38,41 +50,22 @@ export function block(label, text) {
   return h("pre", { tabindex: "0", role: "group", "aria-label": label, "data-key": label }, text);
 }
 
-// "12.0 s ago" or "in 5m 0s", from seconds since 1970. The tooltip has the date.
-export function when(seconds) {
+// "12 s ago" or "in 5m 0s", from seconds since 1970. The tooltip has the date.
+export function relativeTime(seconds) {
   if (seconds === null || seconds === undefined) return "";
-  const passed = Date.now() / 1e3 - seconds;
-  if (seconds >= Date.UTC(10_000, 0) / 1e3) return h("time", {}, dateTime(seconds));
-  const span = duration(Math.max(1, Math.abs(passed))).replace(/\.\d s/, " s");
-  return h("time", { title: dateTime(seconds) }, passed < -1 ? `in ${span}` : `${span} ago`);
-}
-
-export function dateTime(seconds) {
-  if (seconds >= Date.UTC(10_000, 0) / 1e3) return "after the year 9999";
-  const date = new Date(seconds * 1e3);
-  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()];
-  return `${day.map((part) => String(part).padStart(2, "0")).join("-")} ${clock(seconds)}`;
+  if (isAfterYear9999(seconds)) return h("time", {}, dateTime(seconds));
+  const elapsed = nowSeconds() - seconds;
+  const distance = duration(Math.max(1, Math.abs(elapsed))).replace(/\.\d s/, " s");
+  const text = elapsed < -1 ? `in ${distance}` : `${distance} ago`;
+  return h("time", { title: dateTime(seconds) }, text);
 }
 
 // Links to other pages of a list. Null stands for a page that does not exist.
-export function pager(previous, next, words = ["Previous", "Next"]) {
-  const links = [previous, next].map((to, index) => (to ? link(to, words[index]) : null));
-  return previous || next ? h("p", { class: "pager" }, links) : null;
-}
-
-// A button that asks for confirmation and posts to a control route. Null without control rights.
-// `body` may be a function. `onDone(text, response)` gets "Done." or the error.
-export function action({ verb, subject, text, route, body, onDone }) {
-  if (!control.allowed) return null;
-  async function onclick() {
-    if (!(await control.confirm(verb, subject, text))) return;
-    try {
-      onDone("Done.", await post(route, typeof body === "function" ? body() : body));
-    } catch (error) {
-      onDone(error.message, null);
-    }
-  }
-  return h("button", { type: "button", "data-key": `${verb} ${subject}`, onclick }, verb);
+export function pager(previous, next, [previousText, nextText] = ["Previous", "Next"]) {
+  const links = [];
+  if (previous) links.push(link(previous, previousText));
+  if (next) links.push(link(next, nextText));
+  return links.length ? h("p", { class: "pager" }, links) : null;
 }
 
 export function showError(container, error) {

@@ -1,80 +1,111 @@
-// One call: the line that raised, its trace as a waterfall, its traceback and its input.
+// Shows one call of a flow: the line that raised, its trace, its traceback and its input.
+//
+// The *trace* has a *span* for each node of the flow that ran. It is drawn as a waterfall: one bar
+// for each span, on a time axis that starts with the call.
 
 import { get } from "../api.js";
 import { control } from "../control.js";
 import { fill, h } from "../dom.js";
+import { dateTime, duration, frameLocation, nowSeconds } from "../format.js";
 import { href } from "../router.js";
-import { traceback } from "../traceback.js";
-import { badge, block, dateTime, link, panel, properties, showError } from "../widgets.js";
-import { duration, place } from "../format.js";
+import { tracebackPanel } from "../traceback.js";
+import { badge, block, link, panel, properties, quiet, showError } from "../widgets.js";
 
+const SPANS_MAX = 200; // It must equal SPANS_MAX in node_timings.py.
+const QUEUED_SHARE_MIN = 0.02; // A smaller share of the call's time in the queue gets no bar.
+const AXIS_MIN_S = 1e-9; // It prevents a division by zero.
+const INDENT_PX = 14;
+const INDENTED_DEPTH_MAX = 8;
+
+// `n` is the number of the call in its engine.
 export function showCall(element, { flow, n, engine }, facts) {
   const body = h("div", { class: "stack" });
   const crumbs = [link("#/flows", "Flows"), " / ", link(href(["flows", flow]), flow)];
   element.append(h("h2", { class: "crumbs" }, crumbs, ` / call ${n}`), body);
   get("call", { flow, n, engine }).then(
-    (call) => fill(body, summary(call, facts), trace(call), traceback(call.traceback), input(call)),
+    (call) =>
+      fill(
+        body,
+        summaryPanel(call, facts),
+        tracePanel(call),
+        tracebackPanel(call.traceback),
+        inputPanel(call),
+      ),
     (error) => showError(body, error),
   );
 }
 
-function summary(call, facts) {
+function summaryPanel(call, facts) {
   const { raised, job } = call;
   return panel(
     call.error || "Slow call",
     badge(call.error ? "failed" : "succeeded"),
     properties([
-      ["Finished", dateTime(Date.now() / 1e3 - call.age_s)],
+      ["Finished", dateTime(nowSeconds() - call.age_s)],
       ["Duration", duration(call.took_s)],
       ["Process", facts.processes.length > 1 ? call.process : null],
       ["Job", job && facts.store ? link(href(["store", "jobs", job]), job) : job],
-      ["Raised at", raised && `${place(raised.file)}:${raised.line} in ${raised.function}`],
+      ["Raised at", raised ? frameLocation(raised) : null],
     ]),
     raised?.code ? h("p", { class: "raised" }, h("code", {}, raised.code)) : null,
   );
 }
 
-function trace(call) {
-  const status = call.error ? "failed" : "succeeded";
-  const whole = { name: call.flow, start: 0, duration: call.took_s, status, attempt: 1 };
-  const roots = call.spans.filter((span) => span.parent === null);
-  // The time before the flow began is that in the queue.
-  const began = Math.min(...roots.map((span) => span.start));
-  const hasRoot = !call.job && roots.length > 0;
-  const queued = { name: "(queued)", start: 0, duration: began, status: "queued", attempt: 1 };
-  const first = hasRoot ? (began > 0.02 * call.took_s ? [[queued, 0]] : []) : [[whole, 0]];
-  const rows = [...first, ...inOrder(call.spans, hasRoot ? 0 : 1)];
-  const end = Math.max(1e-9, call.took_s, ...rows.map(([span]) => span.start + span.duration));
+function tracePanel(call) {
+  const rows = waterfallRows(call);
+  const spanEnds = rows.map(({ span }) => span.start + span.duration);
+  const axisSeconds = Math.max(AXIS_MIN_S, call.took_s, ...spanEnds);
+  const bars = rows.map(({ span, depth }) => bar(span, depth, axisSeconds));
   const note = "This call was not in the sample of traced calls, so only its total time is known.";
   return panel(
     "Trace",
     null,
-    h("ol", { class: "waterfall" }, rows.map(([span, depth]) => bar(span, depth, end))),
-    call.traced ? null : h("p", { class: "quiet" }, note),
-    call.spans.length < 200 ? null : h("p", { class: "quiet" }, "Further spans were not kept."),
+    h("ol", { class: "waterfall" }, bars),
+    call.traced ? null : quiet(note),
+    call.spans.length < SPANS_MAX ? null : quiet("Further spans were not kept."),
   );
 }
 
-// Each span with its depth, below its parent.
-function inOrder(spans, depth) {
-  const known = new Set(spans.map((span) => span.id));
-  const sorted = spans.toSorted((a, b) => a.start - b.start);
-  const below = (parent, level) =>
-    sorted
-      .filter((span) => (known.has(span.parent) ? span.parent : null) === parent)
-      .flatMap((span) => [[span, level], ...below(span.id, level + 1)]);
-  return below(null, depth);
+function waterfallRows(call) {
+  const roots = call.spans.filter((span) => span.parent === null);
+  if (call.job || !roots.length) {
+    // No span covers the whole call, so one is added above the others.
+    const status = call.error ? "failed" : "succeeded";
+    const span = { name: call.flow, start: 0, duration: call.took_s, status, attempt: 1 };
+    return [{ span, depth: 0 }, ...depthFirst(call.spans, 1)];
+  }
+  const rows = depthFirst(call.spans, 0);
+  // The call was in the queue until its first span started.
+  const waited = Math.min(...roots.map((root) => root.start));
+  if (waited > QUEUED_SHARE_MIN * call.took_s) {
+    const span = { name: "(queued)", start: 0, duration: waited, status: "queued", attempt: 1 };
+    rows.unshift({ span, depth: 0 });
+  }
+  return rows;
 }
 
-function bar(span, depth, end) {
-  const share = (seconds) => `${(100 * Math.max(0, seconds)) / end}%`;
+// Returns each span with its depth, after its parent. A span whose parent was not kept is a root.
+function depthFirst(spans, rootDepth) {
+  const ids = new Set(spans.map((span) => span.id));
+  const parentOf = (span) => (ids.has(span.parent) ? span.parent : null);
+  const sorted = spans.toSorted((a, b) => a.start - b.start);
+  function rowsBelow(parent, depth) {
+    const children = sorted.filter((span) => parentOf(span) === parent);
+    return children.flatMap((span) => [{ span, depth }, ...rowsBelow(span.id, depth + 1)]);
+  }
+  return rowsBelow(null, rootDepth);
+}
+
+function bar(span, depth, axisSeconds) {
+  const indent = Math.min(depth, INDENTED_DEPTH_MAX) * INDENT_PX;
+  const share = (seconds) => `${(100 * Math.max(0, seconds)) / axisSeconds}%`;
   const extent = { left: share(span.start), width: share(span.duration) };
   return h(
     "li",
     { class: span.status, title: span.error },
     h(
       "span",
-      { class: "name", style: { "padding-left": `${Math.min(depth, 8) * 14}px` } },
+      { class: "name", style: { "padding-left": `${indent}px` } },
       span.name,
       span.attempt > 1 ? badge(`attempt ${span.attempt}`) : null,
       span.status === "failed" ? badge("failed") : null,
@@ -84,10 +115,10 @@ function bar(span, depth, end) {
   );
 }
 
-function input(call) {
+function inputPanel(call) {
   if (call.input) return panel("Input", null, block("Input", call.input));
   const text = control.allowed
     ? "The input was not kept."
     : "Inputs are shown only with control rights.";
-  return panel("Input", null, h("p", { class: "quiet" }, text));
+  return panel("Input", null, quiet(text));
 }

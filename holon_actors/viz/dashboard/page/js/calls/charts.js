@@ -1,42 +1,43 @@
-// The charts of rate, errors and latency, and what else the pages of flows share.
+// Draws the charts of rate, errors and latency, and the controls and notes around them.
+//
+// The *figures* are the counts, rates and percentiles of the calls in the *window*, which is the
+// time span that the user has chosen. Their *course* is a list of the figures over time, oldest
+// first. A *series* is one figure of the course, with null where it has no value.
 
 import { fill, h, svg } from "../dom.js";
-import { go, href } from "../router.js";
-import { clock, count, duration, rate } from "../format.js";
+import { count, duration, nowSeconds, percent, rate, timeOfDay } from "../format.js";
+import { href, navigate } from "../router.js";
+import { quiet } from "../widgets.js";
 
+// The dimensions of a chart are in the units of its viewBox.
 const WIDTH = 600;
 const HEIGHT = 100;
+// The keys are seconds.
 const WINDOWS = { 60: "Last minute", 300: "Last 5 minutes", 600: "Last 10 minutes" };
-
-export function percent(share) {
-  if (share > 0 && share < 0.001) return "<0.1%";
-  return `${(100 * (share || 0)).toFixed(share > 0 && share < 0.1 ? 1 : 0)}%`;
-}
+const DEFAULT_WINDOW = "300";
 
 export function latency(seconds) {
   return seconds === null ? "–" : duration(seconds);
 }
 
-export function raisedAt({ file, line }) {
-  return `${file.split(/[/\\]/).pop()}:${line}`;
-}
-
-export function windowChoice(segments, params) {
+export function windowSelect(segments, params) {
+  const current = params.window ?? DEFAULT_WINDOW;
   const options = Object.entries(WINDOWS).map(([value, text]) =>
-    h("option", { value, selected: value === (params.window ?? "300") }, text),
+    h("option", { value, selected: value === current }, text),
   );
-  const onchange = ({ target }) => go(href(segments, { q: params.q, window: target.value }));
+  const onchange = ({ target }) => navigate(href(segments, { q: params.q, window: target.value }));
   return h("select", { "aria-label": "Time window", onchange }, options);
 }
 
-export function olderNote(older) {
+export function olderVersionNote(hasOlderProcess) {
   const text =
     "A process runs an older version of Holon. Its calls are counted only while a page is open, " +
     "and it reports no percentiles, tracebacks or traces.";
-  return older ? h("p", { class: "quiet" }, text) : null;
+  return hasOlderProcess ? quiet(text) : null;
 }
 
-// A place for the error of the last request. What was shown before stays.
+// A line for the error of the last request, so that the data below it can stay.
+// `show(null)` hides it.
 export function errorLine() {
   const element = h("p", { class: "panel bad", role: "alert", hidden: true });
   const show = (error) => {
@@ -47,26 +48,26 @@ export function errorLine() {
 }
 
 export function showCharts(container, figures, course) {
-  const of = (key) => course.map((point) => point[key]);
-  const shares = course.map(({ calls, failed }) => (calls ? failed / calls : null));
-  const value = (text, kind = "") => h("b", { class: kind }, text);
+  const seriesOf = (key) => course.map((point) => point[key]);
+  const errorShares = course.map(({ calls, failed }) => (calls ? failed / calls : null));
+  const value = (text, className = "") => h("b", { class: className }, text);
   const note = (text) => h("span", { class: "quiet" }, text);
   const rejected = figures.rejected ? `, ${count(figures.rejected)} rejected` : "";
   const percentiles = ["p50", "p95", "p99"];
   fill(
     container,
-    chart("Rate", course, { rate: of("rate") }, rate, [
+    chart("Rate", course, { rate: seriesOf("rate") }, rate, [
       value(rate(figures.rate)),
       note(`${count(figures.calls)} calls, ${count(figures.running)} in flight`),
     ]),
-    chart("Errors", course, { errors: shares }, percent, [
+    chart("Errors", course, { errors: errorShares }, percent, [
       value(percent(figures.failed / figures.calls), figures.failed ? "bad" : ""),
       note(`${count(figures.failed)} failed${rejected}`),
     ]),
     chart(
       "Latency",
       course,
-      Object.fromEntries(percentiles.map((key) => [key, of(key)])),
+      Object.fromEntries(percentiles.map((key) => [key, seriesOf(key)])),
       duration,
       percentiles.map((key) =>
         h("span", { class: `legend ${key}` }, note(`${key} `), value(latency(figures[key]))),
@@ -75,49 +76,62 @@ export function showCharts(container, figures, course) {
   );
 }
 
-function chart(title, course, series, words, head) {
-  const top = Math.max(0, ...Object.values(series).flat());
-  const now = Date.now() / 1e3;
+// `series` has the series by name, and `format` turns one of their values into text.
+function chart(title, course, series, format, headline) {
+  const maximum = Math.max(0, ...Object.values(series).flat());
+  const now = nowSeconds();
   const step = WIDTH / (course.length - 1);
-  const hints = course.map(({ age_s }, index) => {
-    const values = Object.entries(series).map(
-      ([name, each]) => `${name} ${each[index] === null ? "–" : words(each[index])}`,
+  const textOf = (value) => (value === null ? "–" : format(value));
+  const tooltips = course.map((point, index) => {
+    const texts = Object.entries(series).map(
+      ([name, values]) => `${name} ${textOf(values[index])}`,
     );
-    const area = { class: "hint", x: (index - 0.5) * step, width: step, height: HEIGHT };
-    return svg("rect", area, svg("title", {}, `${clock(now - age_s)}: ${values.join(", ")}`));
+    const area = { class: "hint", x: (index - 1 / 2) * step, width: step, height: HEIGHT };
+    return svg(
+      "rect",
+      area,
+      svg("title", {}, `${timeOfDay(now - point.age_s)}: ${texts.join(", ")}`),
+    );
   });
-  const label = `${title} over time, at most ${words(top)}`;
+  const label = `${title} over time, at most ${format(maximum)}`;
   return h(
     "section",
     { class: "panel chart" },
     h("h2", {}, title),
-    h("p", { class: "values" }, head),
-    h("p", { class: "axis" }, h("span", {}, words(top))),
-    svg("svg", box({ role: "img", "aria-label": label }), lines(series, top), hints),
-    h("p", { class: "axis" }, h("span", {}, clock(now - course[0].age_s)), h("span", {}, "now")),
+    h("p", { class: "values" }, headline),
+    h("p", { class: "axis" }, h("span", {}, format(maximum))),
+    svg("svg", withViewBox({ role: "img", "aria-label": label }), lines(series, maximum), tooltips),
+    h(
+      "p",
+      { class: "axis" },
+      h("span", {}, timeOfDay(now - course[0].age_s)),
+      h("span", {}, "now"),
+    ),
   );
 }
 
-// The rate of one flow, with that of its failures.
+// A small chart of one flow. Each point is a pair: the rate of all calls, and that of failed ones.
 export function sparkline(course) {
   const series = { rate: course.map(([all]) => all) };
   if (course.some(([, failed]) => failed)) series.errors = course.map(([, failed]) => failed);
-  const attributes = box({ class: "spark", "aria-hidden": "true" });
+  const attributes = withViewBox({ class: "spark", "aria-hidden": "true" });
   return svg("svg", attributes, lines(series, Math.max(...series.rate)));
 }
 
-function box(attributes) {
+function withViewBox(attributes) {
   return { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", ...attributes };
 }
 
 // A line has a gap where a value is null. A single value is a dot.
-function lines(series, top) {
+function lines(series, maximum) {
   return Object.entries(series).map(([name, values]) => {
     const steps = values.map((value, index) => {
       if (value === null) return "";
       const x = (index * WIDTH) / (values.length - 1);
-      const point = `${x.toFixed(1)},${(HEIGHT * (1 - value / (top || 1))).toFixed(1)}`;
-      return (values[index - 1] ?? null) === null ? `M${point}h0.1` : `L${point}`;
+      const y = HEIGHT * (1 - value / (maximum || 1));
+      const point = `${x.toFixed(1)},${y.toFixed(1)}`;
+      const previous = values[index - 1] ?? null;
+      return previous === null ? `M${point}h0.1` : `L${point}`;
     });
     return svg("path", { class: `series ${name}`, d: steps.join("") });
   });

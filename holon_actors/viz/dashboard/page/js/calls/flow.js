@@ -1,23 +1,30 @@
-// One flow: its charts, its failures by cause, its slowest calls and its graph.
+// Shows one flow: its charts, its failures by cause, its slowest calls and its graph.
+//
+// A *cause* is a group of failed calls that have raised the same class of error at the same place.
 
 import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
 import { graph } from "../flows.js";
+import { duration, frameLocation, nowSeconds, plural, timeOfDay } from "../format.js";
 import { href } from "../router.js";
-import { table } from "../tables.js";
-import { link, panel } from "../widgets.js";
-import { clock, duration, place, plural } from "../format.js";
-import * as shared from "./charts.js";
+import { showTable } from "../tables.js";
+import { link, panel, quiet } from "../widgets.js";
+import { errorLine, olderVersionNote, showCharts, windowSelect } from "./charts.js";
+
+const POLL_S = 2;
 
 export function showFlow(element, params) {
   const { flow } = params;
   const charts = h("div", { class: "charts" });
-  const [causes, slow, nodes, notes] = [h("div", { class: "causes" }), h("div"), h("div"), h("div")];
-  const error = shared.errorLine();
+  const causes = h("div", { class: "causes" });
+  const slow = h("div");
+  const nodes = h("div");
+  const notes = h("div");
+  const error = errorLine();
   const title = h("h2", { class: "crumbs" }, link("#/flows", "Flows"), " / ", flow);
-  const stages = panel("Mean time of each node", null, nodes);
+  const graphPanel = panel("Mean time of each node", null, nodes);
   element.append(
-    h("div", { class: "head" }, title, shared.windowChoice(["flows", flow], params)),
+    h("div", { class: "head" }, title, windowSelect(["flows", flow], params)),
     error.element,
     charts,
     h(
@@ -26,55 +33,60 @@ export function showFlow(element, params) {
       panel("Failed calls", null, causes, notes),
       panel("Slowest calls", null, slow),
     ),
-    stages,
+    graphPanel,
   );
 
   async function update() {
-    const found = await get("flow", { name: flow, window: params.window });
+    const response = await get("flow", { name: flow, window: params.window });
     error.show(null);
-    shared.showCharts(charts, found.figures, found.course);
-    const none = () => h("p", { class: "quiet" }, found.older ? "Not available." : "None.");
-    fill(causes, found.causes.length ? found.causes.map(causeOf) : none());
-    fill(notes, shared.olderNote(found.older));
-    const columns = [["Duration"], ["Finished"], ["Trace"]];
-    if (found.slow.length) table(slow, "Slowest calls", columns, found.slow.map(slowRow));
+    showCharts(charts, response.figures, response.course);
+    const none = () => quiet(response.older ? "Not available." : "None.");
+    fill(causes, response.causes.length ? response.causes.map(causeElement) : none());
+    fill(notes, olderVersionNote(response.older));
+    const columns = ["Duration", "Finished", "Trace"];
+    if (response.slow.length) showTable(slow, "Slowest calls", columns, response.slow.map(slowRow));
     else fill(slow, none());
-    stages.hidden = !(found.graph?.nodes.length > 1);
-    if (found.graph) fill(nodes, graph(found.graph));
+    const hasSeveralNodes = response.graph?.nodes.length > 1;
+    graphPanel.hidden = !hasSeveralNodes;
+    if (response.graph) fill(nodes, graph(response.graph));
   }
-  return poll(update, 2, error.show);
+  return poll(update, POLL_S, error.show);
 }
 
-function to(call) {
+function callHref(call) {
   return href(["flows", call.flow, "calls", call.number], { engine: call.engine });
 }
 
-function finished(call) {
-  return clock(Date.now() / 1e3 - call.age_s);
+function finishTime({ age_s: ageSeconds }) {
+  return timeOfDay(nowSeconds() - ageSeconds);
 }
 
-function causeOf({ count, calls, age_s }, index) {
-  const [first, ...others] = calls;
+function causeElement(cause, index) {
+  const [first, ...others] = cause.calls;
   const { raised } = first;
-  const times = `${plural(count, "failure")}, the last at about ${finished({ age_s })}`;
+  const summary = `${plural(cause.count, "failure")}, the last at about ${finishTime(cause)}`;
   return h(
     "div",
     { class: "cause" },
     h(
       "a",
-      { class: "finding bad", href: to(first), "data-key": `cause ${index}` },
+      { class: "finding bad", href: callHref(first), "data-key": `cause ${index}` },
       h("span", { class: "title" }, first.error),
-      raised && h("code", {}, `${place(raised.file)}:${raised.line} in ${raised.function}`),
+      raised ? h("code", {}, frameLocation(raised)) : null,
     ),
     h(
       "p",
       { class: "others" },
-      h("span", { class: "quiet" }, others.length ? `${times}. Other calls:` : times),
-      others.map((call) => link(to(call), finished(call))),
+      h("span", { class: "quiet" }, others.length ? `${summary}. Other calls:` : summary),
+      others.map((call) => link(callHref(call), finishTime(call))),
     ),
   );
 }
 
 function slowRow(call) {
-  return [link(to(call), duration(call.took_s)), finished(call), call.traced ? "yes" : "no"];
+  return [
+    link(callHref(call), duration(call.took_s)),
+    finishTime(call),
+    call.traced ? "yes" : "no",
+  ];
 }

@@ -1,24 +1,34 @@
-// All flows with their rate, errors and latency.
+// Lists all flows with their rate, errors and latency, and the engines that run them.
 
 import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
 import { engineLine } from "../flows.js";
-import { href, remember } from "../router.js";
-import { table } from "../tables.js";
-import { link, panel } from "../widgets.js";
-import { count, plural, rate } from "../format.js";
-import * as shared from "./charts.js";
+import { count, percent, plural, rate } from "../format.js";
+import { href, replaceUrl } from "../router.js";
+import { numeric, showTable } from "../tables.js";
+import { link, panel, quiet } from "../widgets.js";
+import {
+  errorLine,
+  latency,
+  olderVersionNote,
+  showCharts,
+  sparkline,
+  windowSelect,
+} from "./charts.js";
 
+const POLL_S = 2;
 const COLUMNS = [
-  ["Flow"],
-  ...["Errors", "Rate", "p50", "p95", "p99", "Calls", "In flight"].map((name) => [name, true]),
-  ["Rate and errors"],
+  "Flow",
+  ...["Errors", "Rate", "p50", "p95", "p99", "Calls", "In flight"].map(numeric),
+  "Rate and errors",
 ];
 
 export function showFlows(element, params, facts) {
-  const [charts, engines] = [h("div", { class: "charts" }), h("div")];
-  const [list, notes] = [h("div", { class: "flow-list" }), h("div")];
-  const error = shared.errorLine();
+  const charts = h("div", { class: "charts" });
+  const list = h("div", { class: "flow-list" });
+  const notes = h("div");
+  const engines = h("div");
+  const error = errorLine();
   const search = h("input", {
     type: "search",
     placeholder: "Filter  /",
@@ -26,44 +36,45 @@ export function showFlows(element, params, facts) {
     value: params.q,
     oninput: () => {
       params.q = search.value;
-      remember(href(["flows"], { q: params.q, window: params.window }));
+      replaceUrl(href(["flows"], { q: params.q, window: params.window }));
       update().catch(error.show);
     },
   });
-  const tools = [search, shared.windowChoice(["flows"], params)];
+  const tools = [search, windowSelect(["flows"], params)];
   element.append(error.element, charts, panel("Flows", tools, list, notes));
   element.append(panel("Engines", null, engines));
 
   async function update() {
     const { q } = params;
-    const found = await get("flows", { window: params.window, q });
-    if (q !== params.q) return;
+    const response = await get("flows", { window: params.window, q });
+    if (q !== params.q) return; // The user has changed the filter during the request.
     error.show(null);
-    shared.showCharts(charts, found.figures, found.course);
-    const rows = found.flows.map((flow) => row(flow, params));
-    const none = q ? "No flow matches the filter." : "No calls yet.";
-    if (rows.length) table(list, "Flows", COLUMNS, rows);
-    else fill(list, h("p", { class: "quiet" }, none));
-    const more = `${plural(found.more, "more flow")}: use the filter.`;
-    fill(notes, found.more ? h("p", { class: "quiet" }, more) : null, shared.olderNote(found.older));
-    const named = ({ process, name }) => (facts.processes.length > 1 ? `${process}: ${name}` : name);
+    showCharts(charts, response.figures, response.course);
+    const rows = response.flows.map((flow) => flowRow(flow, params));
+    const emptyText = q ? "No flow matches the filter." : "No calls yet.";
+    if (rows.length) showTable(list, "Flows", COLUMNS, rows);
+    else fill(list, quiet(emptyText));
+    const more = `${plural(response.more, "more flow")}: use the filter.`;
+    fill(notes, response.more ? quiet(more) : null, olderVersionNote(response.older));
+    const engineName = ({ process, name }) =>
+      facts.processes.length > 1 ? `${process}: ${name}` : name;
     fill(
       engines,
-      found.engines.map((engine) => engineLine({ ...engine, name: named(engine) })),
+      response.engines.map((engine) => engineLine({ ...engine, name: engineName(engine) })),
     );
   }
-  return poll(update, 2, error.show);
+  return poll(update, POLL_S, error.show);
 }
 
-function row(flow, params) {
-  const errors = `${count(flow.failed)} (${shared.percent(flow.failed / flow.calls)})`;
+function flowRow(flow, params) {
+  const errors = `${count(flow.failed)} (${percent(flow.failed / flow.calls)})`;
   return [
     link(href(["flows", flow.name], { window: params.window }), flow.name),
     flow.failed ? h("span", { class: "tag bad" }, errors) : "0",
     rate(flow.rate),
-    ...[flow.p50, flow.p95, flow.p99].map(shared.latency),
+    ...[flow.p50, flow.p95, flow.p99].map(latency),
     count(flow.calls),
     count(flow.running),
-    shared.sparkline(flow.course),
+    sparkline(flow.course),
   ];
 }

@@ -1,9 +1,11 @@
-// The Flows view: all flows, one flow, or one call. Also the alerts that name a flow.
+// The Flows view, which shows all flows, one flow, or one *call* (a run of a flow).
+//
+// It also provides the alerts about flows that fail or have become slow. views.js explains the
+// exports.
 
+import { count, duration, percent, plural } from "../format.js";
 import { href } from "../router.js";
-import { count, duration, plural } from "../format.js";
 import { showCall } from "./call.js";
-import { percent, raisedAt } from "./charts.js";
 import { showFlow } from "./flow.js";
 import { showFlows } from "./overview.js";
 
@@ -21,9 +23,10 @@ export function isAvailable(facts) {
   return facts.calls?.engines > 0;
 }
 
-// An actor system that merely has an engine begins with its tree, and a coordinator with its jobs.
+// An actor system that merely has an engine opens with its tree, and a coordinator with its jobs.
 export function isFirst(facts) {
-  return !facts.cluster && (facts.calls.served || !facts.hasActors);
+  if (facts.cluster) return false;
+  return facts.calls.served || !facts.hasActors;
 }
 
 export function render(element, params, facts) {
@@ -31,13 +34,18 @@ export function render(element, params, facts) {
 }
 
 export function alerts({ calls }) {
-  const found = calls.alerts.slice(0, ALERTS_MAX).map(alertOf);
+  const shown = calls.alerts.slice(0, ALERTS_MAX).map(alertOf);
   const others = calls.alerts.slice(ALERTS_MAX).map(({ flow }) => flow);
   if (others.length) {
     const text = others.join(", ");
-    found.push({ level: "warn", title: "More flows need attention", text, href: "#/flows" });
+    shown.push({ level: "warn", title: "More flows need attention", text, href: "#/flows" });
   }
-  return found;
+  return shown;
+}
+
+function raisedAt({ file, line }) {
+  const fileName = file.split(/[/\\]/).pop();
+  return `${fileName}:${line}`;
 }
 
 function alertOf({ flow, kind, serious, calls, failed, minutes, failure, p95, before }) {

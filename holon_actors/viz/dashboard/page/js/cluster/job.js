@@ -1,55 +1,68 @@
-// One job of a coordinator: its progress, the item that failed, its workers and its log.
+// Shows one job of a coordinator: its progress, the item that failed, its workers and its log.
+//
+// A *coordinator* hands the *items* of a job to the workers of a cluster. The server's fields call
+// an item a task.
 
 import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
+import { count, dateTime, duration, nowSeconds, plural, timeOfDay, uncolored } from "../format.js";
 import { href } from "../router.js";
-import { table } from "../tables.js";
-import { traceback } from "../traceback.js";
-import { badge, dateTime, link, panel, properties, showError } from "../widgets.js";
-import { clock, count, duration, plural, uncolored } from "../format.js";
+import { numeric, showTable } from "../tables.js";
+import { tracebackPanel } from "../traceback.js";
+import { badge, link, panel, properties, showError } from "../widgets.js";
 
+const POLL_S = 1;
+const NEAR_END_PX = 20; // A log that is scrolled so close to its end counts as being there.
 const LINES_MAX = 1_000;
-const LEVELS = { WARNING: "warn", ERROR: "bad", CRITICAL: "bad" };
+const BADGE_LEVELS = { WARNING: "warn", ERROR: "bad", CRITICAL: "bad" };
 
+// `job.total` is null while the number of items is not known.
 export function progress(job) {
   const text = job.total === null ? count(job.done) : `${count(job.done)} of ${count(job.total)}`;
   if (job.status !== "running") return text;
   const value = job.total === null ? null : job.done;
   const label = `Progress of job ${job.id}`;
-  return [h("progress", { max: job.total || 1, value, "aria-label": label }), job.total === null ? ` ${text} so far` : ` ${text}`];
+  const bar = h("progress", { max: job.total || 1, value, "aria-label": label });
+  return [bar, job.total === null ? ` ${text} so far` : ` ${text}`];
 }
 
-export function timeOf(job) {
-  return duration(Math.max(0, (job.finished_at ?? Date.now() / 1e3) - job.accepted_at));
+export function elapsedTime(job) {
+  return duration(Math.max(0, (job.finished_at ?? nowSeconds()) - job.accepted_at));
 }
 
 export function renderJob(element, id) {
   const about = h("div", { class: "stack" });
   const log = new Log();
-  let shown = "";
+  let shownState = null; // The status and progress that `about` shows.
   fill(element, about, log.panel);
   async function update() {
-    const job = await get("cluster/job", { id, from: log.next });
+    const job = await get("cluster/job", { id, from: log.nextLine });
     log.add(job);
     // A finished job is drawn once, so that its traceback can be selected and scrolled.
-    const state = job.info.status === "running" ? "" : `${job.info.status} ${job.info.done}`;
-    if (!state || state !== shown)
-      fill(about, summary(job), failure(job), traceback(job.traceback), shares(job.trace));
-    shown = state;
+    const state = `${job.info.status} ${job.info.done}`;
+    if (job.info.status !== "running" && state === shownState) return;
+    fill(
+      about,
+      summaryPanel(job),
+      failurePanel(job),
+      tracebackPanel(job.traceback),
+      workersPanel(job.trace),
+    );
+    shownState = state;
   }
-  return poll(update, 1, (error) => {
-    shown = "";
+  return poll(update, POLL_S, (error) => {
+    shownState = null;
     showError(about, error);
   });
 }
 
-function summary({ info, trace }) {
+function summaryPanel({ info, trace }) {
   const pairs = [
     ["Flow", info.flow],
     ["Status", badge(info.status)],
     ["Items done", progress(info)],
     ["Started", dateTime(info.accepted_at)],
-    ["Time", timeOf(info)],
+    ["Time", elapsedTime(info)],
     ["Waited for a worker", duration(trace.queued_s)],
     ["Retried items", count(info.retries)],
     ["Priority", info.priority ? String(info.priority) : null],
@@ -57,7 +70,7 @@ function summary({ info, trace }) {
   return panel(`Job ${info.id}`, link(href(["jobs"]), "All jobs"), properties(pairs));
 }
 
-function failure({ info, failed_task: item, failed_worker: worker }) {
+function failurePanel({ info, failed_task: item, failed_worker: worker }) {
   if (!info.error) return null;
   const hasItem = Number.isInteger(item);
   const pairs = [
@@ -68,41 +81,43 @@ function failure({ info, failed_task: item, failed_worker: worker }) {
   return panel(hasItem ? "Failed item" : "Error", null, properties(pairs));
 }
 
-function shares({ workers }) {
+function workersPanel({ workers }) {
   if (!workers.length) return null;
-  const rows = workers.map(({ worker, tasks, running_s }) => [
+  const rows = workers.map(({ worker, tasks, running_s: seconds }) => [
     link(href(["workers", worker]), worker),
     count(tasks),
-    duration(running_s),
-    duration(running_s / (tasks || 1)),
+    duration(seconds),
+    duration(seconds / (tasks || 1)),
   ]);
   const body = h("div", {});
-  const columns = [["Worker"], ["Items", true], ["Time", true], ["Per item", true]];
-  table(body, "Workers of the job", columns, rows);
+  const columns = ["Worker", numeric("Items"), numeric("Time"), numeric("Per item")];
+  showTable(body, "Workers of the job", columns, rows);
   return panel("Workers", null, body);
 }
 
 // Appends the new lines, and follows them unless the user has scrolled up.
 class Log {
   constructor() {
-    this.next = 0;
-    this.note = h("span", { class: "quiet" });
+    this.nextLine = 0; // The number of the first line that has not been received.
+    this.note = h("span", { class: "quiet" }); // It shows the number of lines.
     const attributes = { tabindex: "0", role: "log", "aria-label": "Log of the job" };
     this.lines = h("div", { class: "lines cluster-log", ...attributes });
     this.panel = panel("Log", this.note, this.lines);
     this.panel.hidden = true;
   }
 
+  // `log` has the new lines, and `logged` is the number of all lines of the job.
   add({ log, logged }) {
     const { lines } = this;
     this.panel.hidden = false;
     // Without a count (an earlier release), or with a new leader, the log starts again.
-    if (!logged || logged < this.next) lines.replaceChildren();
-    this.next = logged < this.next ? 0 : (logged ?? 0);
-    const follows = lines.scrollHeight - lines.scrollTop - lines.clientHeight < 20;
+    const hasRestarted = !logged || logged < this.nextLine;
+    if (hasRestarted) lines.replaceChildren();
+    this.nextLine = hasRestarted ? 0 : logged;
+    const isAtEnd = lines.scrollHeight - lines.scrollTop - lines.clientHeight < NEAR_END_PX;
     lines.append(...log.map(lineOf));
     while (lines.childElementCount > LINES_MAX) lines.firstElementChild.remove();
-    if (follows) lines.scrollTop = lines.scrollHeight;
+    if (isAtEnd) lines.scrollTop = lines.scrollHeight;
     const kept = lines.childElementCount;
     const all = plural(Math.max(logged ?? 0, kept), "line");
     this.note.textContent = logged > kept ? `${count(kept)} of ${all}` : all;
@@ -113,9 +128,9 @@ function lineOf({ at, level, worker, text }) {
   return h(
     "div",
     { class: "line" },
-    h("time", {}, clock(at)),
+    h("time", {}, timeOfDay(at)),
     worker ? h("span", { class: "quiet" }, worker) : null,
-    LEVELS[level] ? badge(level.toLowerCase(), LEVELS[level]) : null,
+    BADGE_LEVELS[level] ? badge(level.toLowerCase(), BADGE_LEVELS[level]) : null,
     h("span", {}, uncolored(text)),
   );
 }

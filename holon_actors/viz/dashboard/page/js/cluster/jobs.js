@@ -1,17 +1,24 @@
-// The jobs of a coordinator: a list with a search, and one job.
+// The Jobs view, which lists and searches the jobs of a coordinator. views.js explains the exports.
+//
+// A *coordinator* is the actor that hands the jobs of a cluster to its workers.
 
 import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
-import { href, remember } from "../router.js";
-import { table } from "../tables.js";
-import { badge, link, pager, panel, showError, when } from "../widgets.js";
-import { count } from "../format.js";
-import { progress, renderJob, timeOf } from "./job.js";
+import { count, nowSeconds } from "../format.js";
+import { href, replaceUrl } from "../router.js";
+import { numeric, showTable } from "../tables.js";
+import { badge, link, pager, panel, quiet, relativeTime, showError } from "../widgets.js";
+import { elapsedTime, progress, renderJob } from "./job.js";
 
 const STATUSES = ["running", "done", "failed", "cancelled"];
-const RECENT_S = 300;
-const TYPING_MS = 200;
-const COLUMNS = [["Job"], ["Flow"], ["Status"], ["Items"], ["Started"], ["Time", true], ["Error"]];
+const RECENT_S = 300; // A job that failed longer ago causes no alert.
+const DEBOUNCE_MS = 200; // The search starts when the user has not typed for so long.
+const POLL_S = 1.5;
+const SEARCH_POLL_S = 5; // A search costs the coordinator more than a plain list does.
+// Errors are cut off after so many characters.
+const ALERT_ERROR_MAX = 300;
+const ROW_ERROR_MAX = 200;
+const COLUMNS = ["Job", "Flow", "Status", "Items", "Started", numeric("Time"), "Error"];
 
 export const title = "Jobs";
 export const routes = ["/jobs", "/jobs/:id"];
@@ -22,11 +29,11 @@ export function isAvailable(facts) {
 
 export function alerts(facts) {
   return (facts.cluster?.failed ?? [])
-    .filter((job) => Date.now() / 1e3 - job.finished_at < RECENT_S)
+    .filter((job) => nowSeconds() - job.finished_at < RECENT_S)
     .map((job) => ({
       level: "warn",
       title: `Job ${job.id} (${job.flow}) failed`,
-      text: job.error.slice(0, 300),
+      text: job.error.slice(0, ALERT_ERROR_MAX),
       href: href(["jobs", job.id]),
     }));
 }
@@ -38,61 +45,62 @@ export function render(element, params) {
 function renderList(element, { q = "", status = "", page = "" }) {
   const list = h("div", { class: "cluster-jobs" });
   let stop = watch(list, { q, status, page });
-  let typing = 0;
+  let debounceTimer = 0;
   function search() {
-    const query = { q: text.value, status: choice.value };
-    remember(href(["jobs"], query));
+    const query = { q: input.value, status: select.value };
+    replaceUrl(href(["jobs"], query));
     stop();
     stop = watch(list, query);
   }
   function oninput() {
-    clearTimeout(typing);
-    typing = setTimeout(search, TYPING_MS);
+    clearTimeout(debounceTimer);
+    debounceTimer = setTimeout(search, DEBOUNCE_MS);
   }
   const label = "Search by job ID or flow";
   const field = { type: "search", value: q, placeholder: label, "aria-label": label, oninput };
-  const text = h("input", { ...field, autocomplete: "off" });
-  const choice = h(
+  const input = h("input", { ...field, autocomplete: "off" });
+  const select = h(
     "select",
     { "aria-label": "Status", onchange: search },
     h("option", { value: "" }, "Any status"),
-    STATUSES.map((each) => h("option", { selected: each === status }, each)),
+    STATUSES.map((name) => h("option", { selected: name === status }, name)),
   );
-  fill(element, panel("Jobs", h("div", { class: "cluster-search" }, text, choice), list));
+  fill(element, panel("Jobs", h("div", { class: "cluster-search" }, input, select), list));
   return () => {
-    clearTimeout(typing);
+    clearTimeout(debounceTimer);
     stop();
   };
 }
 
 // Keeps the list up to date until the returned function is called. A late response is dropped.
 function watch(list, query) {
-  let current = true;
+  let isActive = true;
   async function update() {
-    const found = await get("cluster/jobs", query);
-    if (current) showList(list, found, query);
+    const response = await get("cluster/jobs", query);
+    if (isActive) showList(list, response, query);
   }
-  const stop = poll(update, query.q ? 5 : 1.5, (error) => current && showError(list, error));
+  const stop = poll(update, query.q ? SEARCH_POLL_S : POLL_S, (error) => {
+    if (isActive) showError(list, error);
+  });
   return () => {
-    current = false;
+    isActive = false;
     stop();
   };
 }
 
-function showList(list, { jobs, has_more, searched }, query) {
+function showList(list, { jobs, has_more: hasMore, searched }, query) {
   const rows = h("div", {});
   const page = Number(query.page || 1);
-  const none = query.q || query.status || page > 1 ? "No job matches." : "No jobs yet.";
-  if (jobs.length) table(rows, "List of jobs", COLUMNS, jobs.map(rowOf));
-  else fill(rows, h("p", { class: "quiet" }, none));
-  const to = (number) => href(["jobs"], { ...query, page: number > 1 ? number : null });
-  const limit = `The coordinator runs an earlier release: only its newest ${count(searched)} jobs are listed.`;
-  fill(
-    list,
-    rows,
-    pager(page > 1 && to(page - 1), has_more && to(page + 1), ["Newer", "Older"]),
-    searched ? h("p", { class: "quiet" }, limit) : null,
-  );
+  const emptyText = query.q || query.status || page > 1 ? "No job matches." : "No jobs yet.";
+  if (jobs.length) showTable(rows, "List of jobs", COLUMNS, jobs.map(rowOf));
+  else fill(rows, quiet(emptyText));
+  const pageHref = (number) => href(["jobs"], { ...query, page: number > 1 ? number : null });
+  const newer = page > 1 ? pageHref(page - 1) : null;
+  const older = hasMore ? pageHref(page + 1) : null;
+  const limit =
+    "The coordinator runs an earlier release: " +
+    `only its newest ${count(searched)} jobs are listed.`;
+  fill(list, rows, pager(newer, older, ["Newer", "Older"]), searched ? quiet(limit) : null);
 }
 
 function rowOf(job) {
@@ -101,8 +109,8 @@ function rowOf(job) {
     job.flow,
     badge(job.status),
     progress(job),
-    when(job.accepted_at),
-    timeOf(job),
-    job.error.slice(0, 200),
+    relativeTime(job.accepted_at),
+    elapsedTime(job),
+    job.error.slice(0, ROW_ERROR_MAX),
   ];
 }

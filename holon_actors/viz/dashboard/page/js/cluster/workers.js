@@ -1,17 +1,22 @@
-// The workers of a coordinator: a list, and one worker.
+// The Workers view, which shows all workers of a cluster, or one. views.js explains the exports.
+//
+// A flow's `code` is "MODULE:FINGERPRINT", where the *fingerprint* is a hash of its code. A
+// *difference* is a flow and version whose code is not the same on all workers.
 
 import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
-import { href } from "../router.js";
-import { table } from "../tables.js";
-import { badge, link, pager, panel, properties, showError } from "../widgets.js";
 import { count, plural } from "../format.js";
+import { href } from "../router.js";
+import { showTable } from "../tables.js";
+import { badge, link, pager, panel, properties, quiet, showError } from "../widgets.js";
 
+const POLL_S = 1.5;
 const PAGE_SIZE = 100;
-const SHOWN_MAX = 5; // flows in a row of the list, and workers in an alert
-const STATES = { ready: "good", draining: "warn", unresponsive: "bad" };
-const COLUMNS = [["Worker"], ["State"], ["Labels"], ["Load"], ["Flows and code"], ["Release"]];
-const EARLIER = "The coordinator runs an earlier release, which does not describe its workers.";
+const SHOWN_MAX = 5; // A row of the list names so many flows, and an alert so many workers.
+const STATE_LEVELS = { ready: "good", draining: "warn", unresponsive: "bad" };
+const COLUMNS = ["Worker", "State", "Labels", "Load", "Flows and code", "Release"];
+const EARLIER_RELEASE_NOTE =
+  "The coordinator runs an earlier release, which does not describe its workers.";
 
 export const title = "Workers";
 export const routes = ["/workers", "/workers/:name"];
@@ -24,45 +29,64 @@ export function alerts(facts) {
   const differences = facts.cluster?.differences ?? [];
   if (!differences.length) return [];
   const text = Object.entries(differences[0].workers)
-    .map(([code, names]) => `${fingerprint(code)} on ${some(names)}`)
+    .map(([code, names]) => `${fingerprint(code)} on ${shortList(names)}`)
     .join("; ");
-  const flows = some(differences.map(({ flow }) => flow));
-  const title = `Workers run different code for ${flows}`;
-  return [{ level: "warn", title, text, href: href(["workers"]) }];
+  const flows = shortList(differences.map(({ flow }) => flow));
+  return [
+    {
+      level: "warn",
+      title: `Workers run different code for ${flows}`,
+      text,
+      href: href(["workers"]),
+    },
+  ];
 }
 
 export function render(element, { route, name, page }) {
   async function update() {
     const { workers, differences } = await get("cluster/workers");
-    if (workers === null) fill(element, panel("Workers", null, quiet(EARLIER)));
-    else if (route === "/workers") fill(element, list(workers, differences, Number(page) || 1));
-    else fill(element, one(workers.find((each) => each.name === name), name, differences));
+    if (workers === null) fill(element, panel("Workers", null, quiet(EARLIER_RELEASE_NOTE)));
+    else if (route === "/workers") {
+      fill(element, listPanel(workers, differences, Number(page) || 1));
+    } else fill(element, workerPanels(workers, name, differences));
   }
-  return poll(update, 1.5, (error) => showError(element, error));
+  return poll(update, POLL_S, (error) => showError(element, error));
 }
 
-function list(workers, differences, page) {
+function listPanel(workers, differences, page) {
   if (!workers.length) return panel("Workers", null, quiet("No worker is connected."));
-  const rows = workers.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE).map((worker) => {
-    const flows = worker.flows.map((flow) => ({ flow, warning: warningOf(flow, differences) }));
-    flows.sort((a, b) => Boolean(b.warning) - Boolean(a.warning));
-    const lines = flows
-      .slice(0, SHOWN_MAX)
-      .map(({ flow, warning }) => h("div", {}, nameOf(flow), " ", codeOf(flow), " ", warning));
-    if (flows.length > SHOWN_MAX) lines.push(quiet(`and ${count(flows.length - SHOWN_MAX)} more`));
-    const name = link(href(["workers", worker.name]), worker.name);
-    return [name, stateOf(worker), labelsOf(worker), loadOf(worker), lines, worker.release];
-  });
+  const workersOnPage = workers.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE);
+  const rows = workersOnPage.map((worker) => [
+    link(href(["workers", worker.name]), worker.name),
+    stateOf(worker),
+    labelsOf(worker),
+    loadOf(worker),
+    flowLines(worker, differences),
+    worker.release,
+  ]);
   const body = h("div", { class: "cluster-workers" });
-  table(body, "List of workers", COLUMNS, rows);
+  showTable(body, "List of workers", COLUMNS, rows);
   const slots = workers.reduce((sum, worker) => sum + worker.slots, 0);
   const total = quiet(`${plural(workers.length, "worker")}, ${plural(slots, "slot")}`);
-  const to = (number) => href(["workers"], { page: number });
-  const more = page * PAGE_SIZE < workers.length;
-  return panel("Workers", total, body, pager(page > 1 && to(page - 1), more && to(page + 1)));
+  const pageHref = (number) => href(["workers"], { page: number });
+  const previous = page > 1 ? pageHref(page - 1) : null;
+  const next = page * PAGE_SIZE < workers.length ? pageHref(page + 1) : null;
+  return panel("Workers", total, body, pager(previous, next));
 }
 
-function one(worker, name, differences) {
+function flowLines(worker, differences) {
+  const flows = worker.flows.map((flow) => ({ flow, warning: warningOf(flow, differences) }));
+  // Flows with a warning come first, so that they are not cut off.
+  flows.sort((a, b) => Boolean(b.warning) - Boolean(a.warning));
+  const lines = flows
+    .slice(0, SHOWN_MAX)
+    .map(({ flow, warning }) => h("div", {}, nameOf(flow), " ", codeOf(flow), " ", warning));
+  if (flows.length > SHOWN_MAX) lines.push(quiet(`and ${count(flows.length - SHOWN_MAX)} more`));
+  return lines;
+}
+
+function workerPanels(workers, name, differences) {
+  const worker = workers.find((candidate) => candidate.name === name);
   const back = link(href(["workers"]), "All workers");
   if (!worker) return panel(`Worker ${name}`, back, quiet("It is not connected."));
   const jobs = worker.jobs.map((id) => h("div", {}, link(href(["jobs", id]), id)));
@@ -76,19 +100,20 @@ function one(worker, name, differences) {
   ];
   const rows = worker.flows.map((flow) => [
     nameOf(flow),
-    flow.code.slice(0, Math.max(0, flow.code.lastIndexOf(":"))),
+    moduleName(flow.code),
     codeOf(flow),
     warningOf(flow, differences),
   ]);
-  for (const [flow, labels] of Object.entries(worker.lacks_labels))
+  for (const [flow, labels] of Object.entries(worker.lacks_labels)) {
     rows.push([flow, "", "", `Not run here: requires ${labels.join(", ")}`]);
+  }
   const body = h("div", {});
-  table(body, "Flows of the worker", [["Flow"], ["Module"], ["Fingerprint"], ["Note"]], rows);
+  showTable(body, "Flows of the worker", ["Flow", "Module", "Fingerprint", "Note"], rows);
   return [panel(`Worker ${name}`, back, properties(pairs)), panel("Flows", null, body)];
 }
 
 function stateOf({ state }) {
-  return badge(state, STATES[state]);
+  return badge(state, STATE_LEVELS[state]);
 }
 
 function labelsOf({ labels }) {
@@ -105,6 +130,10 @@ function nameOf({ name, version }) {
   return version ? `${name} (${version})` : name;
 }
 
+function moduleName(code) {
+  return code.slice(0, Math.max(0, code.lastIndexOf(":")));
+}
+
 function fingerprint(code) {
   return code.split(":").pop();
 }
@@ -114,15 +143,14 @@ function codeOf({ code }) {
 }
 
 function warningOf({ name, version }, differences) {
-  const differs = differences.some((each) => each.flow === name && each.version === version);
+  const differs = differences.some(
+    (difference) => difference.flow === name && difference.version === version,
+  );
   return differs ? badge("code differs", "warn") : null;
 }
 
-function some(names) {
-  const more = names.length - SHOWN_MAX;
-  return names.slice(0, SHOWN_MAX).join(", ") + (more > 0 ? ` and ${count(more)} more` : "");
-}
-
-function quiet(text) {
-  return h("p", { class: "quiet" }, text);
+function shortList(names) {
+  const shown = names.slice(0, SHOWN_MAX).join(", ");
+  const omitted = names.length - SHOWN_MAX;
+  return omitted > 0 ? `${shown} and ${count(omitted)} more` : shown;
 }

@@ -1,11 +1,14 @@
-// What needs attention in a store, and what to do about it.
+// Derives the alerts of a store (see ../alerts.js), and advises what to do about a paused job.
+//
+// A *cause* is a group of jobs of one flow that have the same error.
 
-import { href } from "../router.js";
 import { count, plural } from "../format.js";
+import { href } from "../router.js";
 import { atLeast, jobHref, jobsHref } from "./elements.js";
 
-const ALERTS_MAX = 3; // of single jobs with one status
+const ALERTS_MAX = 3; // So many failed jobs get an alert of their own, and as many paused ones.
 
+// The keys are the reasons for which an engine pauses a job.
 const ADVICE = {
   "flow-changed":
     "Deploy the previous code, and the job continues by itself. Or resume it with force, which " +
@@ -28,47 +31,51 @@ export function adviceFor(reason) {
   return ADVICE[reason] ?? "Fix the cause, and resume the job.";
 }
 
-export function alerts({ durable }) {
+export function storeAlerts({ durable }) {
   if (!durable) return [];
-  const { store, unreachable, error, dead_letters: letters, count_max: most } = durable;
+  const { store, unreachable, error, dead_letters: deadLetters, count_max: countMax } = durable;
   if (unreachable || error) {
     const title = unreachable ? "The store is unreachable" : "The store cannot be read";
     return [
       { level: "bad", title: `${title}: ${unreachable ?? error}`, text: `Retrying ${store}` },
     ];
   }
-  const found = [...durable.causes.map(ofCause), ...ofPaused(durable)];
+  const alerts = [...durable.causes.map(causeAlert), ...pausedAlerts(durable)];
   const namedFlows = new Set(durable.causes.map((group) => group.flow));
   const singleJobs = durable.failed.filter((job) => !namedFlows.has(job.flow));
   for (const job of singleJobs.slice(0, ALERTS_MAX)) {
     const title = `Job ${job.id} of ${job.flow} has failed`;
-    found.push({ level: "warn", title, text: job.error, href: jobHref(job.id) });
+    alerts.push({ level: "warn", title, text: job.error, href: jobHref(job.id) });
   }
   for (const { flow, reason } of durable.unclaimed) {
     const title = `Jobs of ${flow} are queued, and no engine can run them`;
-    found.push({ level: "warn", title, text: reason, href: jobsHref({ status: "queued", flow }) });
+    alerts.push({ level: "warn", title, text: reason, href: jobsHref({ status: "queued", flow }) });
   }
   for (const flow of durable.suspended) {
     const text = "No engine starts its jobs until you unsuspend it.";
     const to = jobsHref({ status: "queued", flow });
-    found.push({ level: "warn", title: `Flow ${flow} is suspended`, text, href: to });
+    alerts.push({ level: "warn", title: `Flow ${flow} is suspended`, text, href: to });
   }
-  if (letters) {
-    found.push({
+  if (deadLetters) {
+    const isExact = deadLetters < countMax;
+    alerts.push({
       level: "warn",
-      title:
-        letters < most ? plural(letters, "dead letter") : `${atLeast(letters, most)} dead letters`,
+      title: isExact
+        ? plural(deadLetters, "dead letter")
+        : `${atLeast(deadLetters, countMax)} dead letters`,
       text: "Entities have failed to handle them. Fix the cause, and replay them.",
       href: href(["store", "dead-letters"]),
     });
   }
-  return found;
+  return alerts;
 }
 
-function ofCause(group) {
+function causeAlert(group) {
   const { flow, failed, retrying } = group;
   const jobs = `${group.is_complete ? "" : "At least "}${count(failed + retrying)} jobs of ${flow}`;
-  const states = [failed && "have failed", retrying && "are retrying"].filter(Boolean);
+  const states = [];
+  if (failed) states.push("have failed");
+  if (retrying) states.push("are retrying");
   return {
     level: group.is_serious ? "bad" : "warn",
     title: `${jobs} ${states.join(" or ")}`,
@@ -77,7 +84,7 @@ function ofCause(group) {
   };
 }
 
-function ofPaused({ paused, counts, count_max: most }) {
+function pausedAlerts({ paused, counts, count_max: countMax }) {
   if (counts.paused <= ALERTS_MAX) {
     return paused.map((job) => ({
       level: "bad",
@@ -87,7 +94,7 @@ function ofPaused({ paused, counts, count_max: most }) {
     }));
   }
   const newest = new Set(paused.map((job) => `${job.flow} (${job.reason})`));
-  const title = `${atLeast(counts.paused, most)} jobs are paused`;
+  const title = `${atLeast(counts.paused, countMax)} jobs are paused`;
   const text = `The newest: ${[...newest].join(", ")}`;
   return [{ level: "bad", title, text, href: jobsHref({ status: "paused" }) }];
 }

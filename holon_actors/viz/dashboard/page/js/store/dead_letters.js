@@ -1,45 +1,56 @@
-// The dead letters of entities.
+// The Dead letters view, which lists what entities have failed to handle, and can replay it.
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
 import { href } from "../router.js";
-import { block, pager, panel, when } from "../widgets.js";
+import { numeric } from "../tables.js";
+import { block, pager, panel, relativeTime } from "../widgets.js";
 import { Commands } from "./commands.js";
-import { Live } from "./polled_region.js";
-import { entityLink, jobLink, message, rowsOf } from "./elements.js";
+import { entityLink, jobLink, messageElement, storeTable } from "./elements.js";
+import { PolledRegion } from "./polled_region.js";
 
 export const title = "Dead letters";
 export const routes = ["/store/dead-letters"];
 
-const COLUMNS = ["Entity", "Failed", "Kind", "Message", ["Attempts", true], "Error"];
+const COLUMNS = ["Entity", "Failed", "Kind", "Message", numeric("Attempts"), "Error"];
 
 export function render(element, { after }) {
   const body = h("div");
-  const commands = new Commands(() => live.start());
-  const live = new Live(body, "letters", (data) => paint(data, after, commands)).start({ after });
+  const commands = new Commands(() => region.start());
+  const region = new PolledRegion(body, "letters", (data) => content(data, after, commands));
+  region.start({ after });
   element.append(panel(title, null, commands.status, body));
-  return () => live.stop();
+  return () => region.stop();
 }
 
-function paint({ letters, next }, after, commands) {
-  const rows = letters.map((each) => [
-    entityLink(each.type, each.key),
-    when(each.time),
-    each.job === null ? each.kind : h("span", {}, `job of ${each.flow} `, jobLink(each.job)),
-    message(`Message ${each.id}`, each),
-    each.attempts,
+function content({ letters: deadLetters, next }, after, commands) {
+  const rows = deadLetters.map((deadLetter) => rowOf(deadLetter, commands));
+  const columns = control.allowed ? [...COLUMNS, "Action"] : COLUMNS;
+  const pageHref = (query) => href(["store", "dead-letters"], query);
+  const firstPage = after ? pageHref({}) : null;
+  const nextPage = next ? pageHref({ after: next }) : null;
+  const emptyText = after ? "There are no more dead letters." : "There are no dead letters.";
+  return [
+    storeTable(title, columns, rows, emptyText),
+    pager(firstPage, nextPage, ["First page", "Next"]),
+  ];
+}
+
+function rowOf(deadLetter, commands) {
+  const { id, kind, flow, job } = deadLetter;
+  const cells = [
+    entityLink(deadLetter.type, deadLetter.key),
+    relativeTime(deadLetter.time),
+    job === null ? kind : h("span", {}, `job of ${flow} `, jobLink(job)),
+    messageElement(`Message ${id}`, deadLetter),
+    deadLetter.attempts,
     h(
       "details",
-      { "data-key": each.id },
-      h("summary", { class: "bad" }, each.error),
-      block(`Traceback ${each.id}`, each.traceback),
+      { "data-key": id },
+      h("summary", { class: "bad" }, deadLetter.error),
+      block(`Traceback ${id}`, deadLetter.traceback),
     ),
-    ...(control.allowed ? [commands.forLetter(each)] : []),
-  ]);
-  const to = (query) => href(["store", "dead-letters"], query);
-  const columns = control.allowed ? [...COLUMNS, "Action"] : COLUMNS;
-  return [
-    rowsOf(title, columns, rows, `There are no ${after ? "more " : ""}dead letters.`),
-    pager(after && to({}), next && to({ after: next }), ["First page", "Next"]),
   ];
+  if (control.allowed) cells.push(commands.replayButton(deadLetter));
+  return cells;
 }

@@ -1,13 +1,16 @@
-// Elements that the views of a store share.
+// Creates the links, tables and input fields that the views of a store share.
+//
+// The server sends users' values, such as messages and progress, only to a page with control
+// rights (see ../control.js).
 
 import { h } from "../dom.js";
+import { count, dateTimeToMinute, escapeControls } from "../format.js";
 import { href } from "../router.js";
-import { table } from "../tables.js";
-import { badge, block, dateTime, link } from "../widgets.js";
-import { count, visible } from "../format.js";
+import { columnName, showTable } from "../tables.js";
+import { badge, block, link, quiet } from "../widgets.js";
 
-const TYPING_MS = 200;
-const INLINE_MAX = 80; // characters
+const DEBOUNCE_MS = 200; // A search starts when the user has not typed for so long.
+const INLINE_MAX = 80; // A value with more characters is collapsed.
 
 export const jobsHref = (query) => href(["store", "jobs"], query);
 export const jobHref = (id, query) => href(["store", "jobs", id], query);
@@ -20,15 +23,16 @@ export function entityLink(type, key, text = `${type} ${key}`) {
 export function jobBadge({ status, stopping, retry_at: retryAt }) {
   if (stopping) return badge(stopping === "timeout" ? "timing out" : "cancelling", "warn");
   if (retryAt && status === "waiting") return badge("retrying");
-  return badge(status, status === "running" ? "busy" : undefined);
+  if (status === "running") return badge(status, "busy");
+  return badge(status);
 }
 
 export function keyLink(key) {
-  return key ? link(jobsHref({ key }), h("code", {}, visible(key))) : null;
+  return key ? link(jobsHref({ key }), h("code", {}, escapeControls(key))) : null;
 }
 
 export function tagLinks(tags) {
-  const links = tags.map((tag) => link(jobsHref({ tag }), visible(tag)));
+  const links = tags.map((tag) => link(jobsHref({ tag }), escapeControls(tag)));
   return tags.length ? h("span", { class: "store-tags" }, links) : null;
 }
 
@@ -37,39 +41,35 @@ export function progressOf({ id, progress }) {
   if (!progress) return null;
   const { fraction, amount, text } = progress;
   const label = `Progress of job ${id}`;
+  const textClass = amount ? "quiet" : "";
   return h(
     "span",
     { class: "store-progress" },
     fraction === null ? null : h("progress", { max: 1, value: fraction, "aria-label": label }),
     amount ? h("span", {}, amount) : null,
-    text ? h("span", { class: amount && "quiet" }, visible(text.replace(/\s+/g, " "))) : null,
+    text ? h("span", { class: textClass }, escapeControls(text.replace(/\s+/g, " "))) : null,
   );
 }
 
-// The store stops counting at `most`.
-export function atLeast(number, most) {
-  return `${count(number)}${number >= most ? "+" : ""}`;
+// The store stops counting at `countMax`.
+export function atLeast(number, countMax) {
+  return `${count(number)}${number >= countMax ? "+" : ""}`;
 }
 
-export function quiet(...children) {
-  return h("p", { class: "quiet" }, ...children);
-}
-
-// A table, or the text `empty`. At a phone's width, each row is a list of its labelled cells.
-export function rowsOf(caption, columns, rows, empty) {
-  if (!rows.length) return quiet(empty);
+// A table, or the text `emptyText`. At a phone's width, each row is a list of its labelled cells.
+export function storeTable(caption, columns, rows, emptyText) {
+  if (!rows.length) return quiet(emptyText);
   const container = h("div", { class: "store-table" });
-  const described = columns.map((each) => (Array.isArray(each) ? each : [each]));
-  table(container, caption, described, rows);
+  showTable(container, caption, columns, rows);
   for (const cell of container.querySelectorAll("td")) {
     const hasContent = cell.textContent || cell.querySelector("input");
-    if (hasContent) cell.dataset.label = described[cell.cellIndex][0];
+    if (hasContent) cell.dataset.label = columnName(columns[cell.cellIndex]);
   }
   return container;
 }
 
-// JSON text: on one line if it is short. It is null or missing without control rights.
-export function value(label, text) {
+// Shows JSON text, on one line if it is short. Without control rights there is no text.
+export function jsonValue(label, text) {
   if (text === null || text === undefined) return null;
   const line = text.replace(/\n\s*/g, " ");
   if (line.length <= INLINE_MAX) return h("code", {}, line);
@@ -77,10 +77,11 @@ export function value(label, text) {
   return h("details", { "data-key": label }, summary, block(label, text));
 }
 
-export function message(label, found) {
-  const text = value(label, found.value);
-  if (!found.class) return text ?? h("span", { class: "quiet" }, "a plain value");
-  return h("div", {}, h("b", {}, found.class), " ", text);
+// Shows the class and the value of a message or an event.
+export function messageElement(label, message) {
+  const text = jsonValue(label, message.value);
+  if (!message.class) return text ?? h("span", { class: "quiet" }, "a plain value");
+  return h("div", {}, h("b", {}, message.class), " ", text);
 }
 
 export function searchField(label, text, onChange) {
@@ -89,31 +90,33 @@ export function searchField(label, text, onChange) {
   const input = h("input", { ...attributes, "aria-label": label, spellcheck: "false" });
   input.addEventListener("input", () => {
     clearTimeout(timer);
-    timer = setTimeout(() => input.isConnected && onChange(input.value), TYPING_MS);
+    timer = setTimeout(() => {
+      if (input.isConnected) onChange(input.value);
+    }, DEBOUNCE_MS);
   });
   return h("span", { class: "field" }, input);
 }
 
 // A field for a local time. `time` and the argument of `onChange` are ISO times, or empty.
 export function timeField(label, time, onChange) {
-  const value = time && dateTime(Date.parse(time) / 1e3).slice(0, -":00".length);
+  const value = time ? dateTimeToMinute(Date.parse(time) / 1e3) : null;
   const onchange = ({ target }) => onChange(new Date(target.value).toJSON() ?? "");
   return h("label", {}, label, h("input", { type: "datetime-local", value, onchange }));
 }
 
 // Content that is cut at the end of its line. Its tooltip has all of it.
-export function oneLine(content, kind = "") {
-  const element = h("span", { class: `store-line ${kind}` }, content);
+export function oneLine(content, className = "") {
+  const element = h("span", { class: `store-line ${className}` }, content);
   element.title = element.textContent;
   return element;
 }
 
 // `options` are pairs of a value and its text.
-export function choice(label, options, chosen, onChange) {
+export function selectField(label, options, chosen, onChange) {
   const select = h(
     "select",
     { "aria-label": label, onchange: () => onChange(select.value) },
-    options.map(([each, text]) => h("option", { value: each, selected: each === chosen }, text)),
+    options.map(([value, text]) => h("option", { value, selected: value === chosen }, text)),
   );
   return h("span", { class: "field" }, select);
 }

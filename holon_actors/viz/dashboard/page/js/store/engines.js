@@ -1,38 +1,62 @@
-// The engines that have a lease in a store.
+// The Engines view, which lists the engines that have a lease in a store.
+//
+// An engine renews its *lease* while it runs. When that expires, other engines take over its jobs.
 
 import { h } from "../dom.js";
-import { badge, panel, when } from "../widgets.js";
 import { count } from "../format.js";
-import { Live } from "./polled_region.js";
-import { rowsOf } from "./elements.js";
+import { numeric } from "../tables.js";
+import { badge, panel, relativeTime } from "../widgets.js";
+import { storeTable } from "./elements.js";
+import { PolledRegion } from "./polled_region.js";
 
 export const title = "Engines";
 export const routes = ["/store/engines"];
 
-const LEVELS = { running: "good", draining: "warn", expired: "bad" };
-const ABOUT = ["Engine", "Status", "Holon", "PID", "Started", ["Jobs", true]];
-const COLUMNS = [...ABOUT, "Flows", "Entity types", "Schedules", "Labels"];
+const STATUS_LEVELS = { running: "good", draining: "warn", expired: "bad" };
+const COLUMNS = [
+  "Engine",
+  "Status",
+  "Holon",
+  "PID",
+  "Started",
+  numeric("Jobs"),
+  "Flows",
+  "Entity types",
+  "Schedules",
+  "Labels",
+];
 
 export function render(element) {
   const body = h("div");
   element.append(panel(title, null, body));
-  return new Live(body, "engines", paint).start({}).stop;
+  const region = new PolledRegion(body, "engines", content);
+  region.start();
+  return () => region.stop();
 }
 
-function paint({ engines }) {
-  const rows = engines.map((each) => [
-    h("code", {}, each.id),
-    badge(each.status === "expired" ? "lease expired" : each.status, LEVELS[each.status]),
-    each.holon,
-    each.pid,
-    when(each.started_at),
-    count(each.jobs),
-    [
-      ...each.flows.map(([name, version]) => (version === null ? name : `${name} (${version})`)),
-      ...each.lacking.map(([name, labels]) => `${name} (lacks the labels ${labels.join(", ")})`),
-    ].join(", "),
-    ...[each.entities, each.schedules, each.labels].map((names) => names.join(", ")),
+function content({ engines }) {
+  const rows = engines.map((engine) => [
+    h("code", {}, engine.id),
+    badge(
+      engine.status === "expired" ? "lease expired" : engine.status,
+      STATUS_LEVELS[engine.status],
+    ),
+    engine.holon,
+    engine.pid,
+    relativeTime(engine.started_at),
+    count(engine.jobs),
+    flowsText(engine),
+    engine.entities.join(", "),
+    engine.schedules.join(", "),
+    engine.labels.join(", "),
   ]);
-  const empty = "No engine is running. Jobs and messages stay in the store until one starts.";
-  return rowsOf(title, COLUMNS, rows, empty);
+  const emptyText = "No engine is running. Jobs and messages stay in the store until one starts.";
+  return storeTable(title, COLUMNS, rows, emptyText);
+}
+
+function flowsText({ flows, lacking }) {
+  return [
+    ...flows.map(([name, version]) => (version === null ? name : `${name} (${version})`)),
+    ...lacking.map(([name, labels]) => `${name} (lacks the labels ${labels.join(", ")})`),
+  ].join(", ");
 }

@@ -1,129 +1,162 @@
-// Entity types, the keys of a type, and one entity.
+// The Entities view, which shows the entity types of a store, the keys of a type, or one entity.
+//
+// An *entity* is an actor with stored state, and is identified by its type and key. Its *owner* is
+// the engine on which it is active. The *hosts* of a type are the engines that can run it.
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
-import { href, remember } from "../router.js";
-import { badge, block, link, pager, panel, properties, when } from "../widgets.js";
 import { count, duration, plural } from "../format.js";
-import { Live } from "./polled_region.js";
-import { atLeast, entityLink, message, quiet, rowsOf, searchField } from "./elements.js";
+import { href, replaceUrl } from "../router.js";
+import { numeric } from "../tables.js";
+import { badge, block, link, pager, panel, properties, quiet, relativeTime } from "../widgets.js";
+import { atLeast, entityLink, messageElement, searchField, storeTable } from "./elements.js";
+import { PolledRegion } from "./polled_region.js";
+
+const PAGES = {
+  "/store/entities": renderTypes,
+  "/store/entities/:type": renderKeys,
+  "/store/entities/:type/:key": renderEntity,
+};
 
 export const title = "Entities";
-export const routes = ["/store/entities", "/store/entities/:type", "/store/entities/:type/:key"];
+export const routes = Object.keys(PAGES);
 
-const to = (names, query) => href(["store", "entities", ...names], query);
+const entitiesHref = (names, query) => href(["store", "entities", ...names], query);
 
 export function render(element, params) {
-  return [renderTypes, renderKeys, renderEntity][routes.indexOf(params.route)](element, params);
+  return PAGES[params.route](element, params);
 }
 
 function renderTypes(element) {
   const body = h("div");
   element.append(panel("Entity types", null, body));
-  const columns = ["Type", ["Entities", true], ["Waiting messages", true], "Hosts"];
-  function paint({ types, count_max: most }) {
-    const rows = types.map((each) => {
-      const hosts = each.hosts.filter((host) => host.status !== "expired").length;
+  const columns = ["Type", numeric("Entities"), numeric("Waiting messages"), "Hosts"];
+  function content({ types, count_max: countMax }) {
+    const rows = types.map((summary) => {
+      const hosts = summary.hosts.filter((host) => host.status !== "expired").length;
       return [
-        link(to([each.type]), each.type),
-        atLeast(each.count, most),
-        atLeast(each.waiting, most),
+        link(entitiesHref([summary.type]), summary.type),
+        atLeast(summary.count, countMax),
+        atLeast(summary.waiting, countMax),
         hosts
           ? link("#/store/engines", plural(hosts, "engine"))
           : badge("no running engine", "warn"),
       ];
     });
-    return rowsOf("Entity types", columns, rows, "The store has no entities.");
+    return storeTable("Entity types", columns, rows, "The store has no entities.");
   }
-  return new Live(body, "types", paint).start({}).stop;
+  const region = new PolledRegion(body, "types", content);
+  region.start();
+  return () => region.stop();
 }
 
 function renderKeys(element, { type, prefix, after }) {
   const body = h("div");
-  const columns = ["Key", "Active on", ["Events", true], "Next reminder or retry", "Error"];
-  function paint({ entities, next }) {
-    const rows = entities.map((each) => [
-      entityLink(type, each.key, each.key),
-      each.owner && h("code", {}, each.owner),
-      count(each.events),
-      when(each.wake_at),
-      each.error && h("span", { class: "bad" }, each.error),
+  const columns = ["Key", "Active on", numeric("Events"), "Next reminder or retry", "Error"];
+  function content({ entities, next }) {
+    const rows = entities.map((entity) => [
+      entityLink(type, entity.key, entity.key),
+      entity.owner ? h("code", {}, entity.owner) : null,
+      count(entity.events),
+      relativeTime(entity.wake_at),
+      entity.error ? h("span", { class: "bad" }, entity.error) : null,
     ]);
-    const later = next === null ? null : to([type], { prefix, after: next });
+    const firstPage = after ? entitiesHref([type], { prefix }) : null;
+    const nextPage = next === null ? null : entitiesHref([type], { prefix, after: next });
     return [
-      rowsOf("Entities", columns, rows, prefix ? "No key matches." : "There are no entities."),
-      pager(after && to([type], { prefix }), later, ["First page", "Next"]),
+      storeTable("Entities", columns, rows, prefix ? "No key matches." : "There are no entities."),
+      pager(firstPage, nextPage, ["First page", "Next"]),
     ];
   }
-  const live = new Live(body, "entities", paint).start({ type, prefix, after });
+  const region = new PolledRegion(body, "entities", content);
+  region.start({ type, prefix, after });
   const search = searchField("Key begins with", prefix, (text) => {
-    [prefix, after] = [text, null];
-    remember(to([type], { prefix }));
-    live.start({ type, prefix });
+    prefix = text;
+    after = null;
+    replaceUrl(entitiesHref([type], { prefix }));
+    region.start({ type, prefix });
   });
   element.append(panel(`Entities of ${type}`, search, body));
-  return () => live.stop();
+  return () => region.stop();
 }
 
 function renderEntity(element, { type, key, after }) {
-  const heading = () => [link(to([type]), type), " ", h("code", { class: "store-id" }, key)];
-  function paint(found) {
-    if (!found.exists) return panel(heading(), null, quiet("The store has no such entity."));
-    const older = found.next && to([type, key], { after: found.next });
-    const pages = pager(after && to([type, key]), older, ["Newest", "Older"]);
+  const heading = () => [
+    link(entitiesHref([type]), type),
+    " ",
+    h("code", { class: "store-id" }, key),
+  ];
+  function content(entity) {
+    if (!entity.exists) return panel(heading(), null, quiet("The store has no such entity."));
+    const newest = after ? entitiesHref([type, key]) : null;
+    const older = entity.next ? entitiesHref([type, key], { after: entity.next }) : null;
+    const pages = pager(newest, older, ["Newest", "Older"]);
     return [
-      panel(heading(), null, ...stateOf(found)),
-      panel("Reminders", null, remindersOf(found)),
-      panel(`Waiting messages (${count(found.waiting)})`, null, messagesOf(found)),
-      panel(`History (${count(found.events)})`, null, historyOf(found), pages),
+      panel(heading(), null, ...stateOf(entity)),
+      panel("Reminders", null, remindersOf(entity)),
+      panel(`Waiting messages (${count(entity.waiting)})`, null, messagesOf(entity)),
+      panel(`History (${count(entity.events)})`, null, historyOf(entity), pages),
     ];
   }
-  return new Live(element, "entity", paint).start({ type, key, after }).stop;
+  const region = new PolledRegion(element, "entity", content);
+  region.start({ type, key, after });
+  return () => region.stop();
 }
 
 function stateOf({ owner, version, state, failure }) {
-  const hidden = control.allowed
-    ? ""
-    : "The state and all values are shown only with control rights.";
+  const isActive = owner && owner.status !== "expired";
   return [
     properties([
-      ["Status", badge(owner && owner.status !== "expired" ? "active" : "inactive")],
-      ["Engine", owner && link("#/store/engines", h("code", {}, owner.engine))],
+      ["Status", badge(isActive ? "active" : "inactive")],
+      ["Engine", owner ? link("#/store/engines", h("code", {}, owner.engine)) : null],
       ["Address", owner?.address],
       ["Version of the state", version || null],
     ]),
-    failure &&
-      h(
-        "p",
-        { class: "store-note is-warn" },
-        `A ${failure.kind} has failed ${plural(failure.attempts, "time")}, and holds back later `,
-        ["ones. Next attempt: ", when(failure.retry_at), `. ${failure.error}`],
-      ),
+    failure ? failureNote(failure) : null,
     h("h3", {}, "State"),
-    state === null ? quiet(version ? hidden : "None is stored.") : block("State", state),
+    stateBlock(state, version),
   ];
 }
 
+function failureNote(failure) {
+  return h(
+    "p",
+    { class: "store-note is-warn" },
+    `A ${failure.kind} has failed ${plural(failure.attempts, "time")}, and holds back later ones. `,
+    ["Next attempt: ", relativeTime(failure.retry_at), `. ${failure.error}`],
+  );
+}
+
+function stateBlock(state, version) {
+  if (state !== null) return block("State", state);
+  if (!version) return quiet("None is stored.");
+  if (control.allowed) return quiet("");
+  return quiet("The state and all values are shown only with control rights.");
+}
+
 function remindersOf({ reminders }) {
-  const rows = reminders.map((each) => [
-    each.name,
-    when(each.due),
-    each.every === null ? "once" : `every ${duration(each.every)}`,
-    message(`Message of reminder ${each.name}`, each),
+  const rows = reminders.map((reminder) => [
+    reminder.name,
+    relativeTime(reminder.due),
+    reminder.every === null ? "once" : `every ${duration(reminder.every)}`,
+    messageElement(`Message of reminder ${reminder.name}`, reminder),
   ]);
-  return rowsOf("Reminders", ["Name", "Due", "Repeats", "Message"], rows, "None.");
+  return storeTable("Reminders", ["Name", "Due", "Repeats", "Message"], rows, "None.");
 }
 
 function messagesOf({ messages }) {
-  const rows = messages.map((each) => [
-    when(each.sent_at),
-    each.sender && entityLink(...each.sender),
-    message(`Message of ${each.sent_at}`, each),
+  const rows = messages.map((message) => [
+    relativeTime(message.sent_at),
+    message.sender ? entityLink(...message.sender) : null,
+    messageElement(`Message of ${message.sent_at}`, message),
   ]);
-  return rowsOf("Waiting messages", ["Sent", "Sender", "Message"], rows, "None.");
+  return storeTable("Waiting messages", ["Sent", "Sender", "Message"], rows, "None.");
 }
 
 function historyOf({ history }) {
-  const rows = history.map((each) => [count(each.number), message(`Event ${each.number}`, each)]);
-  return rowsOf("History", ["Number", "Event"], rows, "No event is recorded.");
+  const rows = history.map((event) => [
+    count(event.number),
+    messageElement(`Event ${event.number}`, event),
+  ]);
+  return storeTable("History", ["Number", "Event"], rows, "No event is recorded.");
 }

@@ -1,13 +1,18 @@
-// The failed, paused and retrying jobs of a store, grouped by their cause.
+// The Errors view, which groups the failed, paused and retrying jobs of a store by their cause.
+//
+// A *group* is the jobs of one flow that have the same error, and its `cause` identifies it.
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
-import { dateTime, link, panel, when } from "../widgets.js";
-import { count, plural, visible } from "../format.js";
+import { count, dateTimeToMinute, escapeControls, MINUTE_S, plural } from "../format.js";
+import { link, panel, quiet, relativeTime } from "../widgets.js";
 import { button, Commands } from "./commands.js";
-import { Live } from "./polled_region.js";
-import { jobLink, jobsHref, oneLine, quiet, rowsOf } from "./elements.js";
+import { jobLink, jobsHref, oneLine, storeTable } from "./elements.js";
+import { PolledRegion } from "./polled_region.js";
 import { Selection } from "./selection.js";
+
+const POLL_S = 2;
+const COUNTING_POLL_S = 0.1; // The view polls faster while the server is still counting the jobs.
 
 export const title = "Errors";
 export const routes = ["/store/errors"];
@@ -15,39 +20,39 @@ export const routes = ["/store/errors"];
 // `cause` is that of the alert which the user has clicked.
 export function render(element, { cause }) {
   const body = h("div", { class: "store-lines" });
-  const live = new Live(body, "errors", paint, () => (live.data?.is_complete === false ? 0.1 : 2));
-  const reload = () => live.start();
+  const pollSeconds = () => (region.data?.is_complete === false ? COUNTING_POLL_S : POLL_S);
+  const region = new PolledRegion(body, "errors", content, pollSeconds);
+  const reload = () => region.start();
   const selection = new Selection({}, reload, reload);
   const commands = new Commands(reload, selection.status);
 
-  function paint({ groups, chart, suspended, left_out: leftOut, is_complete: isComplete }) {
+  function content({ groups, chart, suspended, left_out: leftOut, is_complete: isComplete }) {
     const actions = (group) =>
       h(
         "div",
         { class: "store-buttons" },
         repairButtons(group, selection),
-        commands.forFlow(group.flow, suspended.includes(group.flow)),
+        commands.suspendButton(group.flow, suspended.includes(group.flow)),
       );
     const columns = columnsFor(groups, cause);
     if (control.allowed) columns.push({ name: "Actions", cell: actions });
-    const names = columns.map(({ name, isNumber }) => [name, isNumber]);
     const rows = groups.map((group) => columns.map(({ cell }) => cell(group)));
-    const empty = isComplete ? "No job has failed, is paused or is retrying." : "";
+    const emptyText = isComplete ? "No job has failed, is paused or is retrying." : "";
     return [
-      groups.length > 0 && chartOf(chart),
-      rowsOf("Errors by cause", names, rows, empty),
-      leftOut > 0 && quiet(`${plural(leftOut, "smaller group")} not shown.`),
-      !isComplete && quiet("Still counting…"),
+      groups.length > 0 ? chartOf(chart) : null,
+      storeTable("Errors by cause", columns, rows, emptyText),
+      leftOut > 0 ? quiet(`${plural(leftOut, "smaller group")} not shown.`) : null,
+      isComplete ? null : quiet("Still counting…"),
     ];
   }
   element.append(panel("Errors by cause", null, selection.status, body));
-  live.start({});
-  return () => live.stop();
+  region.start();
+  return () => region.stop();
 }
 
 function columnsFor(groups, chosenCause) {
-  const numbers = { Failed: "failed", Paused: "paused", Retrying: "retrying" };
-  const counted = Object.entries(numbers)
+  const countFields = { Failed: "failed", Paused: "paused", Retrying: "retrying" };
+  const countColumns = Object.entries(countFields)
     .filter(([, field]) => groups.some((group) => group[field]))
     .map(([name, field]) => ({ name, isNumber: true, cell: (group) => count(group[field]) }));
   function errorOf({ flow, cause, error }) {
@@ -55,19 +60,19 @@ function columnsFor(groups, chosenCause) {
     return oneLine(content, cause === chosenCause ? "is-chosen" : "");
   }
   return [
-    ...counted,
+    ...countColumns,
     { name: "Flow", cell: (group) => oneLine(group.flow) },
     { name: "Error", cell: errorOf },
-    { name: "First", cell: (group) => when(group.first_at) },
-    { name: "Last", cell: (group) => when(group.last_at) },
+    { name: "First", cell: (group) => relativeTime(group.first_at) },
+    { name: "Last", cell: (group) => relativeTime(group.last_at) },
     { name: "Example", cell: (group) => oneLine(jobLink(group.example)) },
   ];
 }
 
-// A group without a cause has many rare ones, which need not have the same repair.
+// A group without a cause collects many rare errors, which may need different repairs.
 function repairButtons({ flow, cause, error, failed, paused, retrying }, selection) {
   if (!cause) return [];
-  const scope = `This applies to the jobs of ${flow} with the error "${visible(error)}".`;
+  const scope = `This applies to the jobs of ${flow} with the error "${escapeControls(error)}".`;
   const run = (verb) => () => selection.run(verb, { filter: { flow, cause } }, scope);
   return [
     failed || paused ? button("Resume", cause, run("resume")) : null,
@@ -76,16 +81,16 @@ function repairButtons({ flow, cause, error, failed, paused, retrying }, selecti
 }
 
 function chartOf({ start, bar_s: barSeconds, counts }) {
-  const most = Math.max(...counts);
-  const timeOf = (index) => dateTime(start + index * barSeconds).slice(0, -":00".length);
+  const maximum = Math.max(...counts);
+  const timeOf = (index) => dateTimeToMinute(start + index * barSeconds);
   const bars = counts.map((failures, index) =>
     h("span", {
       title: `${timeOf(index)}: ${plural(failures, "job")}`,
-      style: { height: failures ? `max(2px, ${(100 * failures) / most}%)` : "0" },
+      style: { height: failures ? `max(2px, ${(100 * failures) / maximum}%)` : "0" },
     }),
   );
-  const peak = `${plural(most, "job")} in ${plural(barSeconds / 60, "minute")}`;
-  const label = `Failures over time. The peak is ${peak}, at ${timeOf(counts.indexOf(most))}.`;
+  const peak = `${plural(maximum, "job")} in ${plural(barSeconds / MINUTE_S, "minute")}`;
+  const label = `Failures over time. The peak is ${peak}, at ${timeOf(counts.indexOf(maximum))}.`;
   return h(
     "figure",
     { class: "store-chart" },

@@ -1,76 +1,94 @@
-// One durable job: its state, what can be done about it, and its timeline.
+// Shows one durable job: its state, its commands, its timeline, and its input, output and result.
 
 import { get } from "../api.js";
 import { control } from "../control.js";
 import { h } from "../dom.js";
-import { remember } from "../router.js";
-import { badge, block, dateTime, link, panel, properties, when } from "../widgets.js";
-import { count, duration } from "../format.js";
+import { count, dateTime, duration } from "../format.js";
+import { replaceUrl } from "../router.js";
+import { badge, block, link, panel, properties, quiet, relativeTime } from "../widgets.js";
 import { adviceFor } from "./advice.js";
 import { Commands } from "./commands.js";
-import { Live, show } from "./polled_region.js";
+import {
+  jobBadge,
+  jobHref,
+  jobLink,
+  jobsHref,
+  jsonValue,
+  keyLink,
+  progressOf,
+  searchField,
+  selectField,
+  storeTable,
+  tagLinks,
+} from "./elements.js";
 import { OutputPanel } from "./output.js";
-import { choice, jobBadge, jobHref, jobLink, jobsHref, keyLink } from "./elements.js";
-import { progressOf, quiet, rowsOf, searchField, tagLinks, value } from "./elements.js";
-import { Timeline } from "./timeline.js";
+import { patch, PolledRegion } from "./polled_region.js";
+import { awaitedEvent, Timeline } from "./timeline.js";
 
-const LOCKED = "They are shown only with control rights, and so are progress and output.";
+const POLL_S = 1;
+const CONTEXT_ENTRIES = 10; // A link to a step starts the timeline so many entries before it.
+const LOCKED_NOTE = "They are shown only with control rights, and so are progress and output.";
 const FILTERS = [
   ["", "All steps"],
   ["failed", "Failed"],
   ["unfinished", "Unfinished"],
 ];
 
-export function renderJob(element, { id, start, end, only, name }) {
+export function renderDurableJob(element, { id, start, end, only, name }) {
   const query = { start, end, only, name };
-  const [about, steps, events, values] = [1, 2, 3, 4].map(() => h("div"));
+  const about = h("div");
+  const steps = h("div");
+  const events = h("div");
+  const values = h("div");
   const buttons = h("div", { class: "store-buttons" });
-  const commands = new Commands(() => live.start());
-  const timeline = new Timeline(id, query, () => live.repaint());
+  const commands = new Commands(() => region.start());
+  const timeline = new Timeline(id, query, () => region.render());
   function filter(change) {
     Object.assign(query, change, { start: null, end: null });
-    remember(jobHref(id, query));
-    live.start({ id, ...query });
+    replaceUrl(jobHref(id, query));
+    region.start({ id, ...query });
   }
   const filters = [
     searchField("Step name contains", name, (text) => filter({ name: text })),
-    choice("Steps to show", FILTERS, only, (chosen) => filter({ only: chosen })),
+    selectField("Steps to show", FILTERS, only, (chosen) => filter({ only: chosen })),
   ];
-  const panels = [
-    panel("Timeline", filters, steps),
-    panel("Events that the job has not received", null, events),
-    panel("Input and result", null, values),
-  ];
-  let valuesOf = null; // the status at which they were read
-  function paint(data) {
+  const timelinePanel = panel("Timeline", filters, steps);
+  const eventsPanel = panel("Events that the job has not received", null, events);
+  const valuesPanel = panel("Input and result", null, values);
+  const panels = [timelinePanel, eventsPanel, valuesPanel];
+  for (const section of panels) section.hidden = true;
+  const updateValues = valuesUpdater(values, id);
+
+  // Updates the buttons and the other panels, and returns the content of the first panel.
+  function update(data) {
     const { job } = data;
-    show(buttons, commands.forJob(job, timeline.awaitedIn(data)));
-    show(steps, timeline.paint(data));
-    show(events, eventsOf(job));
-    for (const each of panels) each.hidden = each === panels[1] && !job.events.length;
-    if (valuesOf !== job.status) {
-      valuesOf = job.status;
-      showValues(values, id).catch(() => (valuesOf = null));
-    }
-    const progress = job.progress && h("p", { class: "store-job-progress" }, progressOf(job));
-    return [factsOf(job, data.now), progress, ...problemOf(job)];
+    patch(buttons, commands.jobButtons(job, awaitedEvent(data.timeline)));
+    patch(steps, timeline.render(data));
+    patch(events, eventsOf(job));
+    timelinePanel.hidden = false;
+    eventsPanel.hidden = !job.events.length;
+    valuesPanel.hidden = false;
+    updateValues(job.status);
+    const progress = job.progress ? h("p", { class: "store-job-progress" }, progressOf(job)) : null;
+    return [propertiesOf(job, data.now), progress, ...problemOf(job)];
   }
-  const live = new Live(about, "job", paint, 1).start({ id, ...query });
-  for (const each of panels) each.hidden = true;
+  const region = new PolledRegion(about, "job", update, POLL_S);
+  region.start({ id, ...query });
   const heading = ["Job ", h("code", { class: "store-id" }, id)];
   element.append(panel(heading, buttons, commands.status, about), ...panels);
   const output = control.allowed ? new OutputPanel(id) : null;
-  if (output) panels[0].before(output.element);
+  if (output) timelinePanel.before(output.element);
   return () => {
     output?.stop();
-    live.stop();
+    region.stop();
     commands.close();
   };
 }
 
-function factsOf(job, now) {
+function propertiesOf(job, now) {
   const isFinished = job.stopped_at && job.status !== "paused";
-  const took = duration(Math.max(0, (isFinished ? job.stopped_at : now) - job.created_at));
+  const until = isFinished ? job.stopped_at : now;
+  const took = duration(Math.max(0, until - job.created_at));
   return properties([
     ["Status", jobBadge(job)],
     ["Flow", link(jobsHref({ flow: job.flow }), job.flow)],
@@ -78,24 +96,32 @@ function factsOf(job, now) {
     ["Steps done", count(job.steps_done)],
     ["Submitted", dateTime(job.created_at)],
     [isFinished ? "Took" : "Age", took],
-    ["Paused", job.status === "paused" ? when(job.stopped_at) : null],
-    ["Continues", when(job.wake_at)],
-    ["Times out", isFinished ? null : when(job.deadline)],
-    ["Expires", when(job.expires_at)],
+    ["Paused", job.status === "paused" ? relativeTime(job.stopped_at) : null],
+    ["Continues", relativeTime(job.wake_at)],
+    ["Times out", isFinished ? null : relativeTime(job.deadline)],
+    ["Expires", relativeTime(job.expires_at)],
     ["Key", keyLink(job.key)],
     ["Tags", tagLinks(job.tags)],
     ["Priority", job.priority || null],
-    ["Engine", job.engine && link("#/store/engines", h("code", {}, job.engine))],
-    ["Parent", job.parent && jobLink(job.parent)],
-    ["Fork of", job.forked_from && jobLink(job.forked_from)],
+    ["Engine", job.engine ? link("#/store/engines", h("code", {}, job.engine)) : null],
+    ["Parent", job.parent ? jobLink(job.parent) : null],
+    ["Fork of", job.forked_from ? jobLink(job.forked_from) : null],
     ["Caller", job.caller],
   ]);
 }
 
+// Names the step that has stopped the job, with a link if its position is known.
+function atStep(job) {
+  if (!job.step) return [];
+  if (!job.step_seq) return [" at step ", job.step];
+  const start = Math.max(0, job.step_seq - CONTEXT_ENTRIES);
+  return [" at step ", link(jobHref(job.id, { start }), job.step)];
+}
+
+// Returns the elements that explain why the job makes no progress, if there is a reason.
 function problemOf(job) {
   const note = (level, ...children) => h("div", { class: `store-note ${level}` }, ...children);
-  const to = job.step_seq && jobHref(job.id, { start: Math.max(0, job.step_seq - 10) });
-  const step = job.step ? [" at step ", to ? link(to, job.step) : job.step] : [];
+  const step = atStep(job);
   if (job.status === "paused") {
     const locked = control.allowed ? "" : " Resuming from this page needs control rights.";
     const advice = h("p", {}, h("b", {}, "What to do: "), adviceFor(job.reason), locked);
@@ -112,7 +138,7 @@ function problemOf(job) {
     return [note("is-bad", title, h("p", {}, job.error)), traceback];
   }
   if (job.retry_at) {
-    const title = h("p", {}, h("b", {}, "Next attempt: "), when(job.retry_at));
+    const title = h("p", {}, h("b", {}, "Next attempt: "), relativeTime(job.retry_at));
     return [note("is-warn", title, h("p", {}, job.last_error))];
   }
   if (job.why_queued) return [note("is-warn", `It cannot run: ${job.why_queued}.`)];
@@ -125,19 +151,37 @@ function eventsOf(job) {
   const rows = job.events.map((event, index) => [
     event.name,
     event.is_valid ? badge("stored") : badge("invalid", "bad"),
-    when(event.sent_at),
-    value(`Value of event ${index + 1}`, event.value),
+    relativeTime(event.sent_at),
+    jsonValue(`Value of event ${index + 1}`, event.value),
     event.is_valid ? "" : (event.error ?? "It does not have the type that the job waits for."),
   ]);
-  return rowsOf("Events", ["Name", "Status", "Sent", "Value", "Error"], rows, "");
+  return storeTable("Events", ["Name", "Status", "Sent", "Value", "Error"], rows, "");
+}
+
+// Returns a function that takes the job's status, and reloads the input and the result if it has
+// changed. They can be large, so they are not part of every poll.
+function valuesUpdater(container, id) {
+  let loadedStatus = null;
+  return async (status) => {
+    if (status === loadedStatus) return;
+    loadedStatus = status;
+    try {
+      await showValues(container, id);
+    } catch {
+      loadedStatus = null; // This makes the next update retry the request.
+    }
+  };
 }
 
 async function showValues(container, id) {
-  if (!control.allowed) return show(container, quiet(LOCKED));
+  if (!control.allowed) {
+    patch(container, quiet(LOCKED_NOTE));
+    return;
+  }
   const { input, result, unreachable } = await get("store/values", { id });
   if (unreachable) throw new Error(unreachable);
   const parts = Object.entries({ Input: input, Result: result }).filter(([, text]) => text);
-  show(
+  patch(
     container,
     parts.flatMap(([label, text]) => [h("h3", {}, label), block(label, text)]),
   );

@@ -1,42 +1,49 @@
-// The output of a job: the latest values of flows.emit, and pages of earlier ones.
+// Shows the *output* of a durable job, which is the values that it has passed to `flows.emit`.
+//
+// The panel follows the latest values as they arrive, until the user goes to an earlier page.
 
 import { h } from "../dom.js";
+import { count, escapeControls } from "../format.js";
 import { badge, panel } from "../widgets.js";
-import { count, visible } from "../format.js";
-import { Live } from "./polled_region.js";
-import { value } from "./elements.js";
+import { jsonValue } from "./elements.js";
+import { PolledRegion } from "./polled_region.js";
 
-const NEAR_END_PX = 8;
+const POLL_S = 1;
+const NEAR_END_PX = 8; // A list that is scrolled so close to its end counts as being there.
 
 export class OutputPanel {
   constructor(id) {
-    this.id = id;
-    this.pages = {}; // the `after` of each button
+    this.jobId = id;
+    // The `after` of the page that each button opens, by its text. This is a field because a
+    // patched button keeps its old listener.
+    this.pages = {};
     this.body = h("div");
     this.element = panel("Output", null, this.body);
     this.element.hidden = true;
-    this.live = new Live(this.body, "output", (data) => this.paint(data), 1).start({ id });
+    this.region = new PolledRegion(this.body, "output", (data) => this.content(data), POLL_S);
+    this.region.start({ id });
   }
 
   stop() {
-    this.live.stop();
+    this.region.stop();
   }
 
-  // Shows the values behind an id, or with null, the latest as they arrive.
-  turnTo(after) {
+  // Shows the values that follow the ID `after`. If that is null, shows the latest as they arrive.
+  showPage(after) {
     this.list().scrollTo(0, after === null ? this.list().scrollHeight : 0);
-    this.live.start({ id: this.id, after });
+    this.region.start({ id: this.jobId, after });
   }
 
   list() {
     return this.body.querySelector(".store-output");
   }
 
-  paint({ outputs, earlier, later }) {
+  content({ outputs, earlier, later }) {
     this.element.hidden = !outputs.length;
     if (!outputs.length) return [];
-    const isLatest = (this.live.query.after ?? null) === null;
+    const isLatest = (this.region.query.after ?? null) === null;
     if (isLatest && isAtEnd(this.list())) {
+      // The new values are in the DOM only after this method has returned.
       queueMicrotask(() => this.list().scrollTo(0, this.list().scrollHeight));
     }
     this.pages = { Earlier: earlier, Later: later, Latest: null };
@@ -51,12 +58,12 @@ export class OutputPanel {
         this.button("Later", later !== null),
         this.button("Latest", !isLatest),
       ),
-      h("ol", attributes, outputs.map(entry)),
+      h("ol", attributes, outputs.map(outputItem)),
     ];
   }
 
   button(text, isEnabled) {
-    const onclick = () => this.turnTo(this.pages[text]);
+    const onclick = () => this.showPage(this.pages[text]);
     return h("button", { type: "button", disabled: !isEnabled, "data-key": text, onclick }, text);
   }
 }
@@ -65,12 +72,12 @@ function isAtEnd(list) {
   return !list || list.scrollHeight - list.scrollTop - list.clientHeight < NEAR_END_PX;
 }
 
-function entry({ id, value: text, step, attempt }) {
+function outputItem({ id, value: text, step, attempt }) {
   return h(
     "li",
-    { title: step && `Step ${step}` },
+    { title: step ? `Step ${step}` : null },
     h("span", { class: "quiet" }, String(id)),
-    value(`Value ${id}`, text.split("\n").map(visible).join("\n")),
+    jsonValue(`Value ${id}`, text.split("\n").map(escapeControls).join("\n")),
     attempt > 1 ? badge(`attempt ${attempt}`, "warn") : null,
   );
 }

@@ -1,11 +1,14 @@
-// The schedules of a store.
+// The Schedules view, which lists the schedules of a store with their last and next runs.
+//
+// A *declared* schedule is part of an engine's code, and a *stored* one was created at run time.
 
 import { h } from "../dom.js";
-import { href, remember } from "../router.js";
-import { badge, dateTime, link, pager, panel, when } from "../widgets.js";
-import { count } from "../format.js";
-import { Live } from "./polled_region.js";
-import { jobBadge, jobHref, jobsHref, rowsOf, searchField } from "./elements.js";
+import { count, dateTime } from "../format.js";
+import { href, replaceUrl } from "../router.js";
+import { numeric } from "../tables.js";
+import { badge, link, pager, panel, relativeTime } from "../widgets.js";
+import { jobBadge, jobHref, jobsHref, searchField, storeTable } from "./elements.js";
+import { PolledRegion } from "./polled_region.js";
 
 export const title = "Schedules";
 export const routes = ["/store/schedules"];
@@ -18,46 +21,67 @@ const COLUMNS = [
   "Last run",
   "Last job",
   "Next run",
-  ["Missed", true],
+  numeric("Missed"),
 ];
 
-const to = (query) => href(["store", "schedules"], query);
+const schedulesHref = (query) => href(["store", "schedules"], query);
 
 export function render(element, { prefix, after }) {
   const body = h("div");
-  function paint({ schedules, next }) {
-    const none = prefix ? "No name matches." : "The store has no schedules.";
-    const later = next === null ? null : to({ prefix, after: next });
+  function content({ schedules, next }) {
+    const emptyText = prefix ? "No name matches." : "The store has no schedules.";
+    const firstPage = after ? schedulesHref({ prefix }) : null;
+    const nextPage = next === null ? null : schedulesHref({ prefix, after: next });
     return [
-      rowsOf(title, COLUMNS, schedules.map(rowOf), none),
-      pager(after && to({ prefix }), later, ["First page", "Next"]),
+      storeTable(title, COLUMNS, schedules.map(rowOf), emptyText),
+      pager(firstPage, nextPage, ["First page", "Next"]),
     ];
   }
-  const live = new Live(body, "schedules", paint).start({ prefix, after });
+  const region = new PolledRegion(body, "schedules", content);
+  region.start({ prefix, after });
   const search = searchField("Name begins with", prefix, (text) => {
-    [prefix, after] = [text, null];
-    remember(to({ prefix }));
-    live.start({ prefix });
+    prefix = text;
+    after = null;
+    replaceUrl(schedulesHref({ prefix }));
+    region.start({ prefix });
   });
   element.append(panel(title, search, body));
-  return () => live.stop();
+  return () => region.stop();
 }
 
-function rowOf(each) {
-  const lacking = each.stored ? "no running engine has its flow" : "no running engine has it";
+function rowOf(schedule) {
+  const whyInactive = schedule.stored
+    ? "no running engine has its flow"
+    : "no running engine has it";
   return [
-    h("b", {}, each.name),
-    each.stored ? "stored" : "declared",
-    link(jobsHref({ flow: each.flow }), each.flow),
-    h("span", {}, h("code", {}, each.expression), " ", h("span", { class: "quiet" }, each.tz)),
-    timeOf(each.last_at) ?? "never",
-    each.last_status && link(jobHref(each.last_job), jobBadge({ status: each.last_status })),
-    each.active ? timeOf(each.next_at) : badge(lacking, "warn"),
-    count(each.missed),
+    h("b", {}, schedule.name),
+    schedule.stored ? "stored" : "declared",
+    link(jobsHref({ flow: schedule.flow }), schedule.flow),
+    h(
+      "span",
+      {},
+      h("code", {}, schedule.expression),
+      " ",
+      h("span", { class: "quiet" }, schedule.tz),
+    ),
+    timeOf(schedule.last_at) ?? "never",
+    lastJobLink(schedule),
+    schedule.active ? timeOf(schedule.next_at) : badge(whyInactive, "warn"),
+    count(schedule.missed),
   ];
+}
+
+function lastJobLink({ last_job: id, last_status: status }) {
+  return status ? link(jobHref(id), jobBadge({ status })) : null;
 }
 
 function timeOf(seconds) {
   if (seconds === null) return null;
-  return h("span", {}, dateTime(seconds), " ", h("span", { class: "quiet" }, when(seconds)));
+  return h(
+    "span",
+    {},
+    dateTime(seconds),
+    " ",
+    h("span", { class: "quiet" }, relativeTime(seconds)),
+  );
 }

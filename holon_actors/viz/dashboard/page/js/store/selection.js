@@ -1,12 +1,14 @@
-// Resumes, retries or cancels many jobs: the checked ones, or all that match the filter.
+// Resumes, retries or cancels many durable jobs at once.
+//
+// A command's *target* is { ids } for the checked jobs, or { filter } for all that match. A dry run
+// counts the jobs first, so that the user can confirm their number.
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
-import { dateTime } from "../widgets.js";
-import { plural, visible } from "../format.js";
-import { send } from "./commands.js";
+import { dateTime, escapeControls, plural } from "../format.js";
+import { sendCommand } from "./commands.js";
 
-// Each filter, with the words for the jobs "that have" it.
+// For each filter, the words that complete "the jobs that have ...".
 const FILTERS = {
   prefix: (text) => `an ID that begins with "${text}"`,
   status: (text) => `the status "${text}"`,
@@ -48,55 +50,64 @@ export function filtersIn(query) {
 }
 
 export class Selection {
-  // `query` is that of the list, and changes with it. `onChange` repaints, and `onDone` reloads.
   constructor(query, onChange, onDone) {
-    Object.assign(this, { query, onChange, onDone, ids: new Set(), shown: [], isBusy: false });
+    this.query = query; // The filters of the list, which changes this object in place.
+    this.onChange = onChange; // It is called when jobs have been checked or unchecked.
+    this.onDone = onDone; // It is called after a command has been sent.
+    this.checkedIds = new Set(); // The IDs of the checked jobs.
+    // The IDs of the listed jobs. It is a field because a patched checkbox keeps its old listener.
+    this.idsOnPage = [];
+    this.isBusy = false; // Whether a command is being counted, confirmed or sent.
+    // This element reports the progress and the result of a command.
     this.status = h("p", { class: "store-status", role: "status" });
   }
 
   clear() {
-    this.ids.clear();
+    this.checkedIds.clear();
     this.report("");
   }
 
-  check(ids, isChecked) {
-    for (const id of ids) this.ids[isChecked ? "add" : "delete"](id);
+  setChecked(ids, isChecked) {
+    for (const id of ids) {
+      if (isChecked) this.checkedIds.add(id);
+      else this.checkedIds.delete(id);
+    }
     this.onChange();
   }
 
   checkbox({ id }) {
-    const onchange = ({ target }) => this.check([id], target.checked);
+    const onchange = ({ target }) => this.setChecked([id], target.checked);
     const named = { "aria-label": `Select ${id}`, "data-key": `select ${id}` };
-    return h("input", { type: "checkbox", checked: this.ids.has(id), onchange, ...named });
+    return h("input", { type: "checkbox", checked: this.checkedIds.has(id), onchange, ...named });
   }
 
   toolbar(jobs) {
-    this.shown = jobs.map((job) => job.id);
-    const checked = jobs.length > 0 && this.shown.every((id) => this.ids.has(id));
-    const onchange = ({ target }) => this.check(this.shown, target.checked);
+    this.idsOnPage = jobs.map((job) => job.id);
+    const checked = jobs.length > 0 && this.idsOnPage.every((id) => this.checkedIds.has(id));
+    const onchange = ({ target }) => this.setChecked(this.idsOnPage, target.checked);
     const page = h("input", { type: "checkbox", checked, onchange });
-    const { size } = this.ids;
+    const { size } = this.checkedIds;
     const isFiltered = Object.keys(filtersIn(this.query)).length > 0;
-    const chosen = () => ({ ids: [...this.ids] });
+    const chosen = () => ({ ids: [...this.checkedIds] });
     const matching = () => ({ filter: filtersIn(this.query) });
     return h(
       "div",
       { class: "store-selection", role: "group", "aria-label": "Selection" },
       h("label", {}, page, "Select this page"),
       h("span", { class: "quiet" }, size ? `${plural(size, "job")} selected` : ""),
-      this.button("resume", "selected", size, chosen),
-      this.button("cancel", "selected", size, chosen),
+      this.button("resume", "selected", size > 0, chosen),
+      this.button("cancel", "selected", size > 0, chosen),
       this.button("resume", "all matching", isFiltered, matching),
       this.query.retrying ? this.button("retry", "all matching", true, matching) : null,
       this.button("cancel", "all matching", isFiltered, matching),
     );
   }
 
-  button(name, words, isEnabled, target) {
-    const text = `${VERBS[name].verb} ${words}`;
-    const onclick = () => this.run(name, target());
-    const kind = name === "cancel" && "danger";
-    const attributes = { type: "button", class: kind, disabled: !isEnabled, "data-key": text };
+  button(name, suffix, isEnabled, getTarget) {
+    const text = `${VERBS[name].verb} ${suffix}`;
+    const onclick = () => this.run(name, getTarget());
+    const className = name === "cancel" ? "danger" : null;
+    const attributes = { type: "button", class: className, disabled: !isEnabled, "data-key": text };
     return h("button", { ...attributes, onclick }, text);
   }
 
@@ -115,26 +126,36 @@ export class Selection {
     const { verb, doing, done, effect } = VERBS[name];
     const command = { do: `${name}_many`, ...target };
     this.report("Counting the jobs…");
-    const counted = await send({ ...command, dry_run: true });
-    if (!this.status.isConnected) return; // the user has left the view
-    if (counted.error) return this.report(counted.error, true);
-    if (!counted.count) return this.report(`None of these jobs can be ${done}.${refusals(counted)}`);
+    const dryRun = await sendCommand({ ...command, dry_run: true });
+    if (!this.status.isConnected) return; // The user has left the view.
+    if (dryRun.error) {
+      this.report(dryRun.error, { isError: true });
+      return;
+    }
+    if (!dryRun.count) {
+      this.report(`None of these jobs can be ${done}.${rejectionNote(dryRun)}`);
+      return;
+    }
     this.report("");
-    const jobs = plural(counted.count, "job");
-    const text = `${scope ?? scopeOf(target, counted.count)} ${effect}`;
+    const jobs = plural(dryRun.count, "job");
+    const text = `${scope ?? scopeOf(target, dryRun.count)} ${effect}`;
     if (!(await control.confirm(verb, jobs, text, `${verb} ${jobs}`))) return;
     this.report(`${doing} ${jobs}…`);
     // Jobs that were submitted after the count are left alone.
-    const result = await send({ ...command, dry_run: false, until: counted.now });
-    if (result.error) this.report(result.error, true);
-    else this.report(`${plural(result.count, "job")} ${done}.${refusals(result)}`, result.refused);
-    if (!result.error) this.ids.clear();
+    const result = await sendCommand({ ...command, dry_run: false, until: dryRun.now });
+    if (result.error) {
+      this.report(result.error, { isError: true });
+    } else {
+      const summary = `${plural(result.count, "job")} ${done}.${rejectionNote(result)}`;
+      this.report(summary, { isError: result.refused > 0 });
+      this.checkedIds.clear();
+    }
     if (this.status.isConnected) this.onDone();
   }
 
-  report(text, isBad = false) {
+  report(text, { isError = false } = {}) {
     this.status.textContent = text;
-    this.status.classList.toggle("bad", Boolean(isBad));
+    this.status.classList.toggle("bad", isError);
   }
 }
 
@@ -143,10 +164,10 @@ function scopeOf({ ids, filter }, applicable) {
     const skipped = ids.length - applicable;
     return skipped ? `Of the ${ids.length} selected jobs, it does not apply to ${skipped}.` : "";
   }
-  const parts = Object.entries(filter).map(([name, text]) => FILTERS[name](visible(text)));
+  const parts = Object.entries(filter).map(([name, text]) => FILTERS[name](escapeControls(text)));
   return `This applies to the jobs on all pages that have ${parts.join(" and ")}.`;
 }
 
-function refusals({ refused, refusal }) {
+function rejectionNote({ refused, refusal }) {
   return refused ? ` ${plural(refused, "job")} refused. The first: ${refusal}` : "";
 }
