@@ -229,17 +229,7 @@ class JobRunner:
         self.fleet = Fleet(
             self.id, connection.local_time, is_search_costly=is_shared(connection.store)
         )
-        self.lease = OwnLease(
-            connection,
-            self.fleet,
-            registry,
-            lease_s,
-            on_acquired=self.poll_soon,
-            on_expired=self._confirm_ownership,
-            running_steps=self._running_steps,
-        )
-        self.lease.capabilities[Peers.RETENTION] = retention_s
-        self.lease.capabilities[Peers.FAILED_RETENTION] = failed_retention_s
+        self.lease = self._make_lease(lease_s, failed_retention_s)
         self.capacity = Capacity(max_concurrency, self.lease, self._fill_free_slot)
         self.capacity.suspended.with_other_names = registry.with_other_names
         self.lease.is_full = lambda: self.capacity.free_slots <= 0 < len(self.runs)
@@ -278,6 +268,20 @@ class JobRunner:
                 "on this version of Python, a cancellation can interrupt the steps of `except` and"
                 " `finally` blocks: upgrade Holon, or wrap them in flows.shield"
             )
+
+    def _make_lease(self, lease_s: float, failed_retention_s: float) -> OwnLease:
+        lease = OwnLease(
+            self.connection,
+            self.fleet,
+            self.registry,
+            lease_s,
+            on_acquired=self.poll_soon,
+            on_expired=self._confirm_ownership,
+            running_steps=self._running_steps,
+        )
+        lease.capabilities[Peers.RETENTION] = self.retention_s
+        lease.capabilities[Peers.FAILED_RETENTION] = failed_retention_s
+        return lease
 
     def _make_claimer(self) -> Claimer:
         return Claimer(
