@@ -3,12 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from tests.durable.simulation.selfs import (
-    new_message_class,
-    poison_asks,
-    poison_messages,
-    rolling_upgrade,
-)
 
 from holon_actors.durable import CodecError
 from holon_actors.durable.entities.owner import activator, asks, drain
@@ -20,6 +14,12 @@ from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.rows.entity_layouts import Stored, delivery
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.simulation.entities import takeovers
+from tests.durable.simulation.entity_hosts import (
+    new_message_class,
+    poison_asks,
+    poison_messages,
+    rolling_upgrade,
+)
 from tests.planted.kit import assert_found, mutant
 
 scenario = takeovers
