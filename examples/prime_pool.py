@@ -41,6 +41,9 @@ class Count:
     stop: int
 
 
+EMPTY_RANGE = Count(2, 2)
+
+
 @message
 class Counted:
     primes: int
@@ -81,7 +84,7 @@ class Tally:
                 self.retries += 1
             else:
                 self.primes += counted.primes
-                self.ranges[counted.host] += 1
+                self.ranges[counted.host] += 0 if numbers is EMPTY_RANGE else 1
                 return
 
 
@@ -130,7 +133,7 @@ async def main(limit: int, keys: Path) -> None:
             for numbers in batch:
                 asks.create_task(tally.count(numbers))
 
-        submit(ranges[:-200])  # the backlog waits for a host; the rest arrives later
+        submit(ranges[:-100])  # the backlog waits for a host; the rest arrives later
         first = await add_host(hosts, "first", seed, keys)
         await until(lambda: tally.ranges["first"], first)
         print(f"first has joined: {pool.size} workers")
@@ -138,8 +141,11 @@ async def main(limit: int, keys: Path) -> None:
         second = await add_host(hosts, "second", seed, keys)
         await until(lambda: pool.size == 4, second)
         print(f"second has joined: {pool.size} workers")
-        submit(ranges[-200:-100])
-        await until(lambda: tally.ranges["second"], second)
+        # New workers get no message until they have started, and by then the first host may have
+        # finished a small backlog. Empty ranges show when the second one is ready.
+        while "second" not in tally.ranges and second.returncode is None:
+            submit([EMPTY_RANGE] * pool.size)
+            await asyncio.sleep(0.1)
 
         first.kill()
         submit(ranges[-100:])
