@@ -71,8 +71,13 @@ class SteppedWorker(Consumer):
 
     def crash(self):
         """Leave the jobs as they are, and give up the lease, as if it had expired."""
-        self.stop_writing()
-        self.deliveries._consumer._owned.clear()
+        consumer = self.deliveries._consumer
+
+        # Closing waits until it has released every job, also one whose claim is still in flight.
+        def forget_without_write(job, change):
+            consumer._call_soon(lambda: consumer.forget(job))
+
+        consumer.change = forget_without_write
         self.close()
 
     def close(self):
