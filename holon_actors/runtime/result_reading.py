@@ -8,8 +8,9 @@ to roll its transaction back. So the results of a flow's *last functions* (see
   works for any value, but only for the whole result of a call, and in the server's process.
 - `RowCopier` replaces the rows in a result by copies, which can be encoded later and elsewhere.
 
-A resource may change the result as it closes, for example by giving it an id. So the result is read
-again afterwards. If that is no longer possible, the earlier outcome stands.
+A resource may change the result as it closes, for example by giving it an id. Only then is the
+result read again, in a copy of the first reading's context, and `result_changes` decides which
+fields are sent anew. If it can no longer be read, the earlier outcome stands.
 """
 
 from __future__ import annotations
@@ -18,22 +19,27 @@ import asyncio
 import inspect
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
-from functools import lru_cache
-from operator import is_
+from contextvars import copy_context
+from functools import lru_cache, partial
 from typing import Any
 
-from holon_actors.errors import ResultNotJson
 from holon_actors.flows import Flow
 from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.calling.result_hook import UnsendableResult, result_reader
-from holon_actors.flows.read_once.hints import SCALARS, is_simple
-from holon_actors.flows.read_once.search import INPUT_KINDS, attributes_of, kind_of, parts_of
+from holon_actors.flows.read_once.hints import SCALARS
 from holon_actors.flows.signatures.last_functions import last_functions
+from holon_actors.runtime.result_changes import (
+    Changes,
+    EncodedResult,
+    FieldSources,
+    Snapshot,
+    field_sources,
+)
 from holon_actors.runtime.row_sessions import RowSessions
 from holon_actors.typed_values.files import FileResponse
-from holon_actors.typed_values.orm_rows import fetched, is_mapped, is_query, rows_in
+from holon_actors.typed_values.orm_rows import fetched, rows_in
 from holon_actors.typed_values.responses import Response, sent_hint
 from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.util.libraries import has_orm
@@ -42,15 +48,25 @@ from holon_actors.util.libraries import has_orm
 class _Reading:
     """One result, and the `outcome` of passing it to `convert`."""
 
-    def __init__(self, result: Any, rows: list[Any], convert: Callable[[Any], Any]) -> None:
+    def __init__(
+        self,
+        body: FunctionBody,
+        result: Any,
+        rows: list[Any],
+        convert: Callable[[Any], Any],
+        resources: Collection[Any],
+    ) -> None:
         self.result = result
         self.outcome: Any = result
         self.sessions = RowSessions(rows) if rows else None
         self.is_final = False  # True if the result is read only once.
-        # True while `convert` has only failed, perhaps because a new row still lacks its id.
-        self.is_postponed = False
+        # Set while `convert` has only failed, perhaps because a new row still lacks its id.
+        self.postponed_error: Exception | None = None
+        self._rows = rows
         self._convert = convert
-        self._values: list[Any] = []  # What a result with rows held when it was last read.
+        self._context = copy_context()
+        self._take_snapshot = partial(Snapshot, result, _field_sources_of(body), resources)
+        self._snapshot: Snapshot | None = None  # What the result held when it was last read.
 
     def plan(self, *, is_final: bool) -> set[Any]:
         """Decide whether the result will be read again. Returns the sessions to flush first."""
@@ -59,47 +75,53 @@ class _Reading:
         self.is_final = is_final or is_read_once or type(value) in SCALARS
         if self.sessions is None or not self.sessions.has_changes:
             return set()
-        if not self.is_final and not _holds_input(self.result):
+        if not self.is_final and not self._take_snapshot().holds_input:
             self.sessions.follow(_read_after_flush)
         return self.sessions.to_flush()
 
     def read(self) -> None:
-        """Read the result while the resources are open."""
+        """Read the result while its sessions are open."""
         if self.sessions is None:
-            self.outcome = self._convert(self.result)
+            self._update()
             return
         try:
             with self.sessions.without_autoflush():
-                self.outcome = self._convert(self.result)
+                self._update(flushed=self._rows)
         except Exception as error:
-            if isinstance(error, ResultNotJson) or not self.sessions.awaits_flush:
+            if not self.sessions.awaits_flush:
                 raise
-            self.is_postponed = True
-        else:
-            self.is_postponed = False
-        if not self.is_final:
-            self._values = _values_in(self.result)
+            if self._snapshot is None:
+                self.postponed_error = error
+
+    def read_after_flush(self, session: Any) -> None:
+        """Read what a flush has generated. An error rolls the session back."""
+        if self.sessions is None or not self.sessions.follows(session):
+            return
+        self.sessions.expire_outdated(session)
+        try:
+            self._context.copy().run(self.read)
+        except Exception:
+            # The rows of an expiring session had their ids at the first reading, so that can stand.
+            if self._snapshot is None or not session.expire_on_commit:
+                raise
 
     def read_again(self) -> None:
-        """Read the result after the resources have closed."""
-        if not self.is_postponed and not self._may_have_changed():
-            return
-        outcome = self._convert(self.result)
-        # Comparing two encodings takes far less time than the search for an iterator.
-        if self.sessions is None and outcome == self.outcome:
-            return
-        if not _holds_input(self.result):
-            self.outcome = outcome
-            self.is_postponed = False
+        """Read the result after the resources have closed, if they have changed it."""
+        if self._snapshot is not None:
+            has_expired = self.sessions is not None and self.sessions.has_expired_rows
+            if has_expired or self._snapshot.holds_input or self._snapshot.is_current():
+                return
+        self._context.copy().run(self._update)
 
-    def _may_have_changed(self) -> bool:
-        """Rows are read again only after a change, because that may repeat their queries."""
-        if self.sessions is None:
-            return True
-        if self.sessions.has_expired_rows:
-            return False
-        values = _values_in(self.result)
-        return len(values) != len(self._values) or not all(map(is_, values, self._values))
+    def _update(self, flushed: Collection[Any] = ()) -> None:
+        outcome = self._convert(self.result)
+        if not self.is_final:
+            snapshot = self._take_snapshot()
+            if self._snapshot is not None and type(outcome) is EncodedResult:
+                outcome = Changes(self._snapshot, snapshot, flushed).merge(self.outcome, outcome)
+            self._snapshot = snapshot
+        self.outcome = outcome
+        self.postponed_error = None
 
 
 class _Reader(ABC):
@@ -112,7 +134,9 @@ class _Reader(ABC):
         self._open: dict[int, tuple[Any, _Reading]] = {}
 
     @abstractmethod
-    def _start(self, body: FunctionBody, result: Any) -> _Reading | None:
+    def _start(
+        self, body: FunctionBody, result: Any, resources: Collection[Any]
+    ) -> _Reading | None:
         """Return the reading of a last function's result, or None if it needs none."""
 
     @abstractmethod
@@ -125,9 +149,17 @@ class _Reader(ABC):
     async def _run(self, read: Callable[[], None], result: Any) -> None:
         await _where_django_allows(read)
 
-    def read(self, body: FunctionBody, result: Any, *, is_final: bool = False) -> Any:
+    def read(
+        self,
+        body: FunctionBody,
+        result: Any,
+        resources: Collection[Any] = (),
+        *,
+        is_final: bool = False,
+    ) -> Any:
         """See `ResultReader`."""
-        reading = self._start(body, result) if body.qualified_name in self.functions else None
+        is_last = body.qualified_name in self.functions
+        reading = self._start(body, result, resources) if is_last else None
         if reading is None:
             return result
         for session in reading.plan(is_final=is_final):
@@ -139,9 +171,17 @@ class _Reader(ABC):
             raise
         return self._keep_open(reading)
 
-    async def read_async(self, body: FunctionBody, result: Any, *, is_final: bool = False) -> Any:
+    async def read_async(
+        self,
+        body: FunctionBody,
+        result: Any,
+        resources: Collection[Any] = (),
+        *,
+        is_final: bool = False,
+    ) -> Any:
         """See `ResultReader`."""
-        reading = self._start(body, result) if body.qualified_name in self.functions else None
+        is_last = body.qualified_name in self.functions
+        reading = self._start(body, result, resources) if is_last else None
         if reading is None:
             return result
         for session in reading.plan(is_final=is_final):
@@ -164,9 +204,7 @@ class _Reader(ABC):
     def note_flush(self, session: Any) -> None:
         """Read the results with rows of a session again. An error rolls the session back."""
         for _, reading in list(self._open.values()):
-            if reading.sessions is not None and reading.sessions.follows(session):
-                reading.sessions.expire_outdated(session)
-                reading.read()
+            reading.read_after_flush(session)
 
     def finish(self, value: Any) -> Any:
         """See `ResultReader`."""
@@ -196,9 +234,11 @@ def _read_after_flush(session: Any, _flush_context: Any) -> None:
 class RowCopier(_Reader):
     """A `ResultReader` that copies rows into the classes that their function declares."""
 
-    def _start(self, body: FunctionBody, result: Any) -> _Reading | None:
+    def _start(
+        self, body: FunctionBody, result: Any, resources: Collection[Any]
+    ) -> _Reading | None:
         rows = rows_in(result) if has_orm() else []
-        return _Reading(result, rows, _encoder_of(body).detached) if rows else None
+        return _Reading(body, result, rows, _encoder_of(body).detached, resources) if rows else None
 
     def _passed_on(self, reading: _Reading) -> Any:
         return reading.outcome
@@ -219,6 +259,11 @@ def _encoder_of(body: FunctionBody) -> ResultEncoder:
     return ResultEncoder(sent_hint(hint))
 
 
+@lru_cache(1024)
+def _field_sources_of(body: FunctionBody) -> FieldSources:
+    return field_sources(_encoder_of(body).sent_schema)
+
+
 class EarlyEncoder(_Reader):
     """A `ResultReader` for one call, which passes the result to `encode`. The result of an async
     function is encoded in a thread if it `is_large`.
@@ -227,7 +272,7 @@ class EarlyEncoder(_Reader):
     def __init__(
         self,
         functions: frozenset[str],
-        encode: Callable[[Any], Any],
+        encode: Callable[[Any], EncodedResult | None],
         is_large: Callable[[Any], bool],
         clock: Callable[[], float],
     ) -> None:
@@ -236,12 +281,13 @@ class EarlyEncoder(_Reader):
         self._is_large = is_large
         self._clock = clock
         self.took_s = 0.0  # the time that `encode` has taken
-        # Each result with its encoded form, by its id. A `race` or a `retry` may have several.
-        self._encoded: dict[int, tuple[Any, Any]] = {}
+        # By the id of their result. A `race` or a `retry` may have several.
+        self._readings: dict[int, _Reading] = {}
         self._error: Exception | None = None
 
-    def _start(self, body: FunctionBody, result: Any) -> _Reading:
-        return _Reading(result, rows_in(result) if has_orm() else [], self._encode_timed)
+    def _start(self, body: FunctionBody, result: Any, resources: Collection[Any]) -> _Reading:
+        rows = rows_in(result) if has_orm() else []
+        return _Reading(body, result, rows, self._encode_timed, resources)
 
     def _encode_timed(self, result: Any) -> Any:
         started = self._clock()
@@ -250,8 +296,7 @@ class EarlyEncoder(_Reader):
         return encoded
 
     def _passed_on(self, reading: _Reading) -> Any:
-        if not reading.is_postponed:
-            self._encoded[id(reading.result)] = reading.result, reading.outcome
+        self._readings[id(reading.result)] = reading
         return reading.result
 
     def _note_failure(self, result: Any, error: Exception) -> None:
@@ -270,47 +315,18 @@ class EarlyEncoder(_Reader):
             raise UnsendableResult(result) from self._error
 
     def take(self, result: Any) -> Any:
-        """Return what `encode` has returned for a result, or None if it was not called for it.
+        """Return what to send for a result, or None if `encode` has not encoded it.
         Raises the error of `encode`.
         """
         if self._error is not None:
             raise self._error
-        _, encoded = self._encoded.get(id(result), (None, None))
-        self._encoded.clear()
-        return encoded
-
-
-def _values_in(result: Any) -> list[Any]:
-    """Return all values in the containers and structs of a result. Of a row or any other object,
-    only the attributes themselves are listed, as they may lead to the whole application.
-    """
-    values = []
-    visited = set()
-    pending = [result]
-    while pending:
-        value = pending.pop()
-        values.append(value)
-        cls: Any = type(value)
-        if cls in SCALARS or id(value) in visited:
-            continue
-        visited.add(id(value))
-        if is_mapped(cls):
-            values += vars(value).values()
-        elif cls is Response:
-            pending.append(value.value)
-        elif kind_of(cls) == "container":
-            pending += parts_of(value)
-        elif kind_of(cls) == "struct":
-            pending += attributes_of(value).values()
-        elif not (is_simple(cls) or is_query(value) or isinstance(value, type)):
-            values += attributes_of(value).values()
-    return values
-
-
-def _holds_input(result: Any) -> bool:
-    """Return whether a result has an iterator or a file, which the first reading uses up."""
-    classes = set(map(type, _values_in(result)))
-    return not INPUT_KINDS.isdisjoint(map(kind_of, classes))
+        reading = self._readings.get(id(result))
+        self._readings.clear()
+        if reading is None or reading.outcome is None:
+            return None
+        if reading.postponed_error is not None:
+            raise reading.postponed_error
+        return reading.outcome.sent
 
 
 async def _where_django_allows(read: Callable[[], None]) -> None:

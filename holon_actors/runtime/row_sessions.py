@@ -2,13 +2,12 @@
 
 A new row lacks its id until its session *flushes*, which sends the session's changes to the
 database. But a flush also writes a change that was meant only for the response, and raises a
-conflict before the resource's `try` around its commit. So there are two ways:
+conflict before the resource's `try` around its commit. So a session with changes is *followed*:
+when the application flushes it, as its commit does, the result is read again. The transaction is
+still open then, so relationships and generated columns can load.
 
-- By default a commit *expires* all rows, which then cannot be read. Holon flushes such a session,
-  but only if a new row of it is returned.
-- A session with `expire_on_commit=False` is *followed*: when the application flushes it, as its
-  commit does, the result is read again. The transaction is still open then, so relationships and
-  generated columns can load.
+By default a commit *expires* all rows, which then cannot be read. Holon flushes such a session
+itself, but only if a new row of it is returned.
 """
 
 from __future__ import annotations
@@ -48,18 +47,16 @@ class RowSessions:
     def awaits_flush(self) -> bool:
         """True if a row may still get generated values from a followed session."""
         return any(
-            state.pending or state.session.is_modified(state.object)
-            for state in self._states
-            if state.session in self._followed
+            session.new or any(map(session.is_modified, session.dirty))
+            for session in self._followed
         )
 
     def follow(self, on_flush: Callable[[Any, Any], None]) -> None:
-        """Have `on_flush` called after each flush of the sessions that do not expire their rows."""
+        """Have `on_flush` called after each flush of the sessions that have changes."""
         for session in self._changed:
-            if not session.expire_on_commit:
-                self._followed[session] = session.get_transaction()
-                # A session that outlives the call still has only one copy of this listener.
-                sys.modules["sqlalchemy"].event.listen(session, "after_flush_postexec", on_flush)
+            self._followed[session] = session.get_transaction()
+            # A session that outlives the call still has only one copy of this listener.
+            sys.modules["sqlalchemy"].event.listen(session, "after_flush_postexec", on_flush)
 
     def follows(self, session: Any) -> bool:
         """Return whether a session is followed, and still in the transaction of the function."""
@@ -72,8 +69,11 @@ class RowSessions:
         return {
             state.async_session or state.session
             for state in self._states
-            if state.pending and state.session not in self._followed
+            if state.pending and not self._is_left_unflushed(state.session)
         }
+
+    def _is_left_unflushed(self, session: Any) -> bool:
+        return session in self._followed and not session.expire_on_commit
 
     @contextmanager
     def without_autoflush(self) -> Iterator[None]:
@@ -82,14 +82,12 @@ class RowSessions:
         """
         with ExitStack() as stack:
             for session in self._changed:
-                if session in self._followed:
+                if self._is_left_unflushed(session) or self._has_changed_only_returned(session):
                     stack.callback(self._note_outdated, session, _loaded_relationships(session))
-                    stack.enter_context(session.no_autoflush)
-                elif self._has_changed_only_returned_rows(session):
                     stack.enter_context(session.no_autoflush)
             yield
 
-    def _has_changed_only_returned_rows(self, session: Any) -> bool:
+    def _has_changed_only_returned(self, session: Any) -> bool:
         if session.new or session.deleted:
             return False
         return self._states.issuperset(map(_state_of, session.dirty))

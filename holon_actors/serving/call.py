@@ -21,6 +21,7 @@ from holon_actors.util.tracebacks import short_text
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
+    from holon_actors.runtime.result_changes import EncodedResult
     from holon_actors.runtime.result_reading import EarlyEncoder
     from holon_actors.serving.statistics import FlowStatistics
 
@@ -75,7 +76,7 @@ class Call:
     # The remaining attributes are for Holon's own protocols. They are no fields, so that a call
     # takes no longer to create.
     if TYPE_CHECKING:
-        _encode: Callable[[Any], Any] | None = field(init=False)
+        _encode: Callable[[Any], EncodedResult | None] | None = field(init=False)
         _early_encoder: EarlyEncoder | None = field(init=False)
         _uncounted: tuple[FlowStatistics, float] | None = field(init=False)
         _span_attributes: dict[str, str | int] | None = field(init=False)
@@ -104,7 +105,7 @@ class Call:
         return execution.has_begun is False or (execution.withdrawn and not execution.attempts)
 
     def _encoded_early(self, result: Any) -> Any:
-        """Return what `_encode` has returned for the result, or None. Raises its error."""
+        """Return what `_encode` has made of the result, or None. Raises its error."""
         return None if self._early_encoder is None else self._early_encoder.take(result)
 
     def _when_input_is_unused(self, callback: Callable[[], object]) -> None:

@@ -39,6 +39,7 @@ from holon_actors.runtime.isolation.resolver import Placement
 from holon_actors.runtime.monitoring.flow_spans import follow_call, tracer_of
 from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.outcomes import is_stop_request
+from holon_actors.runtime.result_changes import EncodedResult
 from holon_actors.runtime.result_reading import EarlyEncoder, RowCopier
 from holon_actors.runtime.streaming import submit_stream
 from holon_actors.runtime.submission import default_timeout_s, refund_time, submit_now
@@ -485,8 +486,8 @@ class FlowServer:
             if early is not None:
                 return early
             if self._external and is_large(result):
-                return await asyncio.to_thread(converted_answer, call.convert, result)
-            return converted_answer(call.convert, result)
+                return await asyncio.to_thread(_converted_answer, call.convert, result)
+            return _converted_answer(call.convert, result)
         except Exception as error:  # noqa: BLE001  # whatever a serializer of the user's raises
             self._count_unsendable(call, error)
             return Answer(Code.FAILED, error=error)
@@ -654,11 +655,20 @@ class FlowServer:
         return len(unfinished)
 
 
-def converted_answer(convert: Callable[[Any], Any], result: Any) -> Answer:
-    """Return the `Answer` with a converted result. A `Response` keeps its status and headers."""
-    if type(result) is Response:
-        return Answer(Code.OK, with_value(result, convert(result.value)))
-    return Answer(Code.OK, convert(result))
+def answer_encoding(convert: Callable[[Any], Any], result: Any) -> EncodedResult:
+    """Encode a result as an `Answer` with plain values. A `Response` keeps its settings."""
+    is_response = type(result) is Response
+
+    def answer_with(values: Any) -> Answer:
+        return Answer(Code.OK, with_value(result, values) if is_response else values)
+
+    converted = convert(result.value if is_response else result)
+    return EncodedResult(answer_with(converted), lambda: converted, answer_with)
+
+
+def _converted_answer(convert: Callable[[Any], Any], result: Any) -> Answer:
+    answer: Answer = answer_encoding(convert, result).sent
+    return answer
 
 
 def _reader_for(call: Call, last: LastFunctions, clock: Callable[[], float]) -> ResultReader:

@@ -48,18 +48,19 @@ def is_sqlmodel(cls: type) -> bool:
 
 
 @lru_cache(1024)
-def _is_query_class(cls: Any) -> bool:
+def is_query_class(cls: Any) -> bool:
+    """Return whether the instances of a class are queries."""
     return any(_derives_from(cls, module, name) for module, name in _QUERY_CLASSES)
 
 
 @lru_cache(1024)
 def _needs_connection(cls: Any) -> bool:
-    return is_mapped(cls) or _is_query_class(cls) or _derives_from(cls, "django.db.models", "Model")
+    return is_mapped(cls) or is_query_class(cls) or _derives_from(cls, "django.db.models", "Model")
 
 
 def is_query(value: Any) -> bool:
     """Return whether a value is a query."""
-    return _is_query_class(value.__class__)
+    return is_query_class(value.__class__)
 
 
 def fetched(value: Any) -> Any:

@@ -139,6 +139,74 @@ async def test_a_stored_row_has_what_the_commit_has_written(session, result_of):
     assert await result_of(sign, "bob") == {"token": "new", "edits": 1, "players": [ADA, BOB]}
 
 
+@pytest.mark.parametrize("expires", [True, False])
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        (lambda team: setattr(team, "edits", Team.edits + 5), {"edits": 5}),
+        (lambda team: setattr(team, "token", "new"), {"token": "new", "edits": 1}),
+        (lambda team: team.players.append(Player(name="bob")), {"players": [ADA, BOB]}),
+        (
+            lambda team: setattr(team.players[0], "name", Player.name + "m"),
+            {"players": [{"id": 1, "name": "adam"}]},
+        ),
+    ],
+    ids=["expression", "onupdate", "new related row", "expression in a related row"],
+)
+async def test_a_changed_row_is_read_after_its_flush(
+    database, result_of, expires, change, expected
+):
+    @resource(scope="call")
+    def session():
+        with Session(database, expire_on_commit=expires) as db, db.begin():
+            yield db
+
+    def edit(number: int, *, db=needs(session)) -> Roster:
+        change(team := db.get(Team, number))
+        return team
+
+    assert await result_of(edit, 1) == {"token": "secret", "edits": 0, "players": [ADA]} | expected
+
+
+@pytest.mark.parametrize("expires", [True, False])
+async def test_a_changed_row_beside_an_unsendable_value_is_rolled_back(database, expires):
+    @resource(scope="call")
+    def session():
+        with Session(database, expire_on_commit=expires) as db, db.begin():
+            yield db
+
+    def edit(number: int, *, db=needs(session)) -> tuple[Roster, object]:
+        team = db.get(Team, number)
+        team.edits = Team.edits + 5
+        return team, object()
+
+    assert (await post(edit)).status_code == 500
+    with Session(database) as db:
+        assert db.get(Team, 1).edits == 0
+
+
+async def test_a_property_does_not_reopen_its_closed_session(database, session):
+    class Count(BaseModel):
+        total: int
+
+    class Counter:
+        def __init__(self, db):
+            self.db = db
+
+        @property
+        def total(self):
+            return self.db.query(Team).count()
+
+    counters = []
+
+    def count(number: int, *, db=needs(session)) -> Count:
+        counters.append(Counter(db))
+        return counters[0]
+
+    assert (await post(count)).json() == {"total": 1}
+    assert database.pool.checkedout() == 0
+
+
 async def test_a_conflict_is_raised_by_the_commit_of_the_resource(session):
     def sign(name: str, *, db=needs(session)) -> Signing:
         db.add(player := Player(name=name, team=db.get(Team, 1)))

@@ -7,6 +7,7 @@ finish. `runtime.result_reading` has the readers.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -19,13 +20,28 @@ class ResultReader(Protocol):
 
     functions: frozenset[str]  # the `qualified_name` of each function whose result it reads
 
-    def read(self, body: FunctionBody, result: Any, *, is_final: bool = False) -> Any:
+    def read(
+        self,
+        body: FunctionBody,
+        result: Any,
+        resources: Collection[Any] = (),
+        *,
+        is_final: bool = False,
+    ) -> Any:
         """Return the value to pass on for a function's result. Raises `UnsendableResult`.
 
+        `resources` has the instances that the function was given.
         `is_final` means that no resource closes before the value is sent, so no `finish` follows.
         """
 
-    async def read_async(self, body: FunctionBody, result: Any, *, is_final: bool = False) -> Any:
+    async def read_async(
+        self,
+        body: FunctionBody,
+        result: Any,
+        resources: Collection[Any] = (),
+        *,
+        is_final: bool = False,
+    ) -> Any:
         """Like `read`, for an async function."""
 
     def finish(self, value: Any) -> Any:

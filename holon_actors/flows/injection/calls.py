@@ -157,10 +157,10 @@ class _Injector:
         reader = result_reader.get() if self._is_stage else None
         try:
             with ExitStack() as stack:
-                kwargs |= self._resources(shared).open(needed, stack)
-                result = self._started(args, kwargs, may_stop=may_stop)
+                resources = self._resources(shared).open(needed, stack)
+                result = self._started(args, kwargs | resources, may_stop=may_stop)
                 if reader is not None:
-                    result = reader.read(self._body, result)
+                    result = reader.read(self._body, result, resources.values())
                 if type(result) in _GENERATORS:
                     return self._checked(result, _of_call(needed))
         except UnsendableResult as unsendable:
@@ -193,7 +193,7 @@ class _Injector:
                 resources = await self._resources(shared).open_async(needed, stack)
                 result = await self._function(*args, **kwargs, **resources)
                 if reader is not None:
-                    result = await reader.read_async(self._body, result)
+                    result = await reader.read_async(self._body, result, resources.values())
                 if type(result) in _GENERATORS:
                     return self._checked(result, _of_call(needed))
         except UnsendableResult as unsendable:

@@ -37,13 +37,14 @@ from holon_actors.integrations.grpc.forms import Form, has_float_marks
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.integrations.grpc.statuses import schema_changed, status_of
+from holon_actors.runtime.result_changes import EncodedResult
 from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, ServedFlow
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.call import log_failure
 from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
-from holon_actors.serving.server import converted_answer
+from holon_actors.serving.server import answer_encoding
 from holon_actors.telemetry.application_spans import (
     application_span_id,
     span_of_request,
@@ -303,11 +304,11 @@ class _Method:
 
     async def _reply_to(self, call: Call, context: Context) -> bytes:
         if call.idempotency_key is None:
-            call._encode = self._reply_with
+            call._encode = self._encoding_of
             answer = await self._started(call)
         else:
             call.convert = self._as_sent
-            call._encode = partial(converted_answer, self._as_sent)
+            call._encode = partial(answer_encoding, self._as_sent)
             # Only the methods of older versions have the version in their name.
             call._takes_any_version = self._flows.catalog.find(call.flow) is self._served
             # A call with a key goes on even if its caller leaves.
@@ -420,6 +421,10 @@ class _Method:
     def _reply_with(self, result: Any) -> bytes:
         """Return the encoded reply for a result as the flow has returned it."""
         return self._encoded(self._as_sent(result))
+
+    def _encoding_of(self, result: Any) -> EncodedResult:
+        values = self._as_sent(result)
+        return EncodedResult(self._encoded(values), lambda: values, self._encoded)
 
     def _as_sent(self, result: Any) -> Any:
         """Convert a result to plain values, by the flow's return type. Raises `Misfit`."""

@@ -64,11 +64,13 @@ from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, R
 from holon_actors.integrations.http.problems import new_instance, other_method, problem, problem_of
 from holon_actors.integrations.http.routes import Endpoint, RouteTable
 from holon_actors.jobs import FINISHED
+from holon_actors.runtime.result_changes import EncodedResult
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
 from holon_actors.serving.jobs import JobState
 from holon_actors.serving.large_results import is_large
-from holon_actors.serving.server import converted_answer
+from holon_actors.serving.server import answer_encoding
 from holon_actors.typed_values.files import BINARY, FileResponse, UploadFile
+from holon_actors.typed_values.json_values import exact_json
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.units import parse_duration
 from holon_actors.util.loops.asyncio_private import quiet_shield
@@ -300,7 +302,7 @@ class FlowApp:
             results = endpoint.results
         else:
             call.convert = partial(_to_store, endpoint)
-            call._encode = partial(converted_answer, call.convert)
+            call._encode = partial(answer_encoding, call.convert)
             running = self.server.detach(call)
             if files is not None:
                 owned = files.pop_all()
@@ -460,7 +462,7 @@ def _format_for(endpoint: Endpoint, accept: str, reading: Format) -> Format | No
     return None
 
 
-def _body_of(endpoint: Endpoint, writing: Format, result: Any) -> bytes | None:
+def _body_of(endpoint: Endpoint, writing: Format, result: Any) -> EncodedResult | None:
     """Return the encoded result, or None if the response is a file, a stream or has no body."""
     status = endpoint.status
     if type(result) is FlowResponse:
@@ -469,7 +471,15 @@ def _body_of(endpoint: Endpoint, writing: Format, result: Any) -> bytes | None:
     is_sent_in_parts = isinstance(result, (FileResponse, GeneratorType, AsyncGeneratorType))
     if is_sent_in_parts or not has_body(status, result):
         return None
-    return writing.write(endpoint.results, result)
+    body = writing.write(endpoint.results, result)
+    return EncodedResult(body, partial(writing.read, body, True), partial(_rewritten, writing))
+
+
+def _rewritten(writing: Format, values: Any) -> bytes:
+    """Return the body for values that were read from one exactly."""
+    if writing.content_type == JSON.content_type:
+        return exact_json(values).encode()
+    return writing.write(UNTYPED, values)
 
 
 def _to_store(endpoint: Endpoint, value: Any) -> Any:

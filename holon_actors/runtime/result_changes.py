@@ -1,0 +1,297 @@
+"""Finds what has changed in a result since it was encoded, so that only that is sent anew.
+
+A serializer may depend on a resource, for example to mask a field for the current caller. Once the
+resource has closed, it would write the field unmasked. So a field that has not changed keeps its
+first encoding.
+
+The *parts* of a value are its items or attributes, as they are stored. A field of an encoding that
+has no such part is *computed*, like a property. It is taken from the second encoding if anything in
+its object has changed, because nothing declares what it depends on.
+"""
+
+from __future__ import annotations
+
+from collections import UserList, defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import fields, is_dataclass
+from functools import lru_cache
+from types import ModuleType
+from typing import Any, Literal, NamedTuple
+
+from holon_actors.flows.read_once.hints import SCALARS, is_simple
+from holon_actors.flows.read_once.search import INPUT_KINDS, attributes_of, kind_of
+from holon_actors.typed_values.orm_rows import is_mapped, is_query_class
+from holon_actors.typed_values.responses import Response
+from holon_actors.typed_values.served_values import json_key
+from holon_actors.util.values.core_schemas import schemas_in
+
+# For each name in an encoding, the names of the parts that it may be made from.
+FieldSources = Mapping[str, set[str]]
+
+_ABSENT: Any = object()
+
+
+class EncodedResult(NamedTuple):
+    """A result in the form that a protocol sends, with the means to replace some of its fields."""
+
+    sent: Any
+    read: Callable[[], Any]  # Returns the plain values that `sent` has.
+    write: Callable[[Any], Any]  # Returns what to send for other plain values.
+
+
+def field_sources(schema: Any) -> FieldSources:
+    """Return the sources of all fields that a core schema of pydantic sends."""
+    sources = defaultdict(set)
+    for struct in schemas_in(schema):
+        if struct["type"] not in ("model-fields", "dataclass-args", "typed-dict"):
+            continue
+        declared = struct["fields"]
+        if isinstance(declared, list):
+            declared = {field["name"]: field for field in declared}
+        for name, field in declared.items():
+            if field.get("serialization_exclude"):
+                continue
+            sent_name = field.get("serialization_alias") or name
+            sources[sent_name].update([name, *_names_in_alias(field.get("validation_alias"))])
+    return dict(sources)
+
+
+def _names_in_alias(alias: Any) -> list[str]:
+    if isinstance(alias, list):
+        return [name for step in alias for name in _names_in_alias(step)]
+    return [alias] if isinstance(alias, str) else []
+
+
+@lru_cache(1024)
+def _sources_of_class(cls: Any) -> FieldSources:
+    """Return the fields that an object has where the result's type does not declare its class."""
+    if hasattr(cls, "__pydantic_core_schema__"):
+        return field_sources(cls.__pydantic_core_schema__)
+    if is_dataclass(cls):
+        return {field.name: {field.name} for field in fields(cls)}
+    return {}
+
+
+@lru_cache(1024)
+def _shape_of(cls: Any) -> Literal["mapping", "named tuple", "items", "model", "object"] | None:
+    """Return how the instances of a class store their parts, or None if they have none."""
+    if is_simple(cls) or issubclass(cls, type | ModuleType) or kind_of(cls) in INPUT_KINDS:
+        return None
+    if is_query_class(cls):
+        return None
+    # The selected columns of SQLAlchemy have `_fields` too, but are no subclass of `tuple`.
+    if issubclass(cls, Sequence) and hasattr(cls, "_fields"):
+        return "named tuple"
+    if issubclass(cls, Mapping) and kind_of(cls) is not None:
+        return "mapping"
+    if kind_of(cls) == "container" or issubclass(cls, UserList):
+        return "items"
+    is_model = hasattr(cls, "__pydantic_root_model__") and not is_mapped(cls)
+    return "model" if is_model else "object"
+
+
+def _parts_of(value: Any) -> dict[Any, Any]:
+    """Return a copy of the parts of a value, by their keys, names or positions."""
+    cls: Any = type(value)
+    shape = _shape_of(cls)
+    if shape == "mapping":
+        return dict(value)
+    if shape == "named tuple":
+        return dict(zip(value._fields, value, strict=True))
+    if shape == "items":
+        return dict(enumerate(value))
+    if shape == "object":
+        return attributes_of(value)
+    parts = dict(vars(value))
+    parts.update(value.__pydantic_extra__ or ())
+    parts.update(value.__pydantic_private__ or ())
+    return parts
+
+
+def _has_parts(value: Any) -> bool:
+    cls: Any = type(value)
+    return cls not in SCALARS and _shape_of(cls) is not None
+
+
+class Snapshot:
+    """The parts that a result has now, as deep as its encoding reaches.
+
+    An attribute that is not sent may lead to the whole application. So only its own parts are
+    noted, which a property may pass on, and not even those if it is one of the `resources`.
+    """
+
+    def __init__(self, result: Any, sources: FieldSources, resources: Collection[Any]) -> None:
+        self.result = result
+        self.sources = sources
+        # Both are by id. `values` keeps each value alive, so that no other object gets its id.
+        self.values: dict[int, Any] = {}
+        self.parts: dict[int, dict[Any, Any]] = {}
+        self._sent_names: dict[type, set[str]] = {}
+        self._classes = {type(result)}
+        unsent = self._note_sent_values()
+        resource_ids = set(map(id, resources))
+        for value in filter(_has_parts, unsent):
+            is_closable = hasattr(type(value), "close") or hasattr(type(value), "__exit__")
+            if not (is_closable or id(value) in resource_ids or id(value) in self.values):
+                self._note(value)
+
+    @property
+    def holds_input(self) -> bool:
+        """True if the result has an iterator or a file, which the first reading uses up."""
+        return not INPUT_KINDS.isdisjoint(map(kind_of, self._classes))
+
+    def is_current(self) -> bool:
+        """Return whether each value still has the very same parts."""
+        for value, parts in zip(self.values.values(), self.parts.values(), strict=True):
+            if not _are_same_parts(parts, _parts_of(value)):
+                return False
+        return True
+
+    def _note(self, value: Any) -> dict[Any, Any]:
+        parts = _parts_of(value)
+        self.values[id(value)] = value
+        self.parts[id(value)] = parts
+        return parts
+
+    def _note_sent_values(self) -> list[Any]:
+        """Note the values that are sent. Returns their other attributes."""
+        unsent = []
+        pending = [self.result]
+        while pending:
+            value = pending.pop()
+            if not _has_parts(value) or id(value) in self.values:
+                continue
+            parts = self._note(value)
+            classes = set(map(type, parts.values()))
+            if classes <= SCALARS:
+                continue
+            self._classes |= classes
+            cls: Any = type(value)
+            if cls is Response or _shape_of(cls) not in ("model", "object"):
+                pending += parts.values()
+                continue
+            sent_names = self._sent_names_of(cls)
+            for name, part in parts.items():
+                if name in sent_names or name.removeprefix("_") in sent_names:
+                    pending.append(part)
+                elif not is_mapped(cls):  # The ORM's own attributes change as a session closes.
+                    unsent.append(part)
+        return unsent
+
+    def _sent_names_of(self, cls: Any) -> set[str]:
+        if cls not in self._sent_names:
+            declared = [*self.sources.values(), *_sources_of_class(cls).values()]
+            self._sent_names[cls] = {"root"}.union(*declared)
+        return self._sent_names[cls]
+
+
+def _is_same(old: Any, new: Any) -> bool:
+    cls: Any = type(old)
+    return old is new or (cls is type(new) and is_simple(cls) and old == new)
+
+
+def _are_same_parts(old: dict[Any, Any], new: dict[Any, Any]) -> bool:
+    return list(old) == list(new) and all(map(_is_same, old.values(), new.values()))
+
+
+class Changes:
+    """The difference between two snapshots of a result.
+
+    The `flushed` rows and queries count as changed, because they may read from the database.
+    """
+
+    def __init__(self, before: Snapshot, after: Snapshot, flushed: Iterable[Any] = ()) -> None:
+        self._before = before
+        self._after = after
+        # The ids of the values that have changed, and of all that hold one of those.
+        self._changed: set[int] = set()
+        pending = list(map(id, flushed))
+        holders = defaultdict(list)
+        for value_id, parts in after.parts.items():
+            if not _are_same_parts(before.parts.get(value_id, {}), parts):
+                pending.append(value_id)
+            for part in parts.values():
+                if type(part) not in SCALARS:
+                    holders[id(part)].append(value_id)
+        while pending:
+            value_id = pending.pop()
+            self._changed.add(value_id)
+            pending += holders.pop(value_id, ())
+
+    def merge(self, first: EncodedResult, second: EncodedResult) -> EncodedResult:
+        """Return the second encoding, with each unchanged field as it is in the first."""
+        if first.sent == second.sent:
+            return first
+        result = self._after.result
+        second_values = second.read()
+        merged = self._merged(result, result, first.read(), second_values)
+        if merged == second_values:
+            return second
+        return EncodedResult(second.write(merged), lambda: merged, second.write)
+
+    def _is_unchanged(self, old: Any, new: Any) -> bool:
+        return _is_same(old, new) and id(new) not in self._changed
+
+    def _merged(self, old: Any, new: Any, first: Any, second: Any) -> Any:
+        """Merge `first`, which was encoded from `old`, with `second`, encoded from `new`."""
+        if self._is_unchanged(old, new):
+            return first
+        old_parts = self._before.parts.get(id(old))
+        new_parts = self._after.parts.get(id(new))
+        cls: Any = type(new)
+        if old_parts is None or new_parts is None or type(old) is not cls:
+            return second
+        if cls is Response or getattr(cls, "__pydantic_root_model__", False):
+            name = "value" if cls is Response else "root"
+            return self._merged(old_parts[name], new_parts[name], first, second)
+        if type(first) is dict and type(second) is dict:
+            return self._merged_fields(cls, old_parts, new_parts, first, second)
+        if type(first) is list and type(second) is list and issubclass(cls, Sequence):
+            return self._merged_items([*old_parts.values()], [*new_parts.values()], first, second)
+        return second
+
+    def _merged_items(
+        self, old_items: list[Any], new_items: list[Any], first: list[Any], second: list[Any]
+    ) -> list[Any]:
+        if len(first) != len(old_items) or len(second) != len(new_items):
+            return second  # A serializer has computed another list.
+        old_positions = {id(item): position for position, item in enumerate(old_items)}
+        merged = []
+        for position, (item, encoded) in enumerate(zip(new_items, second, strict=True)):
+            has_stayed = position < len(old_items) and old_items[position] is item
+            origin = position if has_stayed else old_positions.get(id(item), position)
+            if origin < len(old_items):
+                encoded = self._merged(old_items[origin], item, first[origin], encoded)
+            merged.append(encoded)
+        return merged
+
+    def _merged_fields(
+        self,
+        cls: Any,
+        old_parts: dict[Any, Any],
+        new_parts: dict[Any, Any],
+        first: dict[str, Any],
+        second: dict[str, Any],
+    ) -> dict[str, Any]:
+        keys = {json_key(key): key for key in old_parts | new_parts}
+        merged = {}
+        for name in second | first:
+            encoded = second.get(name, _ABSENT)
+            # Classes may share an alias. If any of its sources has changed, that one decides.
+            for source in sorted(self._sources_of(cls, name) & keys.keys()):
+                old = old_parts.get(keys[source], _ABSENT)
+                new = new_parts.get(keys[source], _ABSENT)
+                encoded = self._merged(
+                    old, new, first.get(name, _ABSENT), second.get(name, _ABSENT)
+                )
+                if not self._is_unchanged(old, new):
+                    break
+            if encoded is not _ABSENT:
+                merged[name] = encoded
+        return merged
+
+    def _sources_of(self, cls: Any, sent_name: str) -> set[str]:
+        """Return the names of the parts that a field of an encoding may be made from."""
+        declared = self._after.sources.get(sent_name, ())
+        names = {sent_name, *declared, *_sources_of_class(cls).get(sent_name, ())}
+        return names | {f"_{name}" for name in names}
