@@ -7,10 +7,11 @@ others block until the system's event loop has done the work.
 from __future__ import annotations
 
 from concurrent.futures import Future
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, Generic, Self, TypeVar, overload
 
 from holon_actors import actors
 from holon_actors.actors import ActorStopped, Address, Request
+from holon_actors.actors.kernel.ref import WrappedRef, ordinary
 from holon_actors.actors.kernel.watchers import reason_after_shutdown
 from holon_actors.blocking._loop import Loop
 
@@ -18,14 +19,18 @@ M = TypeVar("M")
 R = TypeVar("R")
 
 
-class ActorRef(Generic[M]):
-    """A reference whose `ask` and `send` block. Otherwise like `holon_actors.ActorRef`."""
+class ActorRef(WrappedRef, Generic[M]):
+    """A reference whose `ask` and `send` block. Otherwise like `holon_actors.ActorRef`.
 
-    __slots__ = ("_loop", "ref")
+    An actor can pass it to its own methods, such as `self.tell`. In another process it arrives as
+    the ordinary reference, `ref`.
+    """
+
+    __slots__ = ("_loop",)
 
     def __init__(self, loop: Loop, ref: actors.ActorRef[Any]) -> None:
         self._loop = loop
-        self.ref = ref  # the ordinary reference, for use in messages
+        self.ref = ref  # the ordinary reference
 
     @property
     def address(self) -> Address:
@@ -42,9 +47,9 @@ class ActorRef(Generic[M]):
         """True while the actor accepts messages."""
         return self.ref.is_alive
 
-    def tell(self, message: M) -> None:
+    def tell(self, message: M, sender: actors.ActorRef[Any] | WrappedRef | None = None) -> None:
         """Put a message in the mailbox and return at once."""
-        self.ref.tell(message)
+        self.ref.tell(message, None if sender is None else ordinary(sender))
 
     @overload
     def ask(self, message: Request[R], timeout: float | None = None) -> R: ...
@@ -105,7 +110,13 @@ class ActorRef(Generic[M]):
         self.ref.kill()
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, ActorRef) and self.ref == other.ref
+        return isinstance(other, ActorRef | actors.ActorRef) and self.ref == ordinary(other)
+
+    def __copy__(self) -> Self:
+        return type(self)(self._loop, self.ref)
+
+    def __deepcopy__(self, memo: object) -> Self:
+        return self.__copy__()
 
     def __hash__(self) -> int:
         return hash(self.ref)

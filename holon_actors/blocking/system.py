@@ -22,6 +22,7 @@ from holon_actors.actors import (
     SystemNotRunning,
     SystemStatistics,
 )
+from holon_actors.actors.kernel.ref import ordinary
 from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.blocking.ref import ActorRef, PoolRef
 
@@ -149,7 +150,7 @@ class ActorSystem(EndedByBlock):
 
     def is_busy(self, ref: ActorRef[Any] | actors.ActorRef[Any]) -> bool:
         """Return whether the node of an actor is busy. See `holon_actors.ActorSystem.is_busy`."""
-        return self._loop.call(self._system.is_busy, _ordinary(ref))
+        return self._loop.call(self._system.is_busy, ordinary(ref))
 
     def dead_letter(
         self,
@@ -159,8 +160,8 @@ class ActorSystem(EndedByBlock):
         reason: str,
     ) -> None:
         """Count, publish and log a dead letter."""
-        source = None if sender is None else _ordinary(sender)
-        self._loop.call(self._system.dead_letter, message, source, _ordinary(recipient), reason)
+        source = None if sender is None else ordinary(sender)
+        self._loop.call(self._system.dead_letter, message, source, ordinary(recipient), reason)
 
     def add_metrics(self, source: Source) -> None:
         """Call `source` at each scrape, to add the metrics of a component of the system."""
@@ -190,11 +191,6 @@ class ActorSystem(EndedByBlock):
 
     def _end(self, *, failed: bool) -> None:
         self.shutdown()
-
-
-def _ordinary(ref: ActorRef[Any] | actors.ActorRef[Any]) -> actors.ActorRef[Any]:
-    """Return the async reference behind a blocking one. An async reference stays as it is."""
-    return ref.ref if isinstance(ref, ActorRef) else ref
 
 
 class Cluster:

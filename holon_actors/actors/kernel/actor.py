@@ -39,7 +39,7 @@ from holon_actors.actors.kernel.mailbox import (
 )
 from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND, UNHANDLED
-from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.ref import ActorRef, WrappedRef, ordinary
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.kernel.running import cause_of_new_pipe, current_cause
 from holon_actors.actors.kernel.signals import (
@@ -282,37 +282,45 @@ class Actor:
 
     # --- messages ---
 
-    def tell(self, ref: ActorRef[Any], message: Any) -> None:
+    def tell(self, ref: ActorRef[Any] | WrappedRef, message: Any) -> None:
         """Send a message with this actor as its sender."""
         cell = self._cell
         if cell._observer is not None:
-            behaviours.note_sent(cell, ref, "tell", message)
+            behaviours.note_sent(cell, ordinary(ref), "tell", message)
+        # A wrapped reference has the same `tell`, which saves a check for each message.
         ref.tell(message, cell)
 
     @overload
     def ask(
-        self, ref: ActorRef[Any], message: Request[R], timeout: float | None = None
+        self, ref: ActorRef[Any] | WrappedRef, message: Request[R], timeout: float | None = None
     ) -> Coroutine[Any, Any, R]: ...
     @overload
     def ask(
-        self, ref: ActorRef[Any], message: Any, timeout: float | None = None
+        self, ref: ActorRef[Any] | WrappedRef, message: Any, timeout: float | None = None
     ) -> Coroutine[Any, Any, object]: ...
-    def ask(self, ref: ActorRef[Any], message: Any, timeout: float | None = None) -> Any:
+    def ask(
+        self, ref: ActorRef[Any] | WrappedRef, message: Any, timeout: float | None = None
+    ) -> Any:
         """Ask another actor, with this actor as the sender. For `async` handlers. See
         `ActorRef.ask`.
         """
+        if not isinstance(ref, ActorRef):
+            ref = ordinary(ref)
         cell = self._cell
         if cell._observer is not None:
             behaviours.note_sent(cell, ref, "ask", message)
         return ref.ask(message, timeout, sender=cell)
 
-    def ask_blocking(self, ref: ActorRef[Any], message: Any, timeout: float | None = None) -> Any:
+    def ask_blocking(
+        self, ref: ActorRef[Any] | WrappedRef, message: Any, timeout: float | None = None
+    ) -> Any:
         """Ask another actor, and block the thread until the reply arrives. For actors on threads
         and in processes.
 
         Raises RuntimeError if the reply needs the event loop that this call would block: for an
         actor on the loop always, and for one in a process if it asks an actor that lives there.
         """
+        ref = ordinary(ref)
         if self._cell._dispatcher.on_loop:
             return self._cell._ask_on_loop(ref, message, timeout)
         return ref._ask_blocking(message, timeout, self._cell)
@@ -457,22 +465,23 @@ class Actor:
         else:
             cell.stop(drain=drain)
 
-    def stop_child(self, ref: ActorRef[Any]) -> None:
+    def stop_child(self, ref: ActorRef[Any] | WrappedRef) -> None:
         """Stop a child. Raises ValueError if `ref` is not a child of this actor."""
+        ref = ordinary(ref)
         child_name = ref.path.rpartition("/")[2]
         if self._cell._child(child_name) != ref:
             raise ValueError(f"{ref} is not a child of {self._cell.path}")
         ref.stop()
 
-    def watch(self, ref: ActorRef[Any]) -> None:
+    def watch(self, ref: ActorRef[Any] | WrappedRef) -> None:
         """Receive `Terminated(ref, reason)` when the actor `ref` terminates, or now if it already
         has.
         """
-        self._cell.system._on_loop(self._cell._watch, ref)
+        self._cell.system._on_loop(self._cell._watch, ordinary(ref))
 
-    def unwatch(self, ref: ActorRef[Any]) -> None:
+    def unwatch(self, ref: ActorRef[Any] | WrappedRef) -> None:
         """Stop watching. A `Terminated` that is in flight is dropped too."""
-        self._cell.system._on_loop(self._cell._unwatch, ref)
+        self._cell.system._on_loop(self._cell._unwatch, ordinary(ref))
 
     # --- time and outside work ---
 

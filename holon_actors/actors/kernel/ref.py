@@ -208,7 +208,9 @@ class ActorRef(Generic[M_contra]):
         return 0, "no such actor"
 
     def __eq__(self, other: object) -> bool:
-        return self is other or (isinstance(other, ActorRef) and self.address == other.address)
+        if isinstance(other, ActorRef):
+            return self is other or self.address == other.address
+        return isinstance(other, WrappedRef) and self == other.ref
 
     def __hash__(self) -> int:
         # A cell hashes its uid alone, and an equal reference must have the same hash.
@@ -222,6 +224,32 @@ class ActorRef(Generic[M_contra]):
 
     def __reduce__(self) -> tuple[Any, ...]:
         return (_unpickle, (str(self.address),))
+
+
+class WrappedRef:
+    """The base of a reference with other methods, such as a blocking one. The methods of `Actor`
+    accept it, and another process receives the ordinary reference in its place.
+    """
+
+    __slots__ = ("ref",)
+
+    ref: ActorRef[Any]
+
+    def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        """Put a message in the mailbox and return at once."""
+        raise NotImplementedError
+
+    def _holon_reference(self) -> ActorRef[Any]:
+        """Return what to serialize. The codec looks for a method of this name."""
+        return self.ref
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self.ref.__reduce__()
+
+
+def ordinary(ref: ActorRef[Any] | WrappedRef) -> ActorRef[Any]:
+    """Return the reference within a wrapped one. Any other stays as it is."""
+    return ref.ref if isinstance(ref, WrappedRef) else ref
 
 
 class DeadRef(ActorRef[Any]):

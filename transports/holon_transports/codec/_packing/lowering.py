@@ -178,6 +178,8 @@ def lowerer_for(cls: type, reference: Reference | None) -> Lowerer:
         reference_class, to_text = reference
         if issubclass(cls, reference_class):
             return _reference(to_text)
+        if hasattr(cls, "_holon_reference"):  # The class wraps a reference, which is sent instead.
+            return _reference(lambda wrapper: to_text(wrapper._holon_reference()))
     numpy = sys.modules.get("numpy")
     if numpy is not None and cls is numpy.ndarray:
         return arrays.lower_array
