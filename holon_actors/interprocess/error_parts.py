@@ -24,6 +24,7 @@ from types import FunctionType
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from holon_actors.errors import builtin_base
+from holon_actors.interprocess import known_classes
 from holon_actors.util.tracebacks import TRACEBACK_TITLE, application_frames
 from holon_actors.util.user_errors import error_text
 from holon_actors.util.values.secret_errors import without_secrets
@@ -224,7 +225,7 @@ class _PlainPickler(pickle.Pickler):
 
 
 def _loaded(data: bytes) -> BaseException:
-    error = pickle.loads(data)  # noqa: S301  # trusted: see processes.py
+    error = known_classes.loads(data)
     if not isinstance(error, BaseException):  # an exception's own __reduce__ may return anything
         raise TypeError(f"{error!r} is not an exception")
     return error

@@ -16,7 +16,7 @@ import sys
 import time
 from collections.abc import Sequence
 from threading import Thread
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 _COUNT = struct.Struct("<I")
 _SINGLE = struct.Struct("<IQ")  # the header of a message with one frame
@@ -184,6 +184,35 @@ def import_path() -> list[str]:
     """
     entries: list[object] = list(sys.path)
     return [entry for entry in entries if isinstance(entry, str)]
+
+
+def surroundings() -> dict[str, Any]:
+    """Return the import path, environment and directory of this process."""
+    try:
+        directory = os.getcwd()  # noqa: PTH109  # pathlib is slow to import
+    except OSError:  # The directory has been removed.
+        directory = None
+    return {"path": import_path(), "environ": dict(os.environ), "folder": directory}
+
+
+def adopt_surroundings(settings: dict[str, Any]) -> None:
+    """Adopt the `surroundings` of another process.
+
+    Those inherited from the fork server date from its start, and may be out of date.
+    """
+    sys.path[:] = settings["path"]
+    if settings["environ"] != os.environ:
+        os.environ.clear()
+        os.environ.update(settings["environ"])
+        if hasattr(time, "tzset"):
+            time.tzset()  # Python has read the time zone from the old environment.
+    if settings["folder"] is not None:
+        try:
+            os.chdir(settings["folder"])
+        except OSError:
+            # The directory was removed or is not accessible; this process stays in that of the fork
+            # server.
+            pass
 
 
 def flush_output() -> None:

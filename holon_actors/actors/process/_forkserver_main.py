@@ -48,6 +48,8 @@ BEGUN: Final = 3  # The number is the process id.
 UNSTARTED: Final = 4  # The number is the errno of the failed fork.
 EXITED: Final = 5  # The number is the exit status, which is negative for a signal.
 
+_TERMINATE_S = 10  # The time that the processes have to exit, if the fork server gets SIGTERM.
+
 Run = Callable[[socket.socket, socket.socket], int]
 
 
@@ -58,6 +60,20 @@ def main(program: str) -> None:
     process calls with its link and the socket for log records.
     """
     *descriptors, parent, idle_ms = map(int, sys.argv[1:6])
+    listener, connector, lifeline = (socket.socket(fileno=number) for number in descriptors)
+    serve(program, listener, connector, lifeline, parent, idle_ms=idle_ms)
+
+
+def serve(
+    program: str,
+    listener: socket.socket,
+    connector: socket.socket,
+    lifeline: socket.socket,
+    parent: int,
+    *,
+    idle_ms: int | None,
+) -> NoReturn:
+    """Make this process a fork server. See `main`. Without `idle_ms`, it stays when it is idle."""
     # The thread that started this process may have blocked the signals that are needed here.
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     # Linux sends this signal when the thread that started this process ends, even if the parent
@@ -66,7 +82,6 @@ def main(program: str) -> None:
     end_with_parent(parent, signal.SIGCHLD, thread=False)
     # Until a process has its handler, the signal for its stacks must not end it.
     signal.signal(signal.SIGUSR2, signal.SIG_IGN)
-    listener, connector, lifeline = (socket.socket(fileno=number) for number in descriptors)
     for end in (listener, connector, lifeline):
         end.set_inheritable(False)
     # This loads everything that a process needs, before the first fork.
@@ -127,8 +142,9 @@ class _ForkServer:
         self._was_used = False  # Whether there has been a client. Only then can the server be idle.
         self._inherited = forkserver_process.inherited_state()
         self._leaving = False
+        self._is_terminated = False  # Whether SIGTERM has arrived.
 
-    def serve(self, idle_ms: int) -> NoReturn:
+    def serve(self, idle_ms: int | None) -> NoReturn:
         signal.set_wakeup_fd(self._waker.fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda number, stack: None)
         signal.signal(signal.SIGTERM, self._leave)
@@ -138,6 +154,8 @@ class _ForkServer:
             is_idle = self._was_used and not self._clients
             timeout_ms = idle_ms if is_idle else None
             ready = self._poll.poll(timeout_ms)
+            if self._is_terminated:
+                break
             for descriptor, _ in ready:
                 self._serve(descriptor)
             self._release()
@@ -147,7 +165,7 @@ class _ForkServer:
         os._exit(0)
 
     def _leave(self, number: int, stack: object) -> None:
-        self._leaving = True
+        self._leaving = self._is_terminated = True
 
     def _serve(self, descriptor: int) -> None:
         """Handle the descriptor that the poll has reported as ready."""
@@ -345,6 +363,8 @@ class _ForkServer:
         pids: list[int] = []
         for client in self._clients.values():
             pids += client.tokens
+        if self._is_terminated and hasattr(os, "waitid"):
+            _terminate(pids)
         for pid in pids:
             _kill_group(pid, signal.SIGKILL)
         for pid in pids:
@@ -357,6 +377,24 @@ class _ForkServer:
             client.control.sendall(CONTROL_MESSAGE.pack(kind, token, number))
         except OSError:
             self._end(client)
+
+
+def _terminate(pids: list[int]) -> None:
+    """Pass SIGTERM on, and wait for the processes to exit. A service manager signals all processes
+    of a program at once, and those that handle the signal need time for that.
+    """
+
+    def kill_all(number: int, stack: object) -> None:
+        for pid in pids:
+            _kill_group(pid, signal.SIGKILL)
+
+    signal.signal(signal.SIGALRM, kill_all)
+    signal.alarm(_TERMINATE_S)
+    for pid in pids:
+        os.kill(pid, signal.SIGTERM)
+    for pid in pids:
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+    signal.alarm(0)
 
 
 def _kill_group(pid: int, number: int) -> None:

@@ -16,7 +16,6 @@ kinds of items.
 from __future__ import annotations
 
 import asyncio
-import os
 import pickle
 import signal
 import socket
@@ -40,7 +39,7 @@ from holon_actors.actors.process.pickling import packed_error, packed_event, unp
 from holon_actors.actors.process.pipe import Pipe
 from holon_actors.actors.process.rpc import Handler, RpcConnection
 from holon_actors.interprocess.log_records import Levels, LevelWatch
-from holon_actors.interprocess.processes import import_path
+from holon_actors.interprocess.processes import surroundings
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
@@ -92,19 +91,10 @@ def packed_settings(cell: ProcessCell, log_levels: Levels | None) -> bytes:
         "is_guest": cell.is_guest,
         "uid_base": process_number << _UIDS_BITS,
         "system": {name: getattr(cell.system, name) for name in _OF_SYSTEM},
-        "path": import_path(),
-        "environ": dict(os.environ),
-        "folder": _working_directory(),
+        **surroundings(),
         "log_levels": log_levels,
     }
     return pickle.dumps(settings)
-
-
-def _working_directory() -> str | None:
-    try:
-        return str(Path.cwd())
-    except OSError:  # The directory has been removed.
-        return None
 
 
 class SystemCalls:

@@ -29,7 +29,7 @@ from holon_actors.actors.process._forkserver_main import (
     START,
     UNSTARTED,
 )
-from holon_actors.actors.process.forkserver_process import connect, disconnect
+from holon_actors.actors.process.forkserver_process import ForkServerProcess, connect, disconnect
 from holon_actors.actors.process.stack_dumps import StackDumps
 from holon_actors.interprocess.log_records import LogReceiver
 
@@ -55,8 +55,15 @@ class ProcessOwner(Protocol):
 class ForkServer:
     """The connection of a system to a fork server process."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, lost: Callable[[ForkServer], None]) -> None:
-        """`lost` is called when the fork server ends unexpectedly. Raises `OSError`."""
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        lost: Callable[[ForkServer], None],
+        own_server: ForkServerProcess | None = None,
+    ) -> None:
+        """`lost` is called when the fork server ends unexpectedly. `own_server` is used in place
+        of the fork server that all systems share. Raises `OSError`.
+        """
         ours, theirs = socket.socketpair()
         self._loop = loop
         self._lost = lost
@@ -72,8 +79,13 @@ class ForkServer:
         self.logs = LogReceiver(loop)
         self._stack_dumps = StackDumps(loop)
         stacks = self._stack_dumps.write_end
+        descriptors = (theirs.fileno(), stacks, self.logs.other_end.fileno())
         try:
-            self._process = connect(theirs.fileno(), stacks, self.logs.other_end.fileno())
+            if own_server is None:
+                self._process = connect(*descriptors)
+            else:
+                self._process = own_server
+                own_server.connect(descriptors)
         except OSError:
             self.logs.close()
             self._stack_dumps.close()

@@ -36,6 +36,7 @@ from holon_actors.actors.errors import RemoteError
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process.errors import UnpicklableActor
+from holon_actors.interprocess import known_classes
 from holon_actors.interprocess.context_parts import code_dumps, code_pickler
 from holon_actors.interprocess.error_parts import pack_error, type_name, unpack_error
 from holon_actors.interprocess.module_places import PLACES, with_places
@@ -76,7 +77,7 @@ def unpacked_spec(data: bytes) -> SpawnSpec:
     """Return the spec that was packed, and register its message classes. Raises any error of
     importing the actor's module.
     """
-    messages, parts = pickle.loads(data)  # noqa: S301  # The parent process sent it.
+    messages, parts = known_classes.loads(data)
     for name, cls in messages:
         register_message(cls, name=name)
     return SpawnSpec(*parts)
@@ -209,7 +210,7 @@ def packed_arguments(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -
 
 def unpacked_arguments(data: bytes) -> tuple[tuple[Any, ...], dict[str, Any]]:
     """Return the arguments that were packed. Raises any error of importing their modules."""
-    args, kwargs = pickle.loads(data)  # noqa: S301  # Our other process sent it.
+    args, kwargs = known_classes.loads(data)
     return args, kwargs
 
 
@@ -221,7 +222,7 @@ def _pickler() -> Any:
         def reducer_override(self, obj: Any) -> Any:
             if isinstance(obj, type | FunctionType) and _came_as_code(obj):
                 if isinstance(obj, type):
-                    ids_by_class, _ = _ids_of_classes()
+                    ids_by_class, _ = known_classes.class_tables()
                     return _class, (ids_by_class.get(obj), code_dumps(obj))
                 if "<" not in obj.__qualname__:  # "<lambda>" and "<locals>" cannot be looked up.
                     return _function, (obj.__module__, obj.__qualname__)
@@ -241,17 +242,8 @@ def _function(module: str, name: str) -> Any:
 
 def _class(number: str | None, code: bytes) -> Any:
     """Return the original class with this id, or a copy from `code` if it no longer exists."""
-    _, classes_by_id = _ids_of_classes()
+    _, classes_by_id = known_classes.class_tables()
     original = classes_by_id.get(number)
     if original is not None:
         return original
-    return pickle.loads(code)  # noqa: S301  # Our other process sent it.
-
-
-def _ids_of_classes() -> tuple[Any, Any]:
-    """Return the tables of `cloudpickle` that map classes to their ids, and ids to classes."""
-    from cloudpickle import cloudpickle  # noqa: PLC0415  # It is slow to import.
-
-    by_class = getattr(cloudpickle, "_DYNAMIC_CLASS_TRACKER_BY_CLASS", {})
-    by_id = getattr(cloudpickle, "_DYNAMIC_CLASS_TRACKER_BY_ID", {})
-    return by_class, by_id
+    return known_classes.loads(code)

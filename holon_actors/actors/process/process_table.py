@@ -20,6 +20,7 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.process.cell import ProcessCell
 from holon_actors.actors.process.forkserver import ForkServer
+from holon_actors.actors.process.forkserver_process import ForkServerProcess
 from holon_actors.actors.process.pickling import unpacked_arguments
 
 if TYPE_CHECKING:
@@ -59,12 +60,16 @@ class ProcessTable:
     def __init__(self, system: ActorSystem) -> None:
         self._system = system
         self._forkserver: ForkServer | None = None
+        # A fork server for this system alone, in place of the shared one. It ends with the system.
+        self.own_server: ForkServerProcess | None = None
 
     def forkserver(self) -> ForkServer:
         """Return the fork server, started if there is none. Raises `OSError`."""
         if self._forkserver is None:
             run_in_context = self._system._context.copy().run
-            self._forkserver = run_in_context(ForkServer, self._system.loop, self._lost)
+            self._forkserver = run_in_context(
+                ForkServer, self._system.loop, self._lost, self.own_server
+            )
         return self._forkserver
 
     def _lost(self, forkserver: ForkServer) -> None:
@@ -121,3 +126,5 @@ class ProcessTable:
         if self._forkserver is not None:
             await self._forkserver.close()
             self._forkserver = None
+        if self.own_server is not None:
+            self.own_server.kill()

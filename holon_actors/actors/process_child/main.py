@@ -21,7 +21,6 @@ import os
 import pickle
 import socket
 import sys
-import time
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
@@ -58,6 +57,7 @@ from holon_actors.actors.process_child.system import (
 )
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.interprocess.log_records import LogSender
+from holon_actors.interprocess.processes import adopt_surroundings
 from holon_actors.util.user_errors import safe_repr
 
 _REPR_CHARS = 1_000
@@ -126,7 +126,7 @@ class _ActorRunner:
     def _on_settings(self, frames: list[Buffer]) -> None:
         """Process the first message: the settings from which the system and the actor are built."""
         settings = pickle.loads(frames[0])  # noqa: S301  # The parent process sent it.
-        adopt(settings)
+        adopt_surroundings(settings)
         self._logs.adopt(settings["log_levels"])
         address = Address.parse(settings["address"])
         parent = Address.parse(settings["parent"])
@@ -428,23 +428,3 @@ class _ActorRunner:
             self.rpc.send_item(header, message)
         except CodecError:
             self.rpc.send_item(header, safe_repr(message)[:_REPR_CHARS])
-
-
-def adopt(settings: dict[str, Any]) -> None:
-    """Adopt the import path, environment and directory of the parent process.
-
-    Those inherited from the fork server date from its start, and may be out of date.
-    """
-    sys.path[:] = settings["path"]
-    if settings["environ"] != os.environ:
-        os.environ.clear()
-        os.environ.update(settings["environ"])
-        if hasattr(time, "tzset"):
-            time.tzset()  # Python has read the time zone from the old environment.
-    if settings["folder"] is not None:
-        try:
-            os.chdir(settings["folder"])
-        except OSError:
-            # The directory was removed or is not accessible; this process stays in that of the fork
-            # server.
-            pass
