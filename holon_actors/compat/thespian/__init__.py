@@ -22,16 +22,15 @@ arrive any more. They do wait for a `WakeupMessage` that is due within their `ti
 system also contains Holon actors, `ask` and `listen` wait for their full `timeout`.
 
 With `multiprocQueueBase`, `multiprocTCPBase` or `multiprocUDPBase`, each actor runs in its own
-process. The three behave identically in Holon. Messages are pickled, and each process imports the
-module of its actor.
+process. The three behave identically in Holon. Messages are pickled, and only their receiver
+unpickles them. A child inherits its creator's environment, directory, import path, `sys.argv` and
+key of `multiprocessing`.
 
 On every base, an actor handles the messages that were queued before an `ActorExitRequest`. Its
 children then handle their own queued messages, and exit.
 
-The layer differs from Thespian in these ways:
+"Move from Thespian" in the manual has the main differences. These are the others:
 
-- Thespian leaves the actors of a multiprocess base running for the next program. Holon stops all
-  actors.
 - On Thespian's multiprocess bases, an actor with a `globalName` outlives the actor that created it.
   In Holon it is a child, and exits with it. Create it with `ActorSystem().createActor` instead.
 - Thespian's simple base runs actors on the caller's thread. Holon runs them on a separate thread,
@@ -41,7 +40,9 @@ The layer differs from Thespian in these ways:
   `PoisonMessage`.
 - If a capability is missing, the simple base's `createActor` returns an address that discards
   messages. Holon raises `NoCompatibleSystemForActor`.
-- Thespian does not allow `self.send` or `self.createActor` in `__init__`. Holon allows both.
+- Thespian does not allow `self.send` or `self.createActor` in `__init__`. Holon allows both, and
+  may hold the messages back until the constructor has returned.
+- If the main process cannot import an actor's class, its capabilities are checked only once.
 - In Thespian, an `ActorAddress` is not hashable. In Holon, you can use it as a dictionary key.
 - If a troupe member dies while it handles a message, Thespian passes the message to the next
   member. Holon returns it as a `PoisonMessage` once two members have died on it.

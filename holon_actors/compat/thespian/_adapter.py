@@ -19,22 +19,44 @@ from functools import cache
 from typing import Any, ClassVar
 
 from holon_actors import actors
-from holon_actors.actors import ActorFailed, ActorRef, Address, ChildFailed, Directive, Terminated
+from holon_actors.actors import (
+    ActorFailed,
+    ActorRef,
+    ActorStopped,
+    Address,
+    ChildFailed,
+    Directive,
+    Terminated,
+)
+from holon_actors.actors.errors import RemoteError
 from holon_actors.actors.kernel.lifecycle.transitions import make_temporary
 from holon_actors.actors.kernel.mailbox import opened
-from holon_actors.actors.kernel.reasons import STOPPED
-from holon_actors.compat.thespian._asker import Asker, Forwarder
-from holon_actors.compat.thespian._shared_state import SharedState
-from holon_actors.compat.thespian._worker import (
-    Parcel,
-    Worker,
+from holon_actors.actors.kernel.reasons import CODEC, STOPPED
+from holon_actors.actors.process.errors import UnpicklableActor
+from holon_actors.actors.process.pickling import unpacked_error
+from holon_actors.compat.thespian._asker import Asker, External, Forwarder
+from holon_actors.compat.thespian._event_loops import as_running
+from holon_actors.compat.thespian._instance import (
     actor_class,
     attempt,
     build,
+    check_capabilities,
+    effects,
+)
+from holon_actors.compat.thespian._pickling import (
+    Label,
+    Sealed,
+    label_of,
     packed,
+    packed_with_code,
+    returns_as_poison,
+    sealed,
     unpacked,
 )
-from holon_actors.compat.thespian.actor import Actor
+from holon_actors.compat.thespian._shared_state import SharedState
+from holon_actors.compat.thespian._surroundings import Inheritance
+from holon_actors.compat.thespian._worker import Envelope, Loading, Parcel, Recipe, Settings, Worker
+from holon_actors.compat.thespian.actor import Actor, seconds_of
 from holon_actors.compat.thespian.address import ActorAddress, address_of
 from holon_actors.compat.thespian.messages import (
     ActorExitRequest,
@@ -42,6 +64,12 @@ from holon_actors.compat.thespian.messages import (
     PoisonMessage,
     WakeupMessage,
 )
+from holon_actors.util.loops.asyncio_private import running_loop
+from holon_actors.util.user_errors import add_note
+
+
+class _Unknown(Actor):
+    """The base of stand-ins for actor classes that the main process cannot load."""
 
 
 class Adapter(actors.Actor):
@@ -66,8 +94,10 @@ class Adapter(actors.Actor):
         self.global_name = global_name
         self.alarms: list[float] = []  # when wake-ups are due, on the system's clock
         self.shared = SharedState.of(self.system)
+        self.hides_loop = self.shared.hides_loop
         self._instance: Actor | None = None  # None if the instance is in a process
         self._process: ActorRef[Any] | None = None  # the `Worker`, if the instance is in a process
+        self._process_error: BaseException | None = None  # what the process has failed with
         # The global names that were last sent to the process.
         self._known_names: dict[str, ActorRef[Any]] = {}
         self._has_started = False  # the process has created the instance
@@ -83,24 +113,50 @@ class Adapter(actors.Actor):
         if begin:
             self.begin()
 
-    def begin(self) -> None:
+    def begin(self, recipe: Recipe | None = None) -> None:
         """Make the instance. Raises `NoCompatibleSystemForActor`, and what the constructor raises
-        if the instance lives here.
+        if the instance lives here. `recipe` comes from a creator in another process.
         """
         shared = self.shared
-        shared.check(self.kind, self.requirements)
+        check_capabilities(self.kind, shared.capabilities, self.requirements)
         if shared.processes:
-            arguments = packed(self.requirements, self.global_name, shared.capabilities)
-            self._process = self.spawn(
-                Worker, self.kind, arguments, name="process", dispatcher="process"
-            )
-            # Like any other actor of Thespian, one whose process has died is not started again.
-            make_temporary(self._process)  # type: ignore[arg-type]
+            self._start_process(recipe or self._recipe())
         else:
             self._instance = build(self.kind, self, shared.capabilities, self.requirements)
         shared.adapters[self.ref] = self
         if self.global_name:
             shared.names[self.global_name] = self.ref
+
+    def _recipe(self) -> Recipe:
+        """Return the recipe of an actor that this process creates. Raises `UnpicklableActor`."""
+        inherited = self.shared.inherited
+        try:
+            kind = packed_with_code(self.kind, inherited)
+        except Exception as error:  # raised by the class's own code
+            reason = f"{type(error).__name__}: {error}"
+            raise UnpicklableActor(self.kind.__qualname__, reason) from error
+        requirements = packed(self.requirements, inherited)
+        return Recipe(self.kind.__name__, kind, requirements, Inheritance.of_this_process())
+
+    def _start_process(self, recipe: Recipe) -> None:
+        shared = self.shared
+        settings = Settings(
+            self.global_name,
+            shared.capabilities,
+            is_checked=not issubclass(self.kind, _Unknown),
+            hides_loop=self.hides_loop,
+            inherited=shared.inherited,
+        )
+        arguments = (Loading(recipe, shared.is_forked), packed(settings, shared.inherited))
+        self._process = self.spawn(Worker, *arguments, name="process", dispatcher="process")
+        # Like any other actor of Thespian, one whose process has died is not started again.
+        make_temporary(self._process)  # type: ignore[arg-type]
+        self.watch(self._process)
+
+    @property
+    def has_process(self) -> bool:
+        """Whether the instance lives in a process of its own."""
+        return self._process is not None
 
     async def wait_started(self, timeout_s: float) -> None:
         """Wait until the instance exists. Raises what its constructor raises, or TimeoutError."""
@@ -115,17 +171,19 @@ class Adapter(actors.Actor):
         if self._started is not None and not self._started.done():
             self._started.set_result(None)
 
-    def _process_died(self, error: BaseException) -> None:
+    def process_ended(self, reason: str) -> None:
+        """End the actor, whose process has died or was stopped."""
         self._process = None
         if self._started is not None and not self._started.done():
-            self._started.set_exception(error)
-        self.leave(recursive=True)
+            self._started.set_exception(self._process_error or ActorStopped(self.address, reason))
+        if not self._exited:
+            self.leave(recursive=True)
 
     # --- messages ---
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         # An order from the process names a method of this class.
-        if self._process is not None and sender == self._process:
+        if self._process is not None and sender == self._process and isinstance(message, tuple):
             name, data = message
             getattr(self, name)(*unpacked(data))
         elif isinstance(message, Terminated):
@@ -133,13 +191,12 @@ class Adapter(actors.Actor):
                 # Holon delivers `Terminated` ahead of the messages in the mailbox. Queue the news
                 # as an ordinary message, so that the child's last messages come first.
                 self.ref.tell(ChildActorExited(address_of(message.ref)), message.ref)
-        elif isinstance(message, ChildFailed):
-            if sender != self.ref:
-                # `ChildFailed` also overtakes the mailbox. Send it to this actor again as an
-                # ordinary message, so that the process's last orders come first.
-                self.ref.tell(message, self.ref)
             elif message.ref == self._process:
-                self._process_died(message.error)
+                # This news is queued too, as an order that follows the process's last ones.
+                self.ref.tell(("process_ended", packed((message.reason,))), message.ref)
+        elif isinstance(message, ChildFailed):
+            if message.ref == self._process:
+                self._process_error = message.error
         elif isinstance(message, ChildActorExited):
             was_living = self._living_children.pop(message.childAddress, None) is not None
             # The end of a child may be reported twice: by the child, and because of `Terminated`.
@@ -147,7 +204,7 @@ class Adapter(actors.Actor):
                 self._hand_over(message, sender)
             self._stop_if_alone()
         elif self._exit_requested:
-            self.system.dead_letter(message, sender, self.ref, STOPPED)
+            self.system.dead_letter(self.shared.for_event(message), sender, self.ref, STOPPED)
         else:
             self._hand_over(message, self._asker() or sender)
 
@@ -173,8 +230,7 @@ class Adapter(actors.Actor):
 
         try:
             if self._process is not None:
-                parcel = Parcel(packed(source, self._new_names()), packed(message))
-                self._process.tell(parcel, self.ref)
+                self._process.tell(self._parcel(message, source), self.ref)
                 return
             if self._instance is None:
                 return
@@ -191,6 +247,12 @@ class Adapter(actors.Actor):
         if exits:
             self.leave(message.isRecursive)
 
+    def _parcel(self, message: Any, sender: ActorAddress) -> Parcel:
+        content = packed(message, self.shared.inherited)
+        is_from_program = not isinstance(message, Sealed)
+        envelope = Envelope(sender, label_of(message), is_from_program, self._new_names())
+        return Parcel(packed(envelope), content)
+
     def _new_names(self) -> dict[str, ActorAddress] | None:
         """Return the global names, or None if they have not changed since they were last sent to
         the process.
@@ -205,14 +267,70 @@ class Adapter(actors.Actor):
         self, message: Any, sender: ActorRef[Any], details: str, error: BaseException
     ) -> None:
         """Report a message that the instance has failed to handle twice, also to its sender."""
-        report = ActorFailed(self.ref, error, message, Directive.RESUME)
-        self.system._publish_failure(report)
-        if not isinstance(message, PoisonMessage | ChildActorExited):
+        self._publish_failure(message, error)
+        if returns_as_poison(message):
             sender.tell(PoisonMessage(message, details, error), self.ref)
 
-    def unreadable(self, data: bytes, sender: ActorRef[Any], error: BaseException) -> None:
-        """Report a message that could not be unpickled in the process, also to its sender."""
-        self.failed(unpacked(data)[0], sender, f"{type(error).__name__}: {error}", error)
+    def _publish_failure(self, message: Any, error: BaseException) -> None:
+        report = ActorFailed(self.ref, error, self.shared.for_event(message), Directive.RESUME)
+        self.system._publish_failure(report)
+
+    # --- orders with the user's pickled values ---
+
+    def report_failure(self, label: Label, data: bytes, details: str, packed_error: bytes) -> None:
+        """Log and publish the failure of a message in the process."""
+        error = unpacked_error(packed_error)
+        if isinstance(error, RemoteError):
+            add_note(error, details)  # The real error could not be sent, or not be read here.
+        self._publish_failure(sealed(label, data), error)
+
+    def deliver_packed(self, target: ActorRef[Any], label: Label, data: bytes) -> None:
+        """Pass on a message of the process. It is unpickled here only for a receiver in this
+        process, or if the receiver's adapter has to act on it.
+        """
+        receiver = _holon_actor(target)
+        final_target = receiver.target if isinstance(receiver, Forwarder) else target
+        is_for_adapter = label.base in (ActorExitRequest, ChildActorExited)
+        if self.shared.has_process(final_target) and not is_for_adapter:
+            target.tell(sealed(label, data), self.ref)
+            return
+        if not target.is_alive and not self.shared.mixed:
+            target.tell(sealed(label, data), self.ref)  # This makes it a dead letter.
+            return
+        try:
+            message = unpacked(data)
+        except Exception as error:  # noqa: BLE001  # raised by the message's own code
+            self._report_unreadable(target, sealed(label, data), error)
+        else:
+            target.tell(message, self.ref)
+
+    def _report_unreadable(self, target: ActorRef[Any], message: Sealed, error: Exception) -> None:
+        details = f"the main process cannot unpickle a {message.label.name}: {error!r}"
+        self.log.error("%s", details)
+        if isinstance(_holon_actor(target), External | Asker):
+            # The caller of `ask` would otherwise wait for this reply in vain.
+            target.tell(PoisonMessage(message, details, error), self.ref)
+        else:
+            self.system.dead_letter(message, self.ref, target, CODEC)
+
+    def create_packed(self, recipe: Recipe, global_name: str | None, address: Address) -> None:
+        """Create a child of the process. If its class cannot be loaded here, as that of a plugin,
+        only the child's own process loads and checks it.
+        """
+        try:
+            specification = unpacked(recipe.kind)
+            kind = actor_class(specification)
+            requirements = unpacked(recipe.requirements)
+            if isinstance(specification, str):  # The child cannot look up a name in the script.
+                recipe = recipe._replace(kind=packed(kind, self.shared.inherited))
+        except Exception:  # noqa: BLE001  # The child's process reports an error that it has too.
+            kind = _unknown_class(recipe.class_name)
+            requirements = None
+        self.create(kind, requirements, global_name, address, recipe)
+
+    def wake_packed(self, seconds: float, label: Label, data: bytes) -> None:
+        """Schedule a `WakeupMessage` of the process."""
+        self.schedule(seconds, sealed(label, data))
 
     # --- the end ---
 
@@ -251,7 +369,7 @@ class Adapter(actors.Actor):
 
     def _tell_parent(self) -> None:
         """Report the exit to the parent, if that is a Thespian actor and does not know yet."""
-        if not self._reported and isinstance(getattr(self.parent, "_actor", None), Adapter):
+        if not self._reported and isinstance(_holon_actor(self.parent), Adapter):
             self.parent.tell(ChildActorExited(self.my_address), self.ref)
         self._reported = True
 
@@ -268,7 +386,10 @@ class Adapter(actors.Actor):
         return address_of(self.ref)
 
     def deliver(self, target: ActorRef[Any], message: Any) -> None:
-        target.tell(message, self.ref)
+        if effects.held is None:  # This saves a call for each message.
+            target.tell(message, self.ref)
+        else:
+            effects.carry_out(target.tell, message, self.ref)
 
     def create(
         self,
@@ -276,13 +397,14 @@ class Adapter(actors.Actor):
         requirements: dict[str, Any] | None,
         global_name: str | None,
         address: Address | None = None,
+        recipe: Recipe | None = None,
     ) -> ActorAddress:
         """Create a child. If that fails, tell the instance that the child has ended. An actor that
         is exiting gets no more children, and is not notified.
         """
         if not self._exiting:
             try:
-                return self.bring_up(kind, requirements, global_name, address)
+                return self.bring_up(kind, requirements, global_name, address, recipe)
             except Exception as error:  # raised by the child's constructor
                 self.log.warning("createActor(%s) failed", kind, exc_info=error)
         # There is no child, but `createActor` must return an address. Give it one without an actor.
@@ -305,12 +427,18 @@ class Adapter(actors.Actor):
         requirements: dict[str, Any] | None,
         global_name: str | None,
         address: Address | None = None,
+        recipe: Recipe | None = None,
     ) -> ActorAddress:
         """Create a child, or return the actor called `global_name`. Raises if creating fails.
 
         An instance in a process has chosen the child's `address` already. If the named actor has
         another address, a `Forwarder` takes the chosen one.
         """
+        if self.system._dispatcher.on_loop and running_loop() is not self.system.loop:
+            # The loop is hidden from the creator, but the child's constructor may need it.
+            with as_running(self.system.loop):
+                return self.bring_up(kind, requirements, global_name, address, recipe)
+
         named = self.shared.names.get(global_name or "")
         if named is not None:
             if address is not None and named.address != address:
@@ -322,6 +450,8 @@ class Adapter(actors.Actor):
         name = None if address is None else address.name
         if is_adapter:
             child = self.spawn(_adapted(cls), requirements, global_name, name=name, begin=False)
+            # After a restart the adapter would have no instance, so a failure ends it.
+            make_temporary(child)  # type: ignore[arg-type]
         else:
             self.shared.mixed = True  # the system now has Holon actors too
             child = self.spawn(cls, name=name)
@@ -329,7 +459,7 @@ class Adapter(actors.Actor):
             _assign_uid(child, address)
         if is_adapter:
             try:
-                child.instance.begin()  # type: ignore[attr-defined]
+                child.instance.begin(recipe)  # type: ignore[attr-defined]
             except BaseException:
                 child.kill()
                 raise
@@ -337,10 +467,24 @@ class Adapter(actors.Actor):
         self.watch(child)
         return address_of(child)
 
+    def discard_children(self) -> None:
+        """End the children of a constructor that will run again, and report none of their exits."""
+        for child in self._living_children:
+            adapter = self.shared.adapters.get(child)
+            if adapter is not None:
+                adapter.exiting()
+                adapter.stopped()  # The child may hold what its successor needs, such as a port.
+                adapter._instance = None
+                adapter.discard_children()
+            child.kill()
+        self._living_children.clear()
+
     def wake(self, delay: timedelta | float, payload: Any) -> None:
-        seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-        self.alarms.append(self.system.clock() + max(0.0, seconds))
-        self.schedule(max(0.0, seconds), WakeupMessage(delay, payload))
+        effects.carry_out(self._set_alarm, seconds_of(delay), WakeupMessage(delay, payload))
+
+    def _set_alarm(self, seconds: float, wakeup: WakeupMessage) -> None:
+        self.alarms.append(self.system.clock() + seconds)
+        self.schedule(seconds, wakeup)
 
     def handle_dead_letters(self, enabled: bool) -> None:
         self.shared.handle_dead_letters(self.ref, enabled)
@@ -350,6 +494,16 @@ class Adapter(actors.Actor):
 
     def shut_down(self) -> None:
         self.shared.shut_down()
+
+
+def _holon_actor(ref: ActorRef[Any]) -> object:
+    """Return the Holon actor behind a reference, or None if it does not live in this process."""
+    return getattr(address_of(ref).ref, "_actor", None)
+
+
+@cache
+def _unknown_class(name: str) -> type[Actor]:
+    return type(name, (_Unknown,), {})
 
 
 def _assign_uid(child: ActorRef[Any], address: Address) -> None:

@@ -31,10 +31,10 @@ class Forwarder(Actor):
     """Passes all messages on to another actor."""
 
     def __init__(self, target: ActorRef[Any]) -> None:
-        self._target = target
+        self.target = target
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        self._target.tell(message, sender)
+        self.target.tell(message, sender)
 
 
 class External(Actor):

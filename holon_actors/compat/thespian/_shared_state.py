@@ -15,7 +15,15 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, ActorSystem, DeadLetter
 from holon_actors.compat.thespian import messages
-from holon_actors.compat.thespian._worker import Parcel, unpacked
+from holon_actors.compat.thespian._instance import check_capabilities
+from holon_actors.compat.thespian._pickling import (
+    Sealed,
+    label_of,
+    opened_if_possible,
+    sealed,
+    unpacked,
+)
+from holon_actors.compat.thespian._worker import Envelope, Parcel
 from holon_actors.compat.thespian.address import address_of
 from holon_actors.compat.thespian.errors import NoCompatibleSystemForActor
 
@@ -37,6 +45,9 @@ class SharedState:
             "AllowRemoteActorSources": "No",
         }
         self.processes = False  # true if each Thespian actor has a process of its own
+        self.hides_loop = False  # true if no Thespian actor sees Holon's event loop
+        self.is_forked = False  # true if the processes are copies of the program
+        self.inherited: frozenset[int] = frozenset()  # see `_pickling`
         # This is true if there may be Holon actors too. The layer cannot tell when those are idle.
         self.mixed = False
         self.names: dict[str, ActorRef[Any]] = {}  # the actors by their global names
@@ -56,11 +67,18 @@ class SharedState:
             shared = vars(system)["_thespian_state"] = cls(system)
         return shared
 
-    def check(self, kind: type, requirements: dict[str, Any] | None) -> None:
-        """Raise `NoCompatibleSystemForActor` if the system does not suit a class of actors."""
-        suits = getattr(kind, "actorSystemCapabilityCheck", None)
-        if suits is not None and not suits(self.capabilities, requirements or {}):
-            raise NoCompatibleSystemForActor(kind)
+    def has_process(self, ref: ActorRef[Any]) -> bool:
+        """Return whether `ref` is a living Thespian actor in a process of its own."""
+        adapter = self.adapters.get(ref)
+        return adapter is not None and adapter.has_process
+
+    def for_event(self, message: Any) -> Any:
+        """Return a message for one of Holon's events. A sealed one is opened only in a mixed
+        system, because elsewhere the program cannot subscribe to events.
+        """
+        if self.mixed and isinstance(message, Sealed):
+            return opened_if_possible(message.label, message.data)
+        return message
 
     def update_capability(self, name: str, value: Any) -> None:
         """Set a capability, or remove it with None, and end the actors that the system no longer
@@ -72,7 +90,7 @@ class SharedState:
             self.capabilities[name] = value
         for adapter in list(self.adapters.values()):
             try:
-                self.check(adapter.kind, adapter.requirements)
+                check_capabilities(adapter.kind, self.capabilities, adapter.requirements)
             except NoCompatibleSystemForActor:
                 adapter.request_exit()
 
@@ -97,10 +115,14 @@ class SharedState:
         if isinstance(message, Parcel) and sender is not None:
             # The process of an actor has died, and the sender of the parcel is the actor's adapter.
             recipient = sender
-            sender, _ = unpacked(message.envelope)
-            (message,) = unpacked(message.content)
-        if not isinstance(message, messages.ActorSystemMessage):
-            handler.tell(messages.DeadEnvelope(address_of(recipient), message), sender)
+            envelope: Envelope = unpacked(message.envelope)
+            sender = envelope.sender
+            message = sealed(envelope.label, message.content)
+        if issubclass(label_of(message).base, messages.ActorSystemMessage):
+            return
+        if isinstance(message, Sealed) and not self.has_process(handler):
+            message = opened_if_possible(message.label, message.data)
+        handler.tell(messages.DeadEnvelope(address_of(recipient), message), sender)
 
     def forget(self, ref: ActorRef[Any]) -> None:
         """Remove an actor that is ending, with its global name and its role for dead letters."""

@@ -1,184 +1,224 @@
-"""Creates and runs the *instance*, which is the user's Thespian actor.
+"""Runs the *instance*, which is the user's Thespian actor, in a process of its own.
 
-Each instance has an *adapter*, the Holon actor that owns its mailbox and its children (see
-`_adapter`). `build` and `attempt` run wherever the instance lives: in the adapter, or with a
-multiprocess base in a `Worker`, a Holon actor in its own process.
+Each instance has an *adapter* in the main process, the Holon actor that owns its mailbox and its
+children (see `_adapter`). With a multiprocess base, the instance lives in a `Worker`.
 
 A `Worker` gets each message from the adapter in a `Parcel`. It sends the instance's calls, such as
-`send`, back as *orders*: the name of a method of the adapter, with its arguments.
+`send`, back as *orders*: the name of a method of the adapter, with its arguments. The user's
+messages are pickled separately within an order, so that the adapter need not unpickle them.
 """
 
 from __future__ import annotations
 
-import logging
-import pickle
+import asyncio
 import traceback
+from contextvars import copy_context
+from dataclasses import dataclass
 from datetime import timedelta
-from importlib import import_module
 from itertools import count
-from typing import Any
+from typing import Any, NamedTuple
 
-from holon_actors import actors
 from holon_actors.actors import Actor as HolonActor
-from holon_actors.actors import ActorRef, Address, message
-from holon_actors.compat.thespian.actor import Actor, Context
+from holon_actors.actors import ActorRef, Address, RemoteError, message
+from holon_actors.actors.process.pickling import packed_error, unpacked_error
+from holon_actors.compat.thespian import _process_setup
+from holon_actors.compat.thespian._instance import (
+    actor_class,
+    attempt,
+    build,
+    check_capabilities,
+    effects,
+)
+from holon_actors.compat.thespian._pickling import (
+    Label,
+    Sealed,
+    label_of,
+    packed,
+    returns_as_poison,
+    sealed,
+    unpacked,
+)
+from holon_actors.compat.thespian._surroundings import Inheritance
+from holon_actors.compat.thespian.actor import Actor, seconds_of
 from holon_actors.compat.thespian.address import ActorAddress, address_of
-from holon_actors.compat.thespian.errors import InvalidActorSpecification, UnsupportedByHolon
-from holon_actors.compat.thespian.messages import ActorExitRequest, ThespianWatch
+from holon_actors.compat.thespian.errors import InvalidActorSpecification
+from holon_actors.compat.thespian.messages import ActorExitRequest, PoisonMessage, WakeupMessage
 from holon_actors.compat.thespian.system import ActorSystem
-from holon_actors.interprocess.context_parts import code_dumps
-from holon_actors.util.annotations import signature_of
-
-_logger = logging.getLogger("holon_actors.compat.thespian")
-
-
-# --- creating the instance and passing it messages ---
-
-
-def actor_class(specification: Any) -> type[Any]:
-    """Return the class that `createActor` was given, or the one of this name. Raises
-    `InvalidActorSpecification`, or the error of importing its module.
-    """
-    cls = specification
-    if isinstance(specification, str):
-        module, _, name = specification.rpartition(".")
-        if not module:
-            reason = "a name has to include its module, such as 'shop.actors.Account'"
-            raise InvalidActorSpecification(specification, reason)
-        cls = getattr(import_module(module), name, None)
-        if cls is None:
-            raise InvalidActorSpecification(specification, f"{module} has no {name}")
-    if not isinstance(cls, type) or not issubclass(cls, Actor | actors.Actor):
-        raise InvalidActorSpecification(specification, "not an actor class")
-    return cls
-
-
-def build(
-    kind: type[Actor],
-    context: Context,
-    capabilities: dict[str, Any],
-    requirements: dict[str, Any] | None,
-) -> Actor:
-    """Make the instance. Raises what its constructor raises."""
-    offered = {"capabilities": capabilities, "requirements": requirements}
-    parameters = signature_of(kind.__init__).parameters
-    actor = kind.__new__(kind)
-    actor._holon = context  # before __init__, which may use it
-    actor.__init__(**{name: offered[name] for name in parameters if name in offered})  # type: ignore[misc]
-    return actor
-
-
-def attempt(actor: Actor, message: Any, sender: ActorAddress) -> Exception | None:
-    """Let the actor handle a message, and once more if it raises an exception. Returns the second
-    exception. An actor that fails while it exits has exited all the same.
-    """
-    error = _handle(actor, message, sender)
-    if error is None:
-        return None
-    if isinstance(message, ActorExitRequest):
-        _logger.info("%s failed while it was exiting", actor.myAddress, exc_info=error)
-        return None
-    name = type(message).__name__
-    _logger.info("%s failed to handle a %s; retrying it", actor.myAddress, name, exc_info=error)
-    return _handle(actor, message, sender)
-
-
-def _handle(actor: Actor, message: Any, sender: ActorAddress) -> Exception | None:
-    """Call the actor's handler once. Returns its exception, or None."""
-    try:
-        result = actor.receiveMessage(message, sender)
-        if isinstance(result, ThespianWatch) and result.filenos:
-            raise UnsupportedByHolon(
-                "watching file descriptors",
-                "use a Holon actor, whose `async` handlers can wait for sockets and pipes",
-            )
-    except Exception as error:  # noqa: BLE001  # the user's handler may raise anything
-        trace = error.__traceback__
-        # Drop this function's frame, so that the traceback starts in the user's code.
-        return error if trace is None else error.with_traceback(trace.tb_next)
-    return None
-
-
-# --- an instance in a process of its own ---
+from holon_actors.interprocess.processes import surroundings
+from holon_actors.util.user_errors import error_text, safe_repr
 
 
 @message(name="holon_actors.compat.thespian._parcel.Parcel")
 class Parcel:
     """A message for the instance, sent by its adapter. Both parts are pickled."""
 
-    envelope: bytes  # the address of the sender, and the global names if there are new ones
+    envelope: bytes
     content: bytes
 
 
-def packed(*values: Any) -> bytes:
-    """Pickle values for the other process. Classes that it cannot import are sent as code."""
-    try:
-        data = pickle.dumps(values)
-    except (pickle.PicklingError, AttributeError, TypeError):
-        return code_dumps(values)
-    # Pickle refers to a class by its module, and the other process has a different `__main__`.
-    return code_dumps(values) if b"__main__" in data else data
+class Envelope(NamedTuple):
+    """What a `Parcel` says about its message."""
+
+    sender: ActorAddress
+    label: Label
+    is_from_program: bool  # The main process has pickled the message.
+    names: dict[str, ActorAddress] | None  # the global names, if they have changed
 
 
-def unpacked(data: bytes) -> tuple[Any, ...]:
-    """Return the values that were packed."""
-    values: tuple[Any, ...] = pickle.loads(data)  # noqa: S301  # sent by this program's other process
-    return values
+class Recipe(NamedTuple):
+    """What a creator passes to the process of a new actor."""
+
+    class_name: str
+    kind: bytes  # the class or its full name, pickled
+    requirements: bytes  # pickled
+    inheritance: Inheritance
+
+
+class _Loaded(NamedTuple):
+    kind: type[Actor]
+    requirements: dict[str, Any] | None
+    original_surroundings: dict[str, Any]
+
+
+@dataclass
+class Loading:
+    """An argument of `Worker` that is unpickled as a `_Loaded`. The actor's module is thus imported
+    when that of any process actor is: before its log levels and context variables are set.
+    """
+
+    recipe: Recipe
+    is_forked: bool
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _load, (self.recipe, self.is_forked)
+
+
+def _load(recipe: Recipe, is_forked: bool) -> _Loaded:
+    original_surroundings = surroundings()
+    recipe.inheritance.adopt()
+    if is_forked:
+        _process_setup.reset_multiprocessing()
+    kind = actor_class(unpacked(recipe.kind))
+    if not issubclass(kind, Actor):
+        raise InvalidActorSpecification(kind, "the main process cannot import this Holon actor")
+    return _Loaded(kind, unpacked(recipe.requirements), original_surroundings)
+
+
+class Settings(NamedTuple):
+    """What an adapter passes to its `Worker`."""
+
+    global_name: str | None
+    capabilities: dict[str, Any]
+    is_checked: bool  # The adapter has checked that the capabilities suit the class.
+    hides_loop: bool
+    inherited: frozenset[int]  # see `_pickling`
 
 
 class Worker(HolonActor):
     """Runs the instance in a process. Implements `Context` for it, by orders to the adapter."""
 
-    def __init__(self, kind: type[Actor], arguments: bytes) -> None:
+    def __init__(self, loaded: _Loaded, packed_settings: bytes) -> None:
         ActorSystem._inside_actor = True
-        requirements, self.global_name, capabilities = unpacked(arguments)
+        settings: Settings = unpacked(packed_settings)
+        self.global_name = settings.global_name
+        self.hides_loop = settings.hides_loop
+        self._inherited = settings.inherited
+        self._original_surroundings = loaded.original_surroundings
         self._names: dict[str, ActorAddress] = {}  # the actors by their global names
         self._numbers = count(1)  # for the names of children
         # The instance has got an exit request, or has raised SystemExit.
         self._knows_of_exit = False
-        self._instance = build(kind, self, capabilities, requirements)
+        self._is_terminated = False  # The instance has exited because of SIGTERM.
+        if not settings.is_checked:
+            check_capabilities(loaded.kind, settings.capabilities, loaded.requirements)
+
+        loop = self.system.loop
+        context = copy_context()
+        _process_setup.on_sigterm(
+            lambda: loop.call_soon_threadsafe(self._terminate, context=context)
+        )
+        _process_setup.stamp_log_records(str(self.my_address))
+        asyncio.set_event_loop(None)  # This setting is left to the instance's own loop.
+        self._instance = build(loaded.kind, self, settings.capabilities, loaded.requirements)
         self._order("ready")
 
     def receive(self, message: Parcel, sender: ActorRef[Any] | None) -> None:
-        source, names = unpacked(message.envelope)
-        if names is not None:
-            self._names = names
-        try:
-            (value,) = unpacked(message.content)
-        except Exception as unknown:  # noqa: BLE001  # a class that cannot be imported here
-            self._order_with_error("unreadable", message.content, source, error=unknown)
+        if self._is_terminated:
+            self.unhandled(message)
             return
-        exits = isinstance(value, ActorExitRequest)
-        self._knows_of_exit = self._knows_of_exit or exits
+        envelope: Envelope = unpacked(message.envelope)
+        if envelope.names is not None:
+            self._names = envelope.names
+        original = sealed(envelope.label, message.content)
+        exits = envelope.label.base is ActorExitRequest
+        try:
+            value = unpacked(message.content, is_from_program=envelope.is_from_program)
+        except Exception as unreadable:  # noqa: BLE001  # raised by the message's own code
+            details = f"{type(unreadable).__name__}: {unreadable}"
+            self._reject(original, envelope.sender, details, unreadable)
+            if not exits:
+                return
+            value = ActorExitRequest()  # The adapter already passes on no further messages.
         if exits:
             self._order("exiting")
+        error = self._attempt(value, envelope.sender)
+        if error is not None:
+            details = "".join(traceback.format_exception(error))
+            self._reject(self._sealed(value) or original, envelope.sender, details, error)
+
+    def _attempt(self, message: Any, sender: ActorAddress) -> Exception | None:
+        """Call `attempt`, and notify the adapter if the instance has exited."""
+        exits = isinstance(message, ActorExitRequest)
+        self._knows_of_exit = self._knows_of_exit or exits
         try:
-            error = attempt(self._instance, value, source)
+            error = attempt(self._instance, message, sender)
         except SystemExit:
             self._knows_of_exit = True
             self._order("leave", True)
             self.stop()  # no message reaches the instance any more
-            return
-        if error is not None:
-            self.failed(value, source, "".join(traceback.format_exception(error)), error)
+            return None
         if exits:
-            self._order("leave", value.isRecursive)
+            self._order("leave", message.isRecursive)
+        return error
+
+    def _terminate(self) -> None:
+        """Have the instance exit ahead of its unread messages, for which there may be no time."""
+        if not self._knows_of_exit:
+            self._is_terminated = True
+            self._attempt(ActorExitRequest(), self.my_address)
 
     def stopped(self) -> None:
-        """Let the instance clean up, if it was not asked to exit before."""
+        """Let the instance clean up, if it was not asked to exit before, and its threads finish."""
         if not self._knows_of_exit:
+            self._knows_of_exit = True
             attempt(self._instance, ActorExitRequest(), self.my_address)
+        _process_setup.wait_for_threads(str(self.my_address))
 
     def _order(self, name: str, *arguments: Any) -> None:
         """Have the adapter call its method of this name."""
-        self.tell(self.parent, (name, packed(*arguments)))
+        effects.carry_out(self.tell, self.parent, (name, self._packed(arguments)))
 
-    def _order_with_error(self, name: str, *arguments: Any, error: Exception) -> None:
-        """Like `_order`, with an exception as the last argument."""
+    def _packed(self, value: Any) -> bytes:
+        return packed(value, self._inherited)
+
+    def _sealed(self, message: Any) -> Sealed | None:
+        """Seal a message again. Returns None if its handler has made that impossible."""
         try:
-            self._order(name, *arguments, error)
-        except Exception:  # noqa: BLE001  # an exception that cannot be pickled
-            self._order(name, *arguments, RuntimeError(f"{type(error).__name__}: {error}"))
+            return sealed(label_of(message), self._packed(message))
+        except Exception:  # noqa: BLE001  # raised by the message's own code
+            return None
+
+    def _reject(
+        self, message: Sealed, sender: ActorRef[Any], details: str, error: Exception
+    ) -> None:
+        """Report a message that has failed, also to its sender."""
+        error_data = packed_error(error)
+        self._order("report_failure", message.label, message.data, details, error_data)
+        if isinstance(unpacked_error(error_data), RemoteError) and type(error) is not RemoteError:
+            # The exception cannot be pickled in any form.
+            error = RuntimeError(f"{type(error).__name__}: {error_text(error)}")
+        if returns_as_poison(message):
+            self.deliver(sender, PoisonMessage(message, details, error))
 
     # --- what the instance can do, see `Context` ---
 
@@ -187,7 +227,7 @@ class Worker(HolonActor):
         return address_of(self.parent)
 
     def deliver(self, target: ActorRef[Any], message: Any) -> None:
-        self._order("deliver", target, message)
+        self._order("deliver_packed", target, label_of(message), self._packed(message))
 
     def create(
         self, kind: type | str, requirements: dict[str, Any] | None, global_name: str | None
@@ -202,17 +242,24 @@ class Worker(HolonActor):
         label = kind.rpartition(".")[2] if isinstance(kind, str) else kind.__name__
         name = f"{label.lower() if label.isascii() else 'actor'}-{next(self._numbers)}"
         address = Address(parent.system, f"{parent.path}/{name}", system._uid, parent.endpoint)
-        self._order("create", kind, requirements, global_name, address)
+        inheritance = Inheritance.of_this_process(self._original_surroundings)
+        recipe = Recipe(label, self._packed(kind), self._packed(requirements), inheritance)
+        self._order("create_packed", recipe, global_name, address)
         child = address_of(system.ref(address))
         if global_name:
             self._names[global_name] = child
         return child
 
+    def discard_children(self) -> None:
+        self._names.clear()  # The orders to create the children were never sent.
+
     def failed(self, message: Any, sender: ActorRef[Any], details: str, error: Exception) -> None:
-        self._order_with_error("failed", message, sender, details, error=error)
+        returned = self._sealed(message) or sealed(label_of(message), packed(safe_repr(message)))
+        self._reject(returned, sender, details, error)
 
     def wake(self, delay: timedelta | float, payload: Any) -> None:
-        self._order("wake", delay, payload)
+        wakeup = WakeupMessage(delay, payload)
+        self._order("wake_packed", seconds_of(delay), label_of(wakeup), self._packed(wakeup))
 
     def handle_dead_letters(self, enabled: bool) -> None:
         self._order("handle_dead_letters", enabled)

@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import Any, NoReturn, Protocol, TypeVar
 
 from holon_actors.actors import ActorRef
+from holon_actors.actors.kernel.ref import ordinary
 from holon_actors.compat.thespian import errors
 from holon_actors.compat.thespian.address import ActorAddress
 
@@ -18,6 +19,7 @@ class Context(Protocol):
     """The surroundings of a Thespian actor, in the system's process or in the actor's own."""
 
     global_name: str | None
+    hides_loop: bool  # whether the actor never sees Holon's event loop
 
     @property
     def my_address(self) -> ActorAddress: ...
@@ -25,6 +27,7 @@ class Context(Protocol):
     def create(
         self, kind: type | str, requirements: dict[str, Any] | None, global_name: str | None
     ) -> ActorAddress: ...
+    def discard_children(self) -> None: ...
     def failed(
         self, message: Any, sender: ActorRef[Any], details: str, error: Exception
     ) -> None: ...
@@ -32,6 +35,20 @@ class Context(Protocol):
     def handle_dead_letters(self, enabled: bool) -> None: ...
     def update_capability(self, name: str, value: Any) -> None: ...
     def shut_down(self) -> None: ...
+
+
+def seconds_of(delay: timedelta | float) -> float:
+    """Return the time until a wakeup in seconds."""
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    return max(0.0, seconds)
+
+
+def reference_of(target: Any) -> ActorRef[Any]:
+    """Return the reference for the target of a message. Raises `InvalidActorAddress`."""
+    ref: object = ordinary(target)
+    if not isinstance(ref, ActorRef):
+        raise errors.InvalidActorAddress(target)
+    return ref
 
 
 def reject_sources(*_: object) -> NoReturn:
@@ -86,9 +103,8 @@ class Actor:
 
     def send(self, targetAddr: ActorRef[Any], msg: Any) -> None:
         """Send a message to an actor. Raises `InvalidActorAddress`."""
-        if not isinstance(targetAddr, ActorRef):
-            raise errors.InvalidActorAddress(targetAddr)
-        self._holon.deliver(targetAddr, msg)
+        target = targetAddr if type(targetAddr) is ActorAddress else reference_of(targetAddr)
+        self._holon.deliver(target, msg)
 
     def wakeupAfter(self, timePeriod: timedelta | float, payload: Any = None) -> None:
         """Receive `WakeupMessage(timePeriod, payload)` after this time. Numbers are seconds."""

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import traceback
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
+from holon_actors.compat.thespian._instance import attempt
 from holon_actors.compat.thespian.actor import Actor
 from holon_actors.compat.thespian.address import ActorAddress
 from holon_actors.compat.thespian.messages import ActorSystemMessage
@@ -75,14 +77,9 @@ def _handle_held_back(
     """Attempt a held-back message twice, like any other. A failure is reported here and not raised,
     or it would count as a failure of the message that has completed the initialization.
     """
-    for is_retry in (False, True):
-        try:
-            handle(actor, msg, sender)
-        except Exception as error:  # noqa: BLE001  # the user's handler may raise anything
-            if is_retry:
-                actor._holon.failed(msg, sender, traceback.format_exc(), error)
-        else:
-            return
+    error = attempt(actor, msg, sender, partial(handle, actor))
+    if error is not None:
+        actor._holon.failed(msg, sender, "".join(traceback.format_exception(error)), error)
 
 
 def _store(actor: Any, initset: Sequence[Wanted], message: Any, sender: ActorAddress) -> set[str]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any, ClassVar
 
+from holon_actors.actors.process.pickling import packed_error, unpacked_error
+
 # The version of Thespian's interface that this package follows, for capability checks.
 ThespianGeneration = (3, 10)
 
@@ -79,6 +81,18 @@ class PoisonMessage(_Fields, ActorSystemMessage):
         self.poisonMessage = poisonMessage
         self.details = details
         self.error = error
+
+    def __getstate__(self) -> dict[str, Any]:
+        # Plain pickle writes many exceptions, such as `HTTPError`, that it cannot read again.
+        state = dict(vars(self))
+        if isinstance(state.get("error"), BaseException):
+            state["_packed_error"] = packed_error(state.pop("error"))
+        return state
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        if "_packed_error" in state:
+            self.error = unpacked_error(vars(self).pop("_packed_error"))
 
     def __str__(self) -> str:
         return f"{self!r}: {self.details}" if self.details else repr(self)

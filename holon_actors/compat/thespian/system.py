@@ -13,9 +13,10 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from holon_actors.actors import ActorRef, SystemNotRunning
-from holon_actors.compat.thespian.actor import reject_sources
+from holon_actors.compat.thespian.actor import reference_of, reject_sources
 from holon_actors.compat.thespian.address import ActorAddress
-from holon_actors.compat.thespian.errors import ActorSystemStartupFailure, InvalidActorAddress
+from holon_actors.compat.thespian.errors import ActorSystemStartupFailure
+from holon_actors.interprocess.log_setup import enable_own_loggers
 
 if TYPE_CHECKING:
     from holon_actors import blocking
@@ -29,7 +30,8 @@ class ActorSystem:
     - `systemBase`: "simpleSystemBase" (the default) runs all actors in one thread, the three
       "multiproc" bases run each in a process. A `holon_actors.blocking.ActorSystem` is a system
       with which to share the actors.
-    - `capabilities`: what `actorSystemCapabilityCheck` of the actors sees.
+    - `capabilities`: what `actorSystemCapabilityCheck` of the actors sees. With
+      `"Process Startup Method": "fork"`, each process is a copy of the program as it is now.
     - `logDefs`: a dictionary for `logging.config.dictConfig`. Without one, logging stays as it is.
 
     Raises `ActorSystemStartupFailure`, and `UnsupportedByHolon` for a convention of systems.
@@ -61,13 +63,14 @@ class ActorSystem:
                 "an actor in its own process has no ActorSystem; use self.createActor and self.send"
             )
         # Imported here, as the processes of the actors import this module, and make no system.
-        from holon_actors.compat.thespian._running import Running  # noqa: PLC0415
+        from holon_actors.compat.thespian._running import BASES, Running  # noqa: PLC0415
 
-        if isinstance(logDefs, dict):
-            import logging.config  # noqa: PLC0415
-
-            logging.config.dictConfig(logDefs)
         shared = None if transientUnique else ActorSystem._shared
+        if isinstance(logDefs, dict):
+            base = shared.base if systemBase is None and shared is not None else systemBase
+            _configure_logging(
+                logDefs, has_processes=isinstance(base, str) and BASES.get(base, False)
+            )
         if shared is None or (systemBase is not None and systemBase != shared.base):
             shared = Running(systemBase or "simpleSystemBase", capabilities or {})
             if not transientUnique:
@@ -132,10 +135,9 @@ class ActorSystem:
         return self._endpoint.receive(math.inf if seconds is None else max(0.0, seconds))
 
     def _send(self, target: ActorRef[Any], message: Any) -> None:
-        if not isinstance(target, ActorRef):
-            raise InvalidActorAddress(target)
+        ref = reference_of(target)
         self._check_running()
-        self._endpoint.tell(target, message)
+        self._endpoint.tell(ref, message)
 
     def _check_running(self) -> None:
         if self._running.closed:
@@ -185,3 +187,12 @@ class ActorSystem:
 
 class ExternalContext(ActorSystem):
     """The `ActorSystem` object that `ActorSystem.private` returns."""
+
+
+def _configure_logging(definitions: dict[str, Any], *, has_processes: bool) -> None:
+    import logging.config  # noqa: PLC0415  # slow to import
+
+    # With processes, Thespian applies the definitions in one that only writes the log. They
+    # disable no logger of the program or its actors there.
+    logging.config.dictConfig({"disable_existing_loggers": not has_processes, **definitions})
+    enable_own_loggers()

@@ -21,3 +21,10 @@ def either(request: pytest.FixtureRequest) -> Iterator[ActorSystem]:
     system = ActorSystem(request.param, transientUnique=True)
     yield system
     system.shutdown()
+
+
+@pytest.fixture
+def processes() -> Iterator[ActorSystem]:
+    system = ActorSystem("multiprocTCPBase", transientUnique=True)
+    yield system
+    system.shutdown()

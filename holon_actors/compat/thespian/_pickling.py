@@ -1,0 +1,146 @@
+"""Pickles the values that the processes of a system send each other.
+
+All messages pass through the main process, which may be unable to import their classes. So a
+message stays pickled, as a `Sealed`, until it reaches its receiver.
+
+A class or function of the main script is sent as code, because the other process has a different
+`__main__`. The exception is a system that has forked the program: its processes have *inherited*
+what the script had defined by then, so a number is enough.
+"""
+
+from __future__ import annotations
+
+import io
+import pickle
+import sys
+from functools import cache
+from types import FunctionType
+from typing import Any, NamedTuple
+from weakref import WeakValueDictionary
+
+from holon_actors.compat.thespian import _class_changes, messages
+from holon_actors.interprocess import known_classes
+from holon_actors.interprocess.context_parts import code_pickler
+
+# The inherited classes and functions of all systems, by their `id`, which a fork preserves.
+_definitions: WeakValueDictionary[int, Any] = WeakValueDictionary()
+
+
+class Label(NamedTuple):
+    """What the layer has to know of a message without unpickling it."""
+
+    name: str  # the name of its class
+    base: type  # its nearest base class among Thespian's own messages, or else `object`
+
+
+class Sealed:
+    """A pickled message. As a part of another message, such as a `PoisonMessage`, it is unpickled
+    together with that one. If that fails, the receiver gets this object in its place.
+    """
+
+    def __init__(self, label: Label, data: bytes) -> None:
+        self.label = label
+        self.data = data
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return opened_if_possible, (self.label, self.data)
+
+    def __repr__(self) -> str:
+        return f"<a pickled {self.label.name}>"
+
+
+def sealed(label: Label, data: bytes) -> Sealed:
+    """Return a `Sealed` whose class has the name of the message's, as logs and tools show that."""
+    return _sealed_class(label.name)(label, data)
+
+
+@cache
+def _sealed_class(name: str) -> type[Sealed]:
+    return type(name, (Sealed,), {})
+
+
+def opened_if_possible(label: Label, data: bytes) -> Any:
+    """Return a message, or a `Sealed` if this process cannot unpickle it."""
+    try:
+        return unpacked(data)
+    except Exception:  # noqa: BLE001  # raised by the message's own code
+        return sealed(label, data)
+
+
+def label_of(message: Any) -> Label:
+    """Return the label of a message, which may be sealed."""
+    if isinstance(message, Sealed):
+        return message.label
+    cls = type(message)
+    if not isinstance(message, messages.ActorSystemMessage):
+        return Label(cls.__name__, object)
+    own_bases = (base for base in cls.__mro__ if base.__module__ == messages.__name__)
+    return Label(cls.__name__, next(own_bases))
+
+
+def returns_as_poison(message: Any) -> bool:
+    """Return whether the sender gets a message back if it fails."""
+    return label_of(message).base not in (messages.PoisonMessage, messages.ChildActorExited)
+
+
+def packed(value: Any, inherited: frozenset[int] = frozenset()) -> bytes:
+    """Pickle a value for another process. `inherited` has the ids of the inherited definitions."""
+    if isinstance(value, Sealed):
+        return value.data
+    try:
+        data = pickle.dumps(value)
+    except (pickle.PicklingError, AttributeError, TypeError):
+        return packed_with_code(value, inherited)
+    return packed_with_code(value, inherited) if b"__main__" in data else data
+
+
+def packed_with_code(value: Any, inherited: frozenset[int]) -> bytes:
+    """Like `packed`, without first trying plain pickle."""
+    file = io.BytesIO()
+    pickler = _pickler_class()(file, protocol=pickle.HIGHEST_PROTOCOL)
+    pickler.inherited = inherited
+    pickler.dump(value)
+    return file.getvalue()
+
+
+def unpacked(data: bytes, *, is_from_program: bool = False) -> Any:
+    """Return the value that was packed. Raises any error of unpickling."""
+    on_class = _class_changes.follow if is_from_program else _class_changes.remember
+    return known_classes.loads(data, on_class)
+
+
+@cache
+def _pickler_class() -> Any:
+    class InheritedPickler(code_pickler()):  # type: ignore[misc]  # cloudpickle has no types
+        inherited: frozenset[int]
+
+        def reducer_override(self, value: Any) -> Any:
+            if id(value) in self.inherited:
+                return _definition, (id(value),)
+            return super().reducer_override(value)
+
+    return InheritedPickler
+
+
+def _definition(number: int) -> Any:
+    return _definitions[number]
+
+
+def register_script() -> dict[int, Any]:
+    """Before a fork, return the script's classes and functions by their ids. The caller must keep
+    them, so that no other object gets one of the ids.
+    """
+    definitions: dict[int, Any] = {}
+    candidates = list(vars(sys.modules["__main__"]).values())
+    while candidates:
+        value = candidates.pop()
+        # `isinstance` would evaluate a lazy proxy, such as the settings of Django.
+        is_definition = issubclass(type(value), type | FunctionType)
+        if not is_definition or value.__module__ != "__main__" or id(value) in definitions:
+            continue
+        definitions[id(value)] = value
+        if isinstance(value, type):
+            known_classes.assign_id(value)  # The class of an exception is always sent as code.
+            candidates.extend(vars(value).values())
+    _definitions.update(definitions)
+    return definitions
