@@ -105,6 +105,7 @@ nav:
           - how-to/sqlalchemy.md
           - how-to/celery.md
           - how-to/celery-to-flows.md
+          - how-to/thespian.md
           - how-to/agents.md
           - how-to/other-agents.md
       - Repair and change:

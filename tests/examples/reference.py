@@ -102,7 +102,7 @@ GUIDES = {
     "storage": ("raft-operation.md", "Disk"),
     "errors": ("concepts/retries.md", ""),
     "transports": ("nodes.md values.md", ""),
-    "thespian": ("migration.md", "ActorSystem Actor"),
+    "thespian": ("how-to/thespian.md", "ActorSystem Actor"),
 }
 
 # The aliases that signatures use: the module of each below `holon_actors`, and what it means.
