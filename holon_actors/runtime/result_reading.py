@@ -79,14 +79,14 @@ class _Reading:
             self.sessions.follow(_read_after_flush)
         return self.sessions.to_flush()
 
-    def read(self) -> None:
-        """Read the result while its sessions are open."""
+    def read(self, flushed: Collection[Any] = ()) -> None:
+        """Read the result while its sessions are open. `Changes` explains `flushed`."""
         if self.sessions is None:
             self._update()
             return
         try:
             with self.sessions.without_autoflush():
-                self._update(flushed=self._rows)
+                self._update(flushed)
         except Exception as error:
             if not self.sessions.awaits_flush:
                 raise
@@ -98,12 +98,12 @@ class _Reading:
         if self.sessions is None or not self.sessions.follows(session):
             return
         self.sessions.expire_outdated(session)
-        try:
-            self._context.copy().run(self.read)
-        except Exception:
+        if self._snapshot is None or not session.expire_on_commit:
+            self._context.copy().run(self.read, self._rows)
+        elif not self._snapshot.is_current():
             # The rows of an expiring session had their ids at the first reading, so that can stand.
-            if self._snapshot is None or not session.expire_on_commit:
-                raise
+            with suppress(Exception):
+                self._context.copy().run(self.read)
 
     def read_again(self) -> None:
         """Read the result after the resources have closed, if they have changed it."""
