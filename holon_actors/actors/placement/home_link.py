@@ -12,11 +12,12 @@ stay number 0.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.placement import wire
-from holon_actors.actors.placement.host_side import ORDERS, Guest
+from holon_actors.actors.placement.host_side import ORDERS, WAIT_CHECK_S, Guest
 from holon_actors.actors.placement.monitor import Sampler
 from holon_actors.actors.remote.envelopes import PLACED
 from holon_actors.actors.remote.error_codec import describe
@@ -39,6 +40,9 @@ class Guests:
         self, conversation: Conversation, kind_of: Callable[[str], Any], *, is_leaving: bool
     ) -> None:
         self.conversation = conversation
+        self._open_asks: set[object] = set()  # See `has_slow_ask`.
+        self._has_slow_ask = False
+        self._asks_seen_at = -math.inf
         self.is_leaving = is_leaving
         self.by_stay: dict[int, Guest] = {}
         self._kind_of = kind_of
@@ -117,12 +121,27 @@ class Guests:
             if peer is not None and MOVES in peer.capabilities:
                 self._sampler.start()
 
+    def has_slow_ask(self) -> bool:
+        """Return whether an ask of this system has been open since the previous check.
+
+        An ask need not name its sender, so any of them may be a guest's.
+        """
+        system = self.conversation.system
+        now = system.clock()
+        if now - self._asks_seen_at >= WAIT_CHECK_S / 2:
+            # An ask without a time limit is known only to its link.
+            open_asks: set[object] = {*system._asks.pending(), *self.conversation.asks}
+            self._has_slow_ask = not open_asks.isdisjoint(self._open_asks)
+            self._open_asks = open_asks
+            self._asks_seen_at = now
+        return self._has_slow_ask
+
     def leave(self, timeout_s: float) -> list[Guest]:
         """Have home move the guests within `timeout_s`, and return them."""
         if not self.is_leaving:
             self.is_leaving = True
             for guest in self.by_stay.values():
-                guest.host_leaves()
+                guest.host_leaves(timeout_s)
             if self._classes:
                 self.report(wire.LEAVING, 0, value=float(timeout_s))
         return list(self.by_stay.values())

@@ -196,6 +196,8 @@ class Stay:
         self.is_accepted = False  # The host has created the guest.
         self.has_pipes = False  # Work of `pipe_to_self` is running.
         self.starts_children = False  # The guest is a `Supervisor` whose children are not ready.
+        # Its work in a move waits for a message or a reply. A host before 0.7.0 never reports this.
+        self.may_need_sibling: bool | None = None
 
         self.move: Move | None = None  # The move that waits for the instance to finish its work.
         self.is_last_instance = False  # The next instance must choose a host again.
@@ -537,6 +539,7 @@ class Stay:
         self._finishing_up_to = None
         if self.host.knows_finish:
             self._finish_attempt += 1
+            self.may_need_sibling = None
             self.order(wire.FINISH, self._finish_attempt, value=limit_s)
         else:
             self._is_paused = True
@@ -576,7 +579,9 @@ class Stay:
         if self._finishing_up_to is not None:
             self.continue_work()
 
-    def _on_finished(self, _: None, attempt: int) -> None:
+    def _on_finished(self, is_waiting: bool | None, attempt: int) -> None:
+        if attempt == wire.NO_ATTEMPT:
+            self.may_need_sibling = is_waiting is True
         if attempt != self._finish_attempt:
             return
         if self._finishing_up_to is None:

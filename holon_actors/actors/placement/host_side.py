@@ -33,7 +33,7 @@ from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.groups import is_group_notification
 from holon_actors.actors.kernel.inspection.backlog import current_message, since, walk
 from holon_actors.actors.kernel.lifecycle import spawning, transitions
-from holon_actors.actors.kernel.lifecycle.finishing import has_open_work
+from holon_actors.actors.kernel.lifecycle.finishing import Finishing, has_open_work
 from holon_actors.actors.kernel.lifecycle.ordering import is_ready, wait_until_ready
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_drain
 from holon_actors.actors.kernel.mailbox import Envelope
@@ -50,6 +50,8 @@ from holon_actors.trace_context import current_trace
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
     from holon_actors.actors.placement.home_link import Guests
+
+WAIT_CHECK_S = 0.05  # The interval at which a move looks for asks that have no reply.
 
 
 class _Answer:
@@ -132,6 +134,7 @@ class Guest:
         self._is_released = False  # Whether home has stopped listening to reports.
         self._is_in_process = opening.dispatcher == "process"
         self._has_local_work = False  # Whether the last LOCAL_WORK has reported any.
+        self.leaves_at = math.inf
         self.drain = Drain(math.inf)  # Home or `Placement.leave` limits the time of a move.
         options = spawning.Options(
             supervision=wire.unpacked_strategy(opening.supervision),
@@ -346,8 +349,9 @@ class Guest:
 
     # --- moves ---
 
-    def host_leaves(self) -> None:
+    def host_leaves(self, timeout_s: float) -> None:
         """Record from now on whether work is cancelled, as this host shuts down."""
+        self.leaves_at = self._system.clock() + timeout_s
         self.drain.has_cancelled_work = False
         set_drain(self.cell, self.drain)
 
@@ -357,6 +361,17 @@ class Guest:
             report()
         else:
             self.cell.start_finishing(float(limit_s), report)
+            finishing = self.cell.finishing
+            self._system.loop.call_later(WAIT_CHECK_S, self._report_waits, finishing, None)
+
+    def _report_waits(self, finishing: Finishing | None, was_waiting: bool | None) -> None:
+        """Keep home informed of whether the guest may need a sibling in order to finish."""
+        if finishing is None or finishing.is_over or self.cell.has_stopped:
+            return
+        is_waiting = finishing.needs_message or self._guests.has_slow_ask()
+        if is_waiting != was_waiting:
+            self._report(wire.FINISHED, wire.NO_ATTEMPT, value=is_waiting)
+        self._system.loop.call_later(WAIT_CHECK_S, self._report_waits, finishing, is_waiting)
 
     def _on_continue(self, _: None) -> None:
         self.cell.stop_finishing()

@@ -4,9 +4,10 @@ A move is a restart that is no failure, after which the actor chooses a host aga
 restart, the instance *finishes*: it takes no new message, and its subtree completes the work that
 it has begun (see `kernel/lifecycle/finishing.py`).
 
-The siblings that restart with it finish too. These *members* of the move take turns, from the last
-to the first, because a later one may need an earlier one. They share the time of the move. So that
-their times do not add up beyond it, all that are left after a third of it finish together.
+The siblings that restart with it finish too. The remote ones among these *members* all stop taking
+messages at once, because new work might outlast the move. A member continues while a later one may
+be waiting for it, or if its asks would otherwise time out, and then finishes again. A local member
+has little time, so it finishes only after the later ones.
 
 A move is *forced* if the host shuts down, and that host then limits the time. A move for the
 balance is optional, so it is called off if the work takes too long.
@@ -18,13 +19,14 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from holon_actors.actors.kernel.inspection.backlog import unread_items
+from holon_actors.actors.kernel.inspection.backlog import unread_items, walk
 from holon_actors.actors.kernel.lifecycle.finishing import Finishing
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import declared_s, shutdown_s
 from holon_actors.actors.kernel.mailbox import enveloped
+from holon_actors.actors.remote.proxies import AskerProxy
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
@@ -34,6 +36,8 @@ if TYPE_CHECKING:
 # The time for each phase of an optional move. It equals the default of `--drain-timeout`.
 PATIENCE_S = 30.0
 _REVIEW_S = 0.1  # The interval at which a move of several members checks their order.
+_REPORT_S = 0.5  # A member whose host has not reported its waits by then may have any.
+_CONTINUE_S = 1.0  # A member continues for this long after it was last needed.
 
 
 class LocalSibling:
@@ -50,6 +54,14 @@ class LocalSibling:
     def has_instance(self) -> bool:
         """False once the instance that the move began with ends."""
         return self.cell.keeps_instance and self.cell.generation == self._generation
+
+    @property
+    def may_need_sibling(self) -> bool:
+        """True if its subtree awaits an ask, owes a reply, or has a pipe that may be asking."""
+        return any(
+            cell._awaited is not None or cell._owed_replies() or cell._has_handler_pipes()
+            for cell in walk(self.cell)
+        )
 
     def finish(self, limit_s: float) -> None:
         """Have the instance complete the work that it has begun, and then notify the move."""
@@ -99,10 +111,12 @@ class Move:
         members: list[Member] = [*self._stays, *self._locals]
         # Each member is in one of these three. The last in the queue finishes next.
         self._queued = sorted(members, key=lambda member: member.cell.age_rank)
-        self._finishing: dict[Member, None] = {}
+        self._finishing: dict[Member, float] = {}  # With the time at which each began to finish.
         self._finished: dict[Member, None] = {}
         self._allowed_s = stay.host.drain_timeout_s or PATIENCE_S
-        self._hurried_at: float | None = None  # When the members began to finish together.
+        self._took_s: dict[Member, float] = {}  # How long each member last took to finish.
+        self._needed_at: dict[Member, float] = {}
+        self._is_hurried = False  # True after a third of the time.
         self.is_forced = target is None
         self.over = asyncio.Event()  # This is set when the restart begins, or is called off.
 
@@ -113,14 +127,17 @@ class Move:
             stay.move = self
             if earlier is not None:
                 earlier._release_locals()
-                if stay is not self._queued[-1]:
-                    stay.continue_work()
                 self._system.loop.call_soon(earlier.close)
         if len(self._queued) > 1:
             self._next_review = self._system.loop.call_later(_REVIEW_S, self._review)
         if not self.is_forced:
             self._patience = self._system.loop.call_later(PATIENCE_S, self._give_up)
         self._advance()
+        if not self.over.is_set():
+            for stay in reversed(self._stays):
+                if stay in self._queued:
+                    self._queued.remove(stay)
+                    self._order_to_finish(stay)
 
     def note_leaving(self, stay: Stay) -> None:
         """Note that the host of a member shuts down, which changes that member's time limit."""
@@ -131,11 +148,12 @@ class Move:
         """Note that the instance of a member has finished its work, or has ended."""
         if member in self._queued:
             self._queued.remove(member)
-        self._finishing.pop(member, None)
+        if member in self._finishing:
+            self._took_s[member] = self._system.clock() - self._finishing.pop(member)
         self._finished[member] = None
         self._system.loop.call_soon(self._advance)
 
-    # --- one member after another ---
+    # --- the order of the members ---
 
     def _advance(self) -> None:
         """Let the next member finish, or restart after the last."""
@@ -154,7 +172,7 @@ class Move:
         return any(stay.move is not self for stay in self._stays)
 
     def _order_to_finish(self, member: Member) -> None:
-        self._finishing[member] = None
+        self._finishing[member] = self._system.clock()
         if isinstance(member, LocalSibling):
             member.finish(self._local_limit_s(member))
         elif self.is_forced and not member.host.knows_finish:
@@ -182,7 +200,7 @@ class Move:
         return limit_s
 
     def _review(self) -> None:
-        """Depart from the reverse order where that would cost too much time, or block a member."""
+        """Let the members that are needed continue, and have the others finish."""
         self._next_review = self._system.loop.call_later(_REVIEW_S, self._review)
         for sibling in self._locals:
             if not sibling.has_instance:
@@ -191,28 +209,72 @@ class Move:
         if self._is_taken_over():
             return
         now = self._system.clock()
-        if self._hurried_at is None and now - self._began_at >= self._allowed_s / 3:
-            self._hurried_at = now
+        if not self._is_hurried and now - self._began_at >= self._allowed_s / 3:
+            # From now on, the times of slow members must not add up.
+            self._is_hurried = True
             while self._queued:
                 self._order_to_finish(self._queued.pop())
-        for member in tuple(self._finished):
+        for member in (*self._finished, *self._finishing, *self._queued):
             if member.has_instance and member.cell.keeps_instance and self._is_needed(member, now):
-                del self._finished[member]
-                self._queued.append(member)
-                self._queued.sort(key=lambda queued: queued.cell.age_rank)
-                member.continue_work()
+                self._needed_at[member] = now
+                self._let_continue(member)
+            elif member in self._queued and not isinstance(member, LocalSibling):
+                unneeded_s = now - self._needed_at.get(member, -math.inf)
+                if unneeded_s >= _CONTINUE_S:
+                    self._queued.remove(member)
+                    self._order_to_finish(member)
+
+    def _let_continue(self, member: Member) -> None:
+        if member not in self._queued:
+            self._finished.pop(member, None)
+            self._finishing.pop(member, None)
+            self._queued.append(member)
+            self._queued.sort(key=lambda queued: queued.cell.age_rank)
+            member.continue_work()
 
     def _is_needed(self, member: Member, now: float) -> bool:
-        """Return whether a member that has finished must continue, and finish again later."""
-        unfinished = [other.cell for other in self._finishing]
-        if unfinished and isinstance(member, LocalSibling) and member.delays_an_ask(now):
+        """Return whether a member must take messages now, and finish again later."""
+        others = [other for other in self._finishing if other is not member]
+        later = [other for other in others if other.cell.age_rank > member.cell.age_rank]
+        took_s = self._took_s.get(member, math.inf)
+        is_quick = took_s < self._allowed_s / 10 and member not in self._finishing
+        if (is_quick or not self._is_hurried) and any(map(self._may_need_sibling, later)):
             return True
-        # A member that is quick to finish can afford to go on serving the later ones.
-        is_quick = self._hurried_at is not None and now - self._hurried_at < self._allowed_s / 10
-        if is_quick and any(cell.age_rank > member.cell.age_rank for cell in unfinished):
+        if member not in self._finished or not others:
+            return False
+        if isinstance(member, LocalSibling) and (later or member.delays_an_ask(now)):
             return True
         envelopes = map(enveloped, member.waiting_items())
-        return any(reply is not None and sender in unfinished for _, sender, reply, *_ in envelopes)
+        asks = {reply: sender for _, sender, reply, *_ in envelopes if reply is not None}
+        unfinished = [other.cell for other in others]
+        if any(sender in unfinished for sender in asks.values()):
+            return True
+        # Two members must not take turns without end, so only a much slower one is a reason.
+        waited_s = now - min(self._finishing[other] for other in others)
+        is_kept_waiting = bool(later) or waited_s > _CONTINUE_S + 2 * took_s
+        return is_quick and is_kept_waiting and self._expire_in_move(asks, now)
+
+    def _may_need_sibling(self, member: Member) -> bool:
+        if member.may_need_sibling is None:
+            return self._system.clock() - self._finishing[member] >= _REPORT_S
+        return member.may_need_sibling
+
+    def _expire_in_move(self, replies: Collection[Any], now: float) -> bool:
+        """Return whether there are asks, and their callers all give up before the move's time is
+        over. Such asks cannot wait for the next instance, and need no longer than the move has.
+        """
+        if not replies:
+            return False
+        left_s = self._began_at + self._allowed_s - now
+        of_local_asks = self._system._asks.seconds_left()
+        for reply in replies:
+            if isinstance(reply, AskerProxy):
+                waits_s = (reply._deadline or math.inf) - now
+            else:
+                waits_s = of_local_asks.get(reply, math.inf)
+            if waits_s >= left_s + _CONTINUE_S and not reply.done():
+                return False
+        return True
 
     # --- the end ---
 

@@ -81,7 +81,10 @@ UNWATCH: Final = 45  # (address). The watch is cancelled, or its NOTICE was rece
 RETURN: Final = 46  # (sender) -> an unread message that was sent on the host itself
 STOPPING: Final = 47  # (whether it was killed). The guest is stopping without an order.
 ENDED: Final = 48  # The guest has ended. Messages that were not reported as handled are unread.
-FINISHED: Final = 49  # (the attempt of the FINISH)
+# (the attempt of the FINISH). With `NO_ATTEMPT`, which a home before 0.7.0 ignores, it has not
+# finished -> whether its work may be waiting for another actor.
+FINISHED: Final = 49
+NO_ATTEMPT: Final = -1
 # (whether FINISH holds home's messages back) -> [class name of the current message or None, its
 # age, number of unread messages]. The list covers only messages that were sent on the host itself.
 LOCAL_WORK: Final = 50

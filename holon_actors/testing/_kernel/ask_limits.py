@@ -108,3 +108,6 @@ class SimDeadlines(AskDeadlines):
     def bucket(self, timeout_s: float) -> Any:
         of_node = super().bucket(timeout_s)
         return _Bucket(of_node, self._foreign.bucket(timeout_s), self._life, self)
+
+    def seconds_left(self) -> dict[Any, float]:
+        return super().seconds_left() | self._foreign.seconds_left()

@@ -49,6 +49,10 @@ class Parent(Worker):
         await asyncio.sleep(0.5)
         return await self.ask(self.system.ref(f"holon://home@sim:home/user/top/{name}"), Work(0))
 
+    async def do_ask_unnamed(self, name):
+        await asyncio.sleep(0.5)
+        return await self.system.ref(f"holon://home@sim:home/user/top/{name}").ask(Work(0), 60)
+
     def receive(self, message, sender):
         if message == ("answer", 0):
             return self.do_reply("answered")
@@ -84,6 +88,20 @@ class Poller(Actor):
 
 class HastyPoller(Poller, shutdown=1):
     pass
+
+
+class Echo(Actor):
+    def receive(self, message, sender):
+        self.tell(sender, message)
+
+
+class Exchange(Actor):
+    def started(self):
+        self.tell(self.spawn(Echo), "next")
+
+    async def receive(self, message, sender):
+        await asyncio.sleep(0.5)
+        self.tell(sender, message)
 
 
 class Ticker(Worker):
@@ -142,6 +160,59 @@ def test_endless_work_of_a_child_gets_a_limited_time_and_the_move_succeeds(child
         await parent.ask(Do("adopt", child))
         await asyncio.sleep(1)
         assert seconds <= await deploy(scene) < seconds + 1.5
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("position", ["alone", "first", "last"])
+@pytest.mark.parametrize("child", ["PatientSession", "Poller", "Exchange"])
+def test_asks_are_answered_while_a_move_waits_for_a_child(child, position):
+    async def scenario(scene):
+        refs = await siblings_on_a(scene, *[Remote()] * (1 if position == "alone" else 2))
+        await refs[-1 if position == "last" else 0].ask(Do("adopt", child))
+        leaving = asyncio.create_task(scene.hosts["a"].shutdown(12))
+        asks = []
+        while not leaving.done():
+            asks += [asyncio.create_task(ref.ask(Work(1, 0.1), 3)) for ref in refs]
+            await asyncio.sleep(0.5)
+        assert set(await asyncio.gather(*asks)) <= {"a", "b"}
+        assert bool(leaving.result().abandoned) == (child == "Exchange")
+
+    run(scenario)
+
+
+def test_asks_in_a_move_do_not_let_the_backlog_of_a_child_grow():
+    async def scenario(scene):
+        parent = await parent_on_a(scene)
+        await parent.ask(Do("adopt", "Worker"))
+        await parent.ask(Do("pass", Work(0, 10.0)))
+        deploying = asyncio.create_task(deploy(scene))
+        for number in range(1, 10):
+            await asyncio.sleep(0.5)
+            parent.ask_future(Do("pass", Work(number, 10.0)), 300)
+        assert await deploying < 21
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("head_start_s", [1, 12, 19])
+def test_no_sibling_starts_long_work_in_a_move(head_start_s):
+    async def scenario(scene):
+        first, second = await siblings_on_a(scene, Remote(), Remote())
+        asks = [first.ask_future(Work(number, 20.0), 300) for number in range(2)]
+        await asyncio.sleep(head_start_s)
+        second.tell(Work(2, 20.0))
+        assert await deploy(scene) < 21
+        assert [await asyncio.wrap_future(ask) for ask in asks] == ["a", "b"]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("second", [Remote(), "loop"])
+def test_an_earlier_sibling_answers_an_ask_without_a_sender(second):
+    async def scenario(scene):
+        _, asker = await siblings_on_a(scene, Remote(), second)
+        assert await deploy_while_asking(scene, [asker], Do("ask_unnamed", "s0")) < 3
 
     run(scenario)
 

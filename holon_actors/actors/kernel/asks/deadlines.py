@@ -105,6 +105,19 @@ class AskDeadlines:
             self._buckets[timeout_s] = bucket
         return bucket
 
+    def pending(self) -> list[Any]:
+        """Return the futures of the pending asks."""
+        return [reply for bucket in self._buckets.values() for reply in bucket.pending]
+
+    def seconds_left(self) -> dict[Any, float]:
+        """Return the time until each pending ask expires, by its future."""
+        now = self._loop.time()
+        return {
+            reply: deadline - now
+            for bucket in self._buckets.values()
+            for reply, (deadline, _, _) in bucket.pending.items()
+        }
+
     def _drop(self, timeout_s: float) -> None:
         self._buckets.pop(timeout_s, None)
 

@@ -58,6 +58,7 @@ class Home(Protocol):
     parent: ActorRef[Any]  # The actor's parent at home.
     shutdown_s: float  # The time that the actor has to stop.
     stash_capacity: int | None  # The most messages that the guest may stash, or None for no limit.
+    leaves_at: float  # When the shutdown of this host kills the guest, or infinity.
 
     def progressed(self) -> None:
         """Report the messages that the `Inbox` has noted as handled or stashed, if any."""

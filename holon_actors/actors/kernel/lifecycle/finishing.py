@@ -10,6 +10,9 @@ guest's timers while it owes no reply.
 A deferred reply may depend on a held message, and nothing marks such a message. So if the work only
 waits, the actor first gets the tells, which may be answers. It gets the asks only if that does not
 help, because each of them may add another deferred reply.
+
+The work of descendants may be endless. While a move waits only for that, the guest goes on taking
+asks. It takes the next ones when the work of the last has ended, so that no backlog can grow.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from holon_actors.actors.kernel.inspection.backlog import walk
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.lifecycle.gate import split_tells
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import cancel_task, note_cancelled_work
-from holon_actors.actors.kernel.lifecycle.subtree_work import OpenWork, SubtreeWork
+from holon_actors.actors.kernel.lifecycle.subtree_work import MEANWHILE, OpenWork, SubtreeWork
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
@@ -35,6 +38,7 @@ _CHECK_S = 0.02
 _TELLS_AFTER_S = 0.5
 _ASKS_AFTER_S = 1.0
 _ALL_AFTER_S = 3.0  # This is less than the default timeout of an ask.
+_RESERVE_S = 1.0  # A guest takes no ask that may end later than this before its time is up.
 _HELD_MAX = 10_000  # The most messages that a guest fetches from home in search of an answer.
 
 
@@ -48,7 +52,8 @@ class Finishing:
         self.work = SubtreeWork(cell)
         self._cell = cell
         self._on_finished = on_finished
-        self._is_over = False
+        self.is_over = False
+        self.needs_message = False  # True while an actor of the subtree only waits for a message.
         self._processed = 0  # The messages that the subtree had taken at the last check.
         self._processed_at = cell.system.clock()
         self._next_check: asyncio.TimerHandle | None = None
@@ -59,7 +64,7 @@ class Finishing:
 
     def check_soon(self) -> None:
         """Check the open work before the actor takes its next message."""
-        if not self._is_over:
+        if not self.is_over:
             transitions.due(self._cell, self._check)
 
     def close(self) -> None:
@@ -73,9 +78,10 @@ class Finishing:
         cell._reschedule()
 
     def _check(self) -> None:
-        if self._is_over:
+        if self.is_over:
             return
         open_work = self._open_work()
+        self.needs_message = open_work is not None and bool(open_work.waiting_gates)
         if open_work is None:
             self._finish()
             return
@@ -120,7 +126,7 @@ class Finishing:
         self._on_finished()
 
     def _stop_checking(self) -> None:
-        self._is_over = True
+        self.is_over = True
         for timer in (self._next_check, self._expiry):
             if timer is not None:
                 timer.cancel()
@@ -141,6 +147,11 @@ class GuestFinishing(Finishing):
         self._got_only_tells = False  # Whether the latest release has left the asks out.
         self._has_anonymous_asks = False
         self._asks_after_s = _ASKS_AFTER_S
+        now = cell.system.clock()
+        self._deadline = min(now + limit_s, cell.home.leaves_at)
+        # When the guest last had no request, and the longest time that one has taken.
+        self._free_at = cell.inbox.began if cell.inbox.current else now
+        self._longest_request_s = 0.0
         super().__init__(cell, limit_s, on_finished)
 
     def close(self) -> None:
@@ -148,6 +159,7 @@ class GuestFinishing(Finishing):
         super().close()
 
     def _open_work(self) -> OpenWork | None:
+        self.work.round_of_home = 1
         self.held[:0] = self._cell.take_unread_of_home()
         if any(gate.cell.node is not None for gate in self.work.gates):
             # A descendant on another node reaches the guest through home.
@@ -162,6 +174,8 @@ class GuestFinishing(Finishing):
         super()._release_needed(open_work, now)
         self._note_progress(open_work, now)
         if not self._needs_tells or not self._is_waiting(open_work):
+            if self.work.round == 1 and open_work.is_running:
+                self._answer_meanwhile(now)
             return
         self._fetch_more()
         tells, others = split_tells(self.held)
@@ -173,6 +187,30 @@ class GuestFinishing(Finishing):
         elif are_asks_due and self.held:
             self._got_only_tells = False
             self._release(self.held, keep=[])
+
+    def _answer_meanwhile(self, now: float) -> None:
+        """Release the held asks if only descendants are busy, and there is time to answer them."""
+        if self.work.root_has_requests():
+            return
+        if self.work.has_work_of(MEANWHILE):
+            if self._cell._owed_replies() and now - self._free_at >= _TELLS_AFTER_S:
+                self._fetch_more()
+                tells, others = split_tells(self.held)
+                self.work.round_of_home = MEANWHILE
+                self._release(tells, keep=others)
+            return
+        self._longest_request_s = max(self._longest_request_s, now - self._free_at)
+        self._free_at = now
+        if now + 2 * self._longest_request_s + _RESERVE_S >= self._deadline:
+            return
+        self._fetch_more()
+        # The tells before an ask go with it, to keep the order of each sender.
+        for count in range(len(self.held), 0, -1):
+            _, _, reply, *_ = self.held[count - 1]
+            if reply is not None:
+                self.work.round_of_home = MEANWHILE
+                self._release(self.held[:count], keep=self.held[count:])
+                return
 
     def _may_answer(self, tells: list[Any], others: list[Any]) -> bool:
         """Return whether the guest may get its answers from such tells, without the other items."""

@@ -88,6 +88,10 @@ class Gate(QueueBase):
         """Return the ids of the futures of the handled asks that belong to later rounds."""
         return {key for key, ask in self._asks.copy().items() if ask.cause.round > last_round}
 
+    def owes_reply_of(self, round_: float) -> bool:
+        """Return whether a handled ask of this round has no reply yet."""
+        return any(ask.cause.round == round_ for ask in self._asks.copy().values())
+
     def forget_handled(self) -> None:
         """Free the items that are handled, and answered if they are asks."""
         cell = self.cell
@@ -201,7 +205,8 @@ class Gate(QueueBase):
 
     def _cause_of_handler(self, item: Any) -> Cause:
         if self.cell._has_taken_from_home():
-            return Cause(id(self.cell))  # No other instance gets this message, so it must finish.
+            # No other instance gets this message, so it must finish.
+            return Cause(id(self.cell), self._work.round_of_home)
         of_item = self.cause_of(item)
         repeats_since = of_item.repeats_since
         if repeats_since is not None:

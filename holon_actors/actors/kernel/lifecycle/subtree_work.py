@@ -35,8 +35,11 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
 
 _LISTENER_S = 5.0
-_REPETITION_S = 4.0  # This is less than the default timeout of the asks that wait meanwhile.
+_REPETITION_S = 4.0
 _LAST_ROUND = 3
+# The round of the asks that the root takes while the first round waits for its descendants. The
+# second round waits for them, and their own number tells them from background messages.
+MEANWHILE = 1.5
 
 
 class OpenWork(NamedTuple):
@@ -52,6 +55,7 @@ class SubtreeWork:
 
     def __init__(self, root: Cell) -> None:
         self.round = 1
+        self.round_of_home: float = 1  # The round of the next message that a guest takes from home.
         self._root = root
         self._clock = root.system.clock
         self._gates: dict[int, Gate] = {}  # By the id of the cell.
@@ -199,6 +203,23 @@ class SubtreeWork:
     def has_open_work(self) -> bool:
         """Return whether work is left, even of a descendant that has had its time."""
         return any(any(self._work_of(gate)) for gate in self.gates if not self._is_repeating(gate))
+
+    def root_has_requests(self) -> bool:
+        """Return whether this round waits for a deferred reply or a pipe of the root itself."""
+        gate = self._gates.get(id(self._root))
+        return gate is None or bool(self._awaited_replies(gate)) or self._awaits_pipe(gate)
+
+    def has_work_of(self, round_: float) -> bool:
+        """Return whether a message, a handler, a pipe or a reply of exactly this round is open."""
+        for gate in self.gates:
+            cell = gate.cell
+            causes = list(map(gate.cause_of, unread_items(cell)))
+            causes += [cause for pipe, cause in cell._uncommon().pipes.items() if not pipe.done()]
+            if cell.load > cell.depth:
+                causes.append(gate.cause)
+            if gate.owes_reply_of(round_) or any(cause.round == round_ for cause in causes):
+                return True
+        return False
 
     def _is_repeating(self, gate: Gate) -> bool:
         """Return whether an actor has no other work than a series of messages to itself."""
