@@ -92,6 +92,7 @@ class Flow(fluent.Fluent, Generic[In, Out]):
       the same table many times, then after some million values it searches only what you append.
     - The last 10,000 items can be replayed, within 32 MiB. An object counts with its direct
       attributes, and as at least 64 KiB if it or one of them has `close`, `__exit__` or `fileno`.
+      Branches can share 512 objects of any size. For a retry, deeper objects add up to 64 KiB.
     - A cursor cannot be replayed after a call such as `fetchall()`. An item cannot be replayed once
       an iterator or a file in it may have been read.
     - If a `tap` or a predicate seeks backwards in a file, the next stage starts there.

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from contextlib import aclosing, closing
 from dataclasses import dataclass
 from typing import Any
+from xml.etree.ElementTree import Element, SubElement
 
 import numpy as np
 import pytest
@@ -174,6 +175,40 @@ def test_an_open_object_counts_as_64_kib_and_nothing_is_kept_beyond_the_limit():
     flows.retry(lambda frames: sum(1 for _ in frames))(items)
     assert 500 < max(counts) < 520
     assert counts[-1] <= 2
+
+
+class Box:
+    def __init__(self, content):
+        self.content = content
+
+    def unpack(self):
+        return self.content
+
+
+def page_of_xml():
+    page = Element("page")
+    SubElement(page, "text").text = " ".ljust(60_000)
+    return page
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "make", [lambda: Box([Box(bytes(60_000))]), lambda: Box(Box(Box(bytes(60_000)))), page_of_xml]
+)
+def test_a_retry_counts_the_objects_within_an_item(make):
+    items, counts = most_alive(make)
+    flows.retry(lambda boxes: sum(1 for _ in boxes))(items)
+    assert 500 < max(counts) < 600
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("make", "count"),
+    [(lambda: Box(bytes(100_000)), 512), (lambda: Box(Box(bytes(60_000))), 1_000)],
+)
+def test_branches_share_large_objects(make, count):
+    both = flows.parallel([lambda boxes: sum(1 for _ in boxes)] * 2)
+    assert both(make() for _ in range(count)) == [count, count]
 
 
 def test_an_array_counts_by_its_size_and_a_mapped_one_as_an_object(tmp_path):

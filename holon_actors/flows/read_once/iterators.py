@@ -88,7 +88,7 @@ class Buffer(SharedInput):
         # The length of the iterator before any reader had read it, if it has a length.
         self.first_length = len(self.target) if is_sized else None
         self._bytes = 0
-        self._sizes = ItemSizes()
+        self._sizes = ItemSizes(for_branches=self.for_branches)
         self._counts_lines = self.target.__class__.__module__ in ("csv", "_csv")
         self._line_num = self.target.line_num if self._counts_lines else None
 
@@ -144,7 +144,7 @@ class Buffer(SharedInput):
     def _drop_entries(self) -> None:
         self.entries.clear()
         self._bytes = 0
-        self._sizes = ItemSizes()
+        self._sizes = ItemSizes(for_branches=self.for_branches)
 
     def close(self) -> None:
         self.why_lost = "the input can be read only once, and another reader has closed it"

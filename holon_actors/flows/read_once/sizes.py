@@ -4,6 +4,10 @@ Plain data and structs count by their size, and arrays and tables by the size th
 Any other object counts by its own size and that of its direct attributes. It counts as at least
 `OBJECT_BYTES` if it or one of them can be closed, because open files and sockets are scarce.
 
+A branch needs all items, so there an object counts as at most `OBJECT_BYTES`. A retry seldom needs
+any, so there the objects within objects count too. They may lead to the whole program, and so count
+as at most `OBJECT_BYTES` for each item.
+
 `iterators.Buffer` keeps the items of an iterator for its next reader, and uses these sizes to stay
 within its limit. A *struct* is a dataclass, a model or an object without methods.
 """
@@ -16,6 +20,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
 from sys import getsizeof
+from types import BuiltinFunctionType, FrameType, FunctionType, MethodType, ModuleType
 from typing import Any
 
 from holon_actors.flows.read_once.hints import SCALARS, is_simple
@@ -25,13 +30,15 @@ from holon_actors.flows.read_once.search import attributes_of, kind_of, parts_of
 OBJECT_BYTES = 64 * 2**10
 _HEADER_BYTES = 40  # The overhead of a string or a number, which does not count as data.
 _SMALL_BYTES = 1_000  # a smaller value counts again in each item that has it
+_PARTS_OF_PROGRAM = (ModuleType, FunctionType, MethodType, BuiltinFunctionType, FrameType)
 _REPORTING_NAMES = ("estimated_size", "memory_usage", "nbytes", "getbands")
 
 
 class ItemSizes:
     """Measures items. A part that several of them share, such as a table, counts only once."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, for_branches: bool) -> None:
+        self._for_branches = for_branches
         self._counted: dict[int, Any] = {}  # The parts of all items that were measured, by id.
         self._latest: dict[int, Any] = {}  # The parts of the latest item, by id.
 
@@ -40,28 +47,57 @@ class ItemSizes:
         if type(item) in SCALARS:
             return getsizeof(item)
         self._latest = {}
+        objects: list[Any] = []
+        total = self._measure_data([item], objects)
+        if not objects:
+            return total
+        nested: list[Any] = []
+        for value in filter(self._is_new, objects):
+            size, attributes = _size_and_parts(value, None)
+            size += self._measure_data(attributes, nested)
+            total += min(size, OBJECT_BYTES) if self._for_branches else size
+            if not attributes and not issubclass(type(value), _PARTS_OF_PROGRAM):
+                # An object of C, such as an element of XML, has none.
+                nested += gc.get_referents(value)
+        return total if self._for_branches else total + self._measure_nested(nested)
+
+    def _is_new(self, value: Any) -> bool:
+        """Note a part of the latest item. Returns False if it has been counted before."""
+        self._latest[id(value)] = value
+        if id(value) in self._counted:
+            return False
+        self._counted[id(value)] = value
+        return True
+
+    def _measure_data(self, values: Collection[Any], objects: list[Any]) -> int:
+        """Return the size of some values. The other objects in them are added to `objects`."""
         total = 0
-        pending = [(item, False)]
+        pending = list(values)
         while pending:
-            value, is_in_object = pending.pop()
+            value = pending.pop()
             cls: Any = type(value)
+            if cls in SCALARS and getsizeof(value) < _SMALL_BYTES:
+                total += max(getsizeof(value) - _HEADER_BYTES, 8)
+                continue
             category = _category_of(cls)
-            if is_in_object and category is None:
-                # An object within an object is not entered, as it may lead to the whole program.
-                total += getsizeof(value, 0)
-                continue
-            self._latest[id(value)] = value
-            if id(value) in self._counted:
-                continue
-            self._counted[id(value)] = value
-            size, parts = _size_and_parts(value, category)
-            total += size
-            for part in parts:
-                if type(part) in SCALARS and getsizeof(part) < _SMALL_BYTES:
-                    total += max(getsizeof(part) - _HEADER_BYTES, 8)
-                else:
-                    pending.append((part, is_in_object or category is None))
+            if category is None:
+                objects.append(value)
+            elif self._is_new(value):
+                size, parts = _size_and_parts(value, category)
+                total += size
+                pending += parts
         return total
+
+    def _measure_nested(self, values: list[Any]) -> int:
+        """Return the size of what an item's objects hold, up to `OBJECT_BYTES`."""
+        objects: list[Any] = []
+        total = self._measure_data(values, objects)
+        while objects and total < OBJECT_BYTES:
+            value = objects.pop()
+            if not issubclass(type(value), _PARTS_OF_PROGRAM) and self._is_new(value):
+                parts = attributes_of(value).values() or gc.get_referents(value)
+                total += getsizeof(value, 0) + self._measure_data(parts, objects)
+        return min(total, OBJECT_BYTES)
 
     def forget_earlier_items(self) -> None:
         """Let go of all but the latest item."""
