@@ -219,3 +219,59 @@ async def test_a_child_that_was_queued_without_its_parents_place_gets_it(world, 
     assert await asyncio.wait_for(later, 200) == 0
     assert await world.status(parent) == "done"
     assert await parent == 2
+
+
+callers = []
+
+
+@flow(key_concurrency=1)
+async def split(numbers: int | list) -> None:
+    if isinstance(numbers, int):
+        await note(numbers)
+    else:
+        jobs = [await callers[-1].submit(split_part, part, key="k") for part in numbers]
+        await asyncio.gather(*jobs)
+
+
+@flow(key_concurrency=2)
+async def split_in_pairs(numbers: int | list) -> None:
+    if isinstance(numbers, int):
+        await asyncio.sleep(numbers)
+        events.append(numbers)
+    else:
+        await asyncio.sleep(1)
+        await callers[-1].execute(pair_part, numbers[0], key="k")
+
+
+split_part = split.with_meta(key_rate="100/s")
+pair_part = split_in_pairs.with_meta(key_rate="100/s")
+
+
+@pytest.mark.parametrize("by_client", [False, True])
+@pytest.mark.parametrize("numbers", [[0, 1], [[0, 1]]])
+@simulated
+async def test_a_job_lends_its_place_to_one_awaited_variant_at_a_time(world, numbers, by_client):
+    engine = world.engines[await world.start(split)]
+    callers[:] = [world.client if by_client else engine]
+    jobs = [await engine.submit(split, value, key="k") for value in (numbers, 2)]
+    async with asyncio.timeout(30):
+        await asyncio.gather(*jobs)
+    assert events == in_turn(3)
+
+
+@pytest.mark.parametrize(("other", "order"), [(20, [20, 1]), ([1], [1, 1])])
+@simulated
+async def test_a_place_is_lent_only_if_no_other_would_become_free(world, other, order):
+    engine = world.engines[await world.start(split_in_pairs)]
+    callers[:] = [engine]
+    jobs = [await engine.submit(split_in_pairs, value, key="k") for value in ([1], other)]
+    async with asyncio.timeout(100):
+        await asyncio.gather(*jobs)
+    assert events == order
+
+
+async def test_a_job_of_a_test_engine_lends_its_place_too():
+    async with TestEngine([split]) as engine:
+        callers[:] = [engine]
+        await engine.execute(split, [0], key="k")
+    assert events == in_turn(1)

@@ -59,6 +59,7 @@ from holon_actors.durable.rows import Head, StagedCall, StagedEvent, schedule_of
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.running import current_step
 from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
 from holon_actors.runtime.execution import PriorityLevel
 from holon_actors.storage.store import BlockingConnection, Store
@@ -300,7 +301,19 @@ class JobClient:
         return values.load_as(data, Any)
 
     async def _final_state_of(self, job_id: str, *, skips_time: bool = True) -> FinalState:
-        return await self._jobs.final_state(job_id, skips_time=skips_time)
+        jobs = self._jobs
+        step = current_step.get()
+        if step is None or step.key is None or step.job_key is None:
+            return await jobs.final_state(job_id, skips_time=skips_time)
+        from holon_actors.durable.client.lent_places import lend_place  # noqa: PLC0415  # few need it
+
+        lending = self._in_background(
+            lend_place(jobs.connection, step.job_id, step.job_key, job_id)
+        )
+        try:
+            return await jobs.final_state(job_id, skips_time=skips_time)
+        finally:
+            lending.cancel()
 
     @overload
     async def execute(

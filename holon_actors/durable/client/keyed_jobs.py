@@ -221,6 +221,11 @@ async def why_held(connection: StoreConnection, head: Head) -> str:
         holder = unpack(places[0].value)[0]
         return "" if holder == head.id else f"key_concurrency: job {holder!r} holds a place"
     if state.held_by == "sibling":
+        taken = [keys.under(keys.places(name, head.key), 1) for name in state.siblings]
+        holders = [row for rows in (await connection.read(taken)).rows for row in rows]
+        if holders:
+            holder = unpack(holders[0].value)[0]
+            return f"key_concurrency: job {holder!r} of another variant of its flow holds a place"
         return "key_concurrency: a job of another variant of its flow comes first"
     if state.held_by == "window":
         return "an earlier job of its key waits for a limit"

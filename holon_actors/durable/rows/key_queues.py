@@ -82,6 +82,7 @@ class QueueState(Layout):
     # The limits from which `next_row` and `held_by` were computed.
     limits: list[float | None] | None = None
     starting: Sequence[Sequence[Any]] = ()  # Each entry has the fields of a `_Starting`.
+    siblings: Sequence[str] = ()  # See `KeyLimits`. An engine before 0.7.0 drops this field.
 
     def paced_by(self, rate: Rate) -> float:
         """Return `paced_until` for a rate that may have changed. At most one burst counts."""
@@ -311,6 +312,7 @@ class KeyQueue:
         state.held_by = held_by[-1] if held_by else None
         state.next_row = None
         state.limits = limits.stored
+        state.siblings = list(limits.siblings)
         waited_s = min(self._now - state.served_at, _CHECK_MAX_S)
         paced_until = state.paced_by(limits.rate) if limits.rate else state.paced_until
         section = self._next_section(limits)

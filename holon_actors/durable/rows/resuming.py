@@ -302,7 +302,7 @@ class Resumption:
 
 def share_places(child: Head, places: Sequence[str]) -> None:
     """Let a child that has no place share those of the ancestors that wait for it."""
-    if child.key is None or not child.parent:
+    if child.key is None or not (child.parent or child.shared_places):
         return
     is_waiting = child.status == "queued" and child.owner is None and child.needs_place
     if child.status == "failed" or is_waiting:

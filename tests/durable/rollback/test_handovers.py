@@ -44,7 +44,7 @@ class Model:
         parts.sort(key=lambda name: name == "cancel")
         key = self.rng.choice([None, None, "a", "b"])
         flow = ("ordered" if key else "job") + self.rng.choice(["", "_variant"])
-        queue = flow, key  # 0.5.0 keeps no order between a flow and its variant.
+        queue = "ordered", key  # A flow and its variant keep one order.
         results = [PARTS[name].result for name in parts]
         self.results[job_id] = "cancelled" if "cancel" in parts else results
         # A job that fails or pauses may lose its place.
