@@ -25,9 +25,8 @@ from holon_actors.blocking._loop import BlockedLoop, Loop, client_loop
 from holon_actors.blocking.transactions import call_with
 from holon_actors.durable import ASK_TIMEOUT_S, refs_in, shared_system, start_send_of_task
 from holon_actors.errors import ConfigError
-from holon_actors.flows import active_probe
 from holon_actors.flows.durations import Duration
-from holon_actors.flows.probe import Recorder
+from holon_actors.flows.steps import in_durable_function
 from holon_actors.typed_values.setting_checks import check_integer, require
 
 if TYPE_CHECKING:
@@ -66,8 +65,7 @@ class EntityRef(durable.EntityRef):
 
     def _run(self, call: Callable[[], Coroutine[Any, Any, R]]) -> R:
         """Run `call()` on the reference's loop, and return its result."""
-        # A `Recorder` is active while the code of a durable function runs.
-        if isinstance(active_probe.get(), Recorder):
+        if in_durable_function():
             raise ConfigError(
                 f"{self._name}: a blocking call in a durable function would not be a step; await"
                 f" {self.type}.ref(...) there"

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
     from holon_actors.flows.inputs import CallArguments
 
+Work = Callable[[], Coroutine[Any, Any, Any]]
+
 
 class Probe(Protocol):
     """An observer of the nodes of a running flow. Its methods are called in the thread or task that
@@ -65,6 +67,8 @@ class Recorder(IdleProbe):
 
     __slots__ = ()
 
+    is_job_code = True  # False within an `open_step`.
+
     def call(self, flow: Flow[Any, Any], value: Any) -> Any:
         """Return what `flow.apply(value)` returns: an awaitable, if the flow is async."""
         raise NotImplementedError
@@ -77,6 +81,12 @@ class Recorder(IdleProbe):
         self, question: bytes, record: Callable[[], Coroutine[Any, Any, Any]]
     ) -> Any:
         """Await `record()`, a step whose stored result is valid only for this digest."""
+        raise NotImplementedError
+
+    async def open_step(self, name: str, key: str, in_step: Work, inline: Work) -> Any:
+        """Await `in_step` as a step whose flows are steps too. If it waits, stop it, and await
+        `inline` in the job's own code from then on.
+        """
         raise NotImplementedError
 
     def has_run_unrecorded(self, name: str, key: str, *, model_step: str) -> bool:

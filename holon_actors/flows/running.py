@@ -11,7 +11,7 @@ each *record* of a message broker.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -183,6 +183,14 @@ def _running_flow() -> str | None:
         return running.flow
     execution = current_execution.get()
     return None if execution is None else execution.flow.meta.name
+
+
+# True around code that would hide the error of a wait within a step, as an agent's tool does.
+hides_errors: ContextVar[bool] = ContextVar("holon_hides_errors", default=False)
+# In the steps of such code, this takes the error's message and pauses the job.
+pause_for_wait: ContextVar[Callable[[str], object] | None] = ContextVar(
+    "holon_pause_for_wait", default=None
+)
 
 
 def idempotency_key() -> str:

@@ -153,7 +153,8 @@ async def step(fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
 
 def in_durable_function() -> bool:
     """Return True in a durable function's own code, and False in a step or without a store."""
-    return isinstance(active_probe.get(), Recorder)
+    recorder = active_probe.get()
+    return isinstance(recorder, Recorder) and recorder.is_job_code
 
 
 @overload

@@ -608,9 +608,9 @@ class JobRun:
         may_have_result = waits.calls or waits.read_at
         if inbox.reading is None and may_have_result and self._take_next(program):
             return True
-        if inbox.is_unread or self._awaits_commit or "release" not in self._possible:
+        if inbox.is_unread or self._awaits_commit:
             return False
-        if not operations.launch():
+        if not operations.launch(is_leaving="release" not in self._possible):
             return False
         return bool(operations.results) or self.is_closing
 

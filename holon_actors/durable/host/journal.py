@@ -279,6 +279,8 @@ class Journal:
         record.attempts += 1
         record.finished_at = None
         record.is_exempt = record.is_stopping = call.is_withdrawn
+        # After a crash, an open step may make other calls. A child's outcome must be kept for it.
+        record.is_exempt |= call.position.open_step is not None and call.kind != "child"
         record.is_cleanup = call.level > 0
         self.save(record)
         return record

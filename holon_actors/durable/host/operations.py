@@ -490,9 +490,17 @@ class Operations:
         replay.starts.move_to(backoff, uncounted)
         self._journal.drop_attempts(backoff, dropped)
 
-    def launch(self) -> bool:
-        """Launch the pending calls that need not wait. Returns True if there were any."""
+    def launch(self, *, is_leaving: bool = False) -> bool:
+        """Launch the pending calls that need not wait. Returns True if there were any.
+
+        A job that `is_leaving` launches only what its open steps need in order to finish.
+        """
         calls = [call for call in self.pending if not _must_wait(call)]
+        if is_leaving:
+            running = {call.position.opens for call in self.steps} - {None}
+            calls = [call for call in calls if call.position.open_step in running]
+            if not calls:
+                return False
         for call in calls:
             del self.pending[call]
             if call.kind == "step":
@@ -572,6 +580,12 @@ class Operations:
             self._keep_event(*program.lost_events.calls.popitem())
         for record in program.replay.exempted:
             self._journal.save(record)
+        while program.obsolete:
+            record = program.obsolete.pop()
+            if record.seq in program.replay.records:
+                self._journal.discard(record)
+        while program.stopped_steps:
+            program.stopped_steps.pop().replay_job()
         for permit in program.unused:
             permit.is_finished = True
             permit.free_slot()

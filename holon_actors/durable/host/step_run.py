@@ -28,7 +28,7 @@ from dataclasses import replace
 from functools import partial
 from signal import SIGINT, SIGTERM
 from subprocess import CalledProcessError
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from holon_transports.errors import CodecError
 
@@ -48,7 +48,7 @@ from holon_actors.flows.calling.body import AsyncCall, Wiring
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.requirements import stages_of
-from holon_actors.flows.running import StepInfo, current_step
+from holon_actors.flows.running import StepInfo, current_step, hides_errors, pause_for_wait
 from holon_actors.runtime.errors import (
     EngineClosed,
     ExecutionCancelled,
@@ -269,6 +269,11 @@ class StepRun:
         used_retries = call.position.used_retries
         info = StepInfo(run.head.id, call.key.text, run.head.key, used_retries=used_retries)
         context.run(current_step.set, info)
+        self._rejected_wait: str | None = None  # The error of a wait that the step may hide.
+        if context.get(hides_errors):
+            context.run(pause_for_wait.set, self._note_rejected_wait)
+        if call.position.opens is not None:
+            call.position.opens.attempt = self
 
         if started is not None:
             self._adopt(started)
@@ -360,6 +365,25 @@ class StepRun:
             self._lost = {*self._execution.host.input_users.abandoned}
             for notify in self._output.on_stopping:
                 notify()
+
+    def wake_job(self) -> None:
+        """Have the job run its code."""
+        self._run.wake()
+
+    def replay_job(self) -> None:
+        """Stop the step without an outcome, and release its job, which is then replayed."""
+        self.stop()
+        self._run.release()
+
+    def _note_rejected_wait(self, message: str) -> None:
+        self._rejected_wait = message
+
+    def _pause_for_rejected_wait(self) -> bool:
+        """Pause the job if the step has tried to wait. Returns False if it has not."""
+        if self._rejected_wait is None or self.call.is_withdrawn:
+            return False
+        self._run.pause(Pause("not-a-step", self._step.name, self._rejected_wait, self.call.record))
+        return True
 
     async def without_slot(self, wait: Awaitable[T]) -> T:
         """Let the step wait for a job, which may need its slot."""
@@ -490,7 +514,10 @@ class StepRun:
             run.wake()
             self._release = await self._take_slot([*shared, *own_permits])
             is_confirmed = await limits.confirm([*shared, *own_permits])
-            if not is_confirmed or self._services.capacity.suspended.holds_back(run.head):
+            # A suspension lets an open step finish, which needs its inner steps.
+            is_inner = self.call.position.open_step is not None
+            is_held = not is_inner and self._services.capacity.suspended.holds_back(run.head)
+            if not is_confirmed or is_held:
                 # The job is released, so that it takes all its slots again, in their order.
                 run.release()
                 raise _Interrupted
@@ -671,12 +698,21 @@ class StepRun:
         record = self.call.record
         name = self._step.name
         assert record is not None
+        if self._pause_for_rejected_wait():
+            return
+        open_step = self.call.position.open_step
+        if open_step is not None and type(result) is not Committed:
+            open_step.outcomes[self.call] = result, None
         try:
             data = result.data if type(result) is Committed else values.dump(result)
             self._run.journal.succeed(record, data)
         except CodecError as error:
             record.is_stopping = False
-            if not self.call.future.done():
+            if open_step is not None:
+                # The open step gets the result from memory, and a replay repeats the call.
+                self._run.journal.discard(record)
+                self._run.journal.succeed(record, b"")
+            elif not self.call.future.done():
                 self._run.pause(pause_for(error, f"the result of step {name!r}", name, record))
 
     def _take_error(self, error: BaseException) -> None:
@@ -692,7 +728,11 @@ class StepRun:
             type(error) is RolledBack or is_interruption(error, is_draining=is_draining)
         ):
             self._note_interruption(error)
-        else:
+        elif not self._pause_for_rejected_wait():
+            open_step = self.call.position.open_step
+            is_raisable = isinstance(error, Exception) and not isinstance(error, StopIteration)
+            if open_step is not None and is_raisable:
+                open_step.outcomes[self.call] = None, cast("Exception", error)
             self._fail(error)
 
     def _note_interruption(self, error: BaseException) -> None:

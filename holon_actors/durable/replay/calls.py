@@ -38,12 +38,15 @@ from holon_actors.flows.durations import Rate
 from holon_actors.util.loops.asyncio_private import running_loop
 
 if TYPE_CHECKING:
+    from holon_actors.durable.replay.open_steps import OpenStep
     from holon_actors.durable.replay.program import Program
     from holon_actors.durable.replay.tasks import JobTask
 
 
 # This text is in the scope of each record that a long `retry` may delete: see `retries`.
 LATE_ATTEMPT = "/retry "
+# This text is in the scope of each inner call of an open step: see `open_steps`.
+IN_OPEN_STEP = "/open step "
 
 
 class Limit(NamedTuple):
@@ -193,6 +196,10 @@ class Position(NamedTuple):
     # the steps with `idempotent=False` that a time limit has interrupted.
     timed_out: tuple[list[str], ...] = ()
     question: bytes | None = None  # see `JobRecord.question`
+    opens: OpenStep | None = None  # Set for the call of an open step itself: see `open_steps`.
+    open_step: OpenStep | None = None  # Set for its inner calls.
+    # The records of an inline function that its calls take in order, whatever their inputs are.
+    earlier_calls: list[JobRecord] | None = None
 
 
 current_position: ContextVar[Position] = ContextVar("holon_job_position")

@@ -35,7 +35,7 @@ from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.replay.calls import LATE_ATTEMPT, JobCall, current_position
+from holon_actors.durable.replay.calls import IN_OPEN_STEP, LATE_ATTEMPT, JobCall, current_position
 from holon_actors.durable.rows import JobRecord
 from holon_actors.util.loops.asyncio_private import callback_of, run_handle
 from holon_actors.util.user_errors import error_text
@@ -208,7 +208,12 @@ class Pause(NamedTuple):
     record: JobRecord | None = None  # the one that `resume` resets
 
 
+class WasInline(Exception):
+    """An earlier release has run the function of an open step as a part of the job's code."""
+
+
 # A call whose recorded result is next, the record of a cancellation, or None: wait for a result.
+# A call without a record gets `WasInline`.
 Decision = JobCall | JobRecord | Start | Pause | None
 
 
@@ -217,6 +222,10 @@ class Replay:
 
     def __init__(self, records: Iterable[JobRecord], *, is_forced: bool = False) -> None:
         self.records = {record.seq: record for record in records}
+        self.records_in_open_steps = {
+            seq: record for seq, record in self.records.items() if IN_OPEN_STEP in record.scope
+        }
+        self._new_open_steps: deque[JobCall] = deque()  # Those that a replay has no record of.
         # Records that were exempted or otherwise changed, for the caller to take and store.
         self.exempted: list[JobRecord] = []
         self.starts = Starts()
@@ -311,8 +320,16 @@ class Replay:
 
     def unrequested_step(self, name: str, digest: bytes) -> JobRecord | None:
         """Return the first record of a step with this input that no call has matched."""
+        return next(self.unrequested_steps(name, digest), None)
+
+    def unrequested_steps(self, name: str, digest: bytes) -> Iterator[JobRecord]:
+        """Like `unrequested_step`, for all such records."""
         records = self._by_content.get(("step", name, digest, None), ())
-        return next((record for record in records if record.seq in self._unrequested), None)
+        return (record for record in records if record.seq in self._unrequested)
+
+    def use_up(self, record: JobRecord) -> None:
+        """Count an exempt record without a result as requested, although no call has it."""
+        del self._unrequested[record.seq]
 
     def had_step_without_question(self, name: str, digest: bytes) -> bool:
         """Return whether an earlier run has recorded such a step, and no question for it."""
@@ -341,6 +358,8 @@ class Replay:
         else:
             if may_match:
                 self._unmatched.append(call)
+                if call.position.opens is not None:
+                    self._new_open_steps.append(call)
             self._hold(call, is_new=True)
         continued = call.record
         if may_match and continued is None and call.kind != "sleep":
@@ -449,12 +468,15 @@ class Replay:
     def add(self, record: JobRecord) -> None:
         """Register a new record."""
         self.records[record.seq] = record
+        if IN_OPEN_STEP in record.scope:
+            self.records_in_open_steps[record.seq] = record
         self._by_loop.setdefault(record.loop, {})[record.seq] = record
 
     def remove(self, record: JobRecord) -> None:
         """Forget a record."""
         for records in (self.records, self._unrequested, self._by_loop.get(record.loop, {})):
             records.pop(record.seq, None)
+        self.records_in_open_steps.pop(record.seq, None)
         self.starts.remove(record)
 
     def with_iteration(self, record: JobRecord) -> Iterator[JobRecord]:
@@ -490,6 +512,9 @@ class Replay:
             in_order = self._next_in_order()
             if in_order is not None:
                 return in_order
+            inline_call = self._take_inline_call() if self._new_open_steps else None
+            if inline_call is not None:
+                return inline_call
             if self._order and self._order[0].is_exempt:
                 self._pass(self._order.popleft())
                 continue
@@ -506,6 +531,17 @@ class Replay:
             has_moved, decision = self._past_a_change()
             if not has_moved:
                 return decision
+
+    def _take_inline_call(self) -> JobCall | None:
+        """Return the call of an open step that has no record, although the records go on."""
+        awaited = self._order[0] if self._order else self.first_owed
+        if awaited is None or IN_OPEN_STEP in awaited.scope:
+            return None
+        while self._new_open_steps:
+            call = self._new_open_steps.popleft()
+            if call in self._new and not self._with_same_content(call):
+                return call
+        return None
 
     def decide_finish(self, error: BaseException | None) -> Pause | None:
         """Decide whether the job may finish, now that its function has returned or raised."""

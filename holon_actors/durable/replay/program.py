@@ -46,8 +46,9 @@ from holon_actors.durable.replay.compiling import compiled, only_step_of, reject
 from holon_actors.durable.replay.failures import Causes, Failures
 from holon_actors.durable.replay.job_code import JobCode, LostEvents
 from holon_actors.durable.replay.job_loop import Unwind
-from holon_actors.durable.replay.matching import Pause, Replay, Start
+from holon_actors.durable.replay.matching import Pause, Replay, Start, WasInline
 from holon_actors.durable.replay.message_names import MessageNames
+from holon_actors.durable.replay.open_steps import Attempt, OpenStep, take_digest
 from holon_actors.durable.replay.submissions import Submission, submit_as_step
 from holon_actors.durable.replay.tasks import current_job_task
 from holon_actors.durable.replay.unawaited import Unawaited
@@ -61,7 +62,7 @@ from holon_actors.flows.clock import function_clock
 from holon_actors.flows.context import context_variable
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.inputs import CallArguments
-from holon_actors.flows.probe import Recorder
+from holon_actors.flows.probe import Recorder, Work
 from holon_actors.flows.running import (
     Origin,
     StepInfo,
@@ -147,6 +148,8 @@ class Program(Recorder):
         self.message_names = MessageNames(self.replay)
         self.withdrawn: list[JobCall] = []  # The calls that the code no longer waits for.
         self.unused: list[Permit] = []  # The permits of compositions that have finished.
+        self.obsolete: list[JobRecord] = []  # The inner records of open steps that have finished.
+        self.stopped_steps: list[Attempt] = []  # The open steps whose functions have waited.
         # This is set once the job's code has been cancelled.
         self.stop_record: JobRecord | None = None
         self.has_input = False  # True once the input has turned out to be valid for the flow.
@@ -236,7 +239,10 @@ class Program(Recorder):
     def deliver(self, call: JobCall) -> None:
         """Give a call the result in its record, or leave that to `advance` if it is not read."""
         record = call.record
-        assert record is not None
+        if record is None:
+            self.replay.forget(call)
+            call.future.set_exception(WasInline())
+            return
         if record.is_large and not record.data:
             self._unread = call
             return
@@ -245,6 +251,9 @@ class Program(Recorder):
         self._loop.now = record.finished_at or self._loop.now
         self.code.cancellations.protects_cleanup = record.protects_cleanup
         data, record.data = record.data, b""
+        open_step = call.position.open_step
+        if open_step is not None and open_step.deliver(call):
+            return
         try:
             if record.status == "failed":
                 call.future.set_exception(self.failures.mark(record, _raisable(load_error(data))))
@@ -369,6 +378,10 @@ class Program(Recorder):
         position = current_position.get()._replace(question=question)
         return await run_at(position, lambda _: record(), None)
 
+    async def open_step(self, name: str, key: str, in_step: Work, inline: Work) -> Any:
+        """See `Recorder`."""
+        return await OpenStep(name, key).run(in_step, inline)
+
     def has_run_unrecorded(self, name: str, key: str, *, model_step: str) -> bool:
         """See `Recorder`."""
         replay = self.replay
@@ -429,10 +442,15 @@ class Program(Recorder):
             raise Unwind
         task = current_job_task()
         position = current_position.get()
+        if position.earlier_calls and record is None:
+            digest = take_digest(position.earlier_calls, kind, name, digest)
         future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
         call = JobCall(
             kind, name, digest, has_effects, position, future, subject, value, record=record
         )
+        if position.open_step is not None and kind in ("event", "sleep"):
+            position.open_step.make_inline()
+            return call  # It gets no result, because only the replay makes the wait.
         call.watches = tuple(watch for watch in position.watches if not watch.has_lost)
         if kind in ("step", "child"):
             call.context = copy_context()

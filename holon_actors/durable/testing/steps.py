@@ -81,7 +81,7 @@ class Steps:
         return [
             attempt
             for attempt in self._attempts
-            if not attempt.waits and (attempt.is_stopped or not attempt.call.is_abandoned)
+            if not _waits(attempt) and (attempt.is_stopped or not attempt.call.is_abandoned)
         ]
 
     async def continue_some(self) -> bool:
@@ -119,6 +119,14 @@ class Steps:
         for attempt in attempts:
             attempt.lose()
         return any(attempt.step.at_most_once for attempt in attempts)
+
+
+def _waits(attempt: Attempt) -> bool:
+    """Return whether an attempt waits for another job, or for a call of its own job."""
+    open_step = attempt.call.position.opens
+    if open_step is not None and open_step.is_waiting and not attempt.is_stopped:
+        return True
+    return attempt.waits > 0
 
 
 def _uses_thread(attempt: Attempt) -> bool:

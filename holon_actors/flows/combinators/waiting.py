@@ -33,7 +33,7 @@ from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, Out, P, Sync
 from holon_actors.flows.inputs import Args, CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
-from holon_actors.flows.running import current_step
+from holon_actors.flows.running import current_step, pause_for_wait
 from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.typed_values.setting_checks import require
 
@@ -133,10 +133,14 @@ class EventWait(_Wait[Out], AsyncFlow[object, Out]):
 def _reject_in_step(name: str) -> None:
     step = current_step.get()
     if step is not None and step.key is not None:
-        raise ConfigError(
+        message = (
             f"flows.{name}() was called inside a step, which cannot be suspended: call it in a"
             " function with durable=True, or make it a stage of a composition"
         )
+        pause = pause_for_wait.get()
+        if pause is not None:
+            pause(message)
+        raise ConfigError(message)
 
 
 @dataclass(frozen=True, eq=False, repr=False)

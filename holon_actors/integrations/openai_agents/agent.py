@@ -6,18 +6,25 @@ their stored results.
 
 The library's runner stays in the job's code. A replay runs it again with the stored responses and
 tool results, and so rebuilds its state, including handoffs and pending approvals.
+
+A clone of the copy has exactly the parts that the library gives it. Only a job's code sees durable
+versions of them, which are made when it first reads them.
 """
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from copy import copy
-from functools import partial
+from functools import cache, partial
 from typing import Any, TypeVar
 
 import agents
 from agents.sandbox import SandboxAgent
 
+from holon_actors import flows
 from holon_actors.errors import ConfigError
+from holon_actors.flows.probe import active_probe
+from holon_actors.integrations.openai_agents.list_view import ListView
 from holon_actors.integrations.openai_agents.mcp_servers import DurableServer
 from holon_actors.integrations.openai_agents.models import DurableModel, ModelName
 from holon_actors.integrations.openai_agents.tools import (
@@ -28,6 +35,8 @@ from holon_actors.integrations.openai_agents.tools import (
 from holon_actors.typed_values.setting_checks import require
 
 C = TypeVar("C")
+
+_DURABLE_PARTS = frozenset({"model", "tools", "mcp_servers", "handoffs"})
 
 
 def durable(
@@ -80,18 +89,19 @@ class _Copier:
             _, clone = self._copies[id(agent)]
             return clone
 
-        clone = _clone_with_fixed_settings(agent)
+        model = _in_job(agent, "model")
+        clone: agents.Agent[Any] = _empty_agent(_library_class(agent))
+        vars(clone).update(vars(_clone_with_fixed_settings(agent)))
         self._copies[id(agent)] = (agent, clone)
-        clone.model = self._durable_model(clone, agent.model)
+        clone.model = self._durable_model(clone, model)
         clone.mcp_servers = [_durable_server(server) for server in agent.mcp_servers]
         try:
-            clone.tools = [self._durable_tool(tool, agent) for tool in agent.tools]
-            clone.handoffs = [self._durable_handoff(handoff) for handoff in agent.handoffs]
+            clone.tools = [self._durable_tool(tool, agent) for tool in _in_job(agent, "tools")]
+            clone.handoffs = list(map(self._durable_handoff, _in_job(agent, "handoffs")))
         except ConfigError:
             del self._copies[id(agent)]
             raise
-        _make_clones_durable(clone, _model_of(clone).chosen_provider)
-        vars(clone)["as_tool"] = partial(tool_of_durable_agent, clone)
+        vars(clone).update(_provider_of_clones=_model_of(clone).chosen_provider, _is_copy=True)
         return clone
 
     def _durable_tool(self, tool: agents.Tool, agent: agents.Agent[Any]) -> agents.Tool:
@@ -129,25 +139,49 @@ class _Copier:
             return target
 
 
-class _Cloner(_Copier):
-    """Makes the new parts of a clone durable. Like the library's `clone`, it rejects nothing."""
+class _CloneParts(_Copier):
+    """The durable versions of a clone's parts. Like the library's `clone`, it rejects nothing."""
 
-    def clone(self, agent: agents.Agent[Any], changes: dict[str, Any]) -> agents.Agent[Any]:
-        clone = type(agent).clone(agent, **changes)
-        # A model that is durable already keeps the name of its steps, which stored jobs have.
-        if type(_model_of(clone)) is not DurableModel:
-            model = self._durable_model(clone, clone.model)
-            clone = _clone_with_fixed_settings(clone)
-            clone.model = model
-        if "tools" in changes:
-            model_owner = _model_of(clone).durable_agent
-            clone.tools = [self._durable_tool(tool, model_owner) for tool in clone.tools]
-        if "mcp_servers" in changes:
-            clone.mcp_servers = [_durable_server(server) for server in clone.mcp_servers]
-        if "handoffs" in changes:
-            clone.handoffs = [self._durable_handoff(handoff) for handoff in clone.handoffs]
-        _make_clones_durable(clone, self._provider)
-        return clone
+    def __init__(self, provider: agents.ModelProvider | None) -> None:
+        super().__init__(provider)
+        self.given_tools: list[agents.Tool] = []  # Only the tools that `clone` got become steps.
+        self.model: Any = None  # The durable version of a model that `clone` got.
+        self._settings: agents.ModelSettings | None = None  # Those that are fixed already.
+        # Each part with its durable version, because the runner relies on their identity.
+        self._versions: list[tuple[Any, Any]] = []
+
+    def note_model(self, clone: agents.Agent[Any], model: Any) -> None:
+        """Make the durable version of a model, whose steps get the name of `clone`."""
+        self.model = self._durable_model(clone, model)
+
+    def view(self, clone: agents.Agent[Any], name: str) -> Any:
+        """Return what a job sees of one of the `_DURABLE_PARTS`."""
+        part = vars(clone)[name]
+        if name != "model":
+            return ListView(part, partial(self._version_of, clone, name))
+        if type(part) in (DurableModel, ModelName):
+            return part
+        if self.model is None or _behind_name(self.model).choice is not part:
+            self.note_model(clone, part)
+        if not isinstance(part, agents.Model) and clone.model_settings is not self._settings:
+            clone.model_settings = _clone_with_fixed_settings(clone).model_settings
+            self._settings = clone.model_settings
+        return self.model
+
+    def _version_of(self, clone: agents.Agent[Any], name: str, part: Any) -> Any:
+        for original, version in self._versions:
+            if part is original or part is version:
+                return version
+        if name == "handoffs":
+            version = self._durable_handoff(part)
+        elif name == "mcp_servers":
+            version = _durable_server(part)
+        elif any(part is tool for tool in self.given_tools):
+            version = self._durable_tool(part, _model_of(clone).durable_agent)
+        else:
+            return part
+        self._versions.append((part, version))
+        return version
 
     def durable_agent(self, agent: agents.Agent[Any]) -> agents.Agent[Any]:
         return agent if type(_model_of(agent)) is DurableModel else super().durable_agent(agent)
@@ -164,21 +198,78 @@ class _Cloner(_Copier):
         return tool_of_clone(tool, agent.name)
 
 
+class _DurableAgent:
+    """Added to the class of a durable agent, so that its clones and copies are durable too."""
+
+    _provider_of_clones: agents.ModelProvider | None = None
+    _is_copy = False  # True if `durable` has made the agent, and False for a clone.
+
+    def __getattribute__(self, name: str) -> Any:
+        if name in _DURABLE_PARTS and "_clone_parts" in vars(self) and flows.in_durable_function():
+            return _in_job(self, name)
+        return super().__getattribute__(name)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _empty_agent, (_library_class(self),), vars(self)
+
+    def clone(self, **changes: Any) -> Any:
+        """Return the library's clone, which is durable in a job."""
+        clone = _library_clone(self, **changes)
+        # The runner itself clones a sandbox agent, and relies on the identity of the tools it adds.
+        if isinstance(clone, SandboxAgent):
+            return clone
+        parts = _CloneParts(self._provider_of_clones)
+        inherited = vars(self).get("_clone_parts", parts)
+        parts.given_tools = list(changes.get("tools", inherited.given_tools))
+        # An inherited model keeps the name of its steps, which stored jobs have.
+        parts.model = inherited.model
+        if "model" in changes:
+            parts.note_model(clone, clone.model)
+        vars(clone).update(_provider_of_clones=self._provider_of_clones, _clone_parts=parts)
+        return clone
+
+    def as_tool(self, *args: Any, **kwargs: Any) -> Any:
+        """Return the library's tool. The run of an agent from `durable` has steps of its own."""
+        tool = _library_class(self).as_tool(self, *args, **kwargs)
+        return tool_of_durable_agent(tool) if self._is_copy else tool
+
+
+@cache
+def _durable_class(library_class: Any) -> Any:
+    names = {"__qualname__": library_class.__qualname__}
+    return type(library_class.__name__, (_DurableAgent, library_class), names)
+
+
+def _library_class(agent: Any) -> Any:
+    """Return the class that an agent had before it became durable."""
+    return type(agent).__bases__[-1] if isinstance(agent, _DurableAgent) else type(agent)
+
+
+def _empty_agent(library_class: Any) -> Any:
+    return object.__new__(_durable_class(library_class))
+
+
+def _library_clone(agent: Any, /, **changes: Any) -> agents.Agent[Any]:
+    """Clone an agent with the parts that it has outside of jobs."""
+    context = copy_context()
+    context.run(active_probe.set, None)
+    clone: agents.Agent[Any] = context.run(_library_class(agent).clone, agent, **changes)
+    return clone
+
+
+def _in_job(agent: Any, name: str) -> Any:
+    """Return one of the `_DURABLE_PARTS` of any agent, as a job sees it."""
+    parts = vars(agent).get("_clone_parts")
+    return getattr(agent, name) if parts is None else parts.view(agent, name)
+
+
 def _model_of(agent: agents.Agent[Any]) -> Any:
     """Return the model that an agent has in a job."""
-    return agent.model.durable_model if type(agent.model) is ModelName else agent.model
+    return _behind_name(_in_job(agent, "model"))
 
 
-def _make_clones_durable(agent: agents.Agent[Any], provider: agents.ModelProvider | None) -> None:
-    # The runner itself clones a sandbox agent, and relies on the identity of the tools it adds.
-    if not isinstance(agent, SandboxAgent):
-        vars(agent)["clone"] = partial(_durable_clone, agent, provider)
-
-
-def _durable_clone(
-    agent: agents.Agent[Any], provider: agents.ModelProvider | None, /, **changes: Any
-) -> agents.Agent[Any]:
-    return _Cloner(provider).clone(agent, changes)
+def _behind_name(model: Any) -> Any:
+    return model.durable_model if type(model) is ModelName else model
 
 
 def _is_durable(agent: agents.Agent[Any]) -> bool:
@@ -186,7 +277,7 @@ def _is_durable(agent: agents.Agent[Any]) -> bool:
 
     A clone of such an agent does not count, because its steps have the name of the original.
     """
-    return getattr(agent.model, "durable_agent", None) is agent
+    return getattr(vars(agent)["model"], "durable_agent", None) is agent
 
 
 def _durable_server(server: Any) -> Any:
@@ -199,14 +290,14 @@ def _clone_with_fixed_settings(agent: agents.Agent[Any]) -> agents.Agent[Any]:
     A model that is given by name has default settings, such as the effort of reasoning. The runner
     drops them for a `Model` object, unless the program has assigned any of the settings.
     """
-    if isinstance(agent.model, agents.Model):
-        return type(agent).clone(agent)
+    name = vars(agent)["model"]
+    if isinstance(name, agents.Model):
+        return _library_clone(agent)
 
     # The defaults of "openai/NAME" and of "litellm/openai/NAME" are those of NAME.
-    name = agent.model
     if name is not None:
         _, _, name = name.rpartition("openai/")
-    clone = type(agent).clone(agent, model=name)
+    clone = _library_clone(agent, model=name)
     # Assigning a setting its own value is enough to make the runner keep the settings.
     clone.model_settings.metadata = clone.model_settings.metadata
     return clone

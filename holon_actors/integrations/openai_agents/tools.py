@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import inspect
 import logging
+from contextlib import suppress
 from copy import copy
 from functools import lru_cache, partial
 from typing import Any
@@ -26,7 +27,8 @@ from pydantic_core import to_json
 from holon_actors import flows
 from holon_actors.durable.codec import values
 from holon_actors.errors import ConfigError
-from holon_actors.flows.probe import Recorder, active_probe
+from holon_actors.flows.probe import Recorder, Work, active_probe
+from holon_actors.flows.running import hides_errors
 from holon_actors.integrations.openai_agents import responses
 from holon_actors.integrations.openai_agents.proxy import Proxy
 from holon_actors.typed_values.hints import hints_of
@@ -64,19 +66,7 @@ def tool_of_clone(tool: agents.Tool, model_step: str) -> agents.Tool:
     """
     if not isinstance(tool, _Invocable) or isinstance(tool.on_invoke_tool, _Invoker):
         return tool
-    if _waits_for_event(tool):
-        return _with_invoker(tool, _Invoker(tool))
     return _with_invoker(tool, _CloneInvoker(tool, model_step))
-
-
-def _waits_for_event(tool: _Invocable) -> bool:
-    """Return whether a tool's own function uses `flows.wait_for_event`, which fails in a step."""
-    function = inspect.unwrap(getattr(tool, "__wrapped__", tool.on_invoke_tool))
-    if not inspect.isfunction(function) or "wait_for_event" not in function.__code__.co_names:
-        return False
-    # Other libraries have methods of that name too.
-    used_globals = map(function.__globals__.get, function.__code__.co_names)
-    return any(value is flows or value is flows.wait_for_event for value in used_globals)
 
 
 def warn_unless_step(tool: agents.Tool) -> None:
@@ -100,16 +90,15 @@ def _has_local_effects(tool: agents.Tool) -> bool:
     return is_local_shell or isinstance(tool, _TOOLS_WITH_LOCAL_EFFECTS)
 
 
-def tool_of_durable_agent(agent: agents.Agent[Any], *args: Any, **kwargs: Any) -> Any:
-    """Replaces `as_tool` of a durable agent. `durable_tool` leaves the result as it is."""
-    tool = type(agent).as_tool(agent, *args, **kwargs)
+def tool_of_durable_agent(tool: agents.FunctionTool) -> Any:
+    """Mark the result of a durable agent's `as_tool`, so that `durable_tool` leaves it as it is."""
     return _with_invoker(tool, _Invoker(tool))
 
 
-def _recording_invoker(tool: _Invocable) -> _Invoker:
+def _recording_invoker(tool: _Invocable, *, may_wait: bool = False) -> _Invoker:
     if _origin_of(tool) == agents.ToolOriginType.AGENT_AS_TOOL:
-        return _InnerRunInvoker(tool)
-    return _StepInvoker(tool)
+        return _InnerRunInvoker(tool, may_wait=may_wait)
+    return _StepInvoker(tool, may_wait=may_wait)
 
 
 def _origin_of(tool: agents.Tool) -> agents.ToolOriginType | None:
@@ -128,8 +117,9 @@ def _with_invoker(tool: _Invocable, invoker: _Invoker) -> _Invocable:
 class _Invoker(Proxy):
     """Replaces the `on_invoke_tool` of a tool. This base class only passes the call on."""
 
-    def __init__(self, tool: _Invocable) -> None:
+    def __init__(self, tool: _Invocable, *, may_wait: bool = False) -> None:
         self.original = tool.on_invoke_tool
+        self._may_wait = may_wait
         self._tool = tool
 
     @property  # type: ignore[misc]
@@ -140,9 +130,24 @@ class _Invoker(Proxy):
         return type(self.original)
 
     async def __call__(self, context: ToolContext[Any], arguments: str) -> Any:
-        if flows.in_durable_function():
+        if not flows.in_durable_function():
+            return await self._call(context, arguments)
+        # The library gives the model a text for a tool's error, so a failed wait has to pause.
+        token = hides_errors.set(True)
+        try:
             return await self._call_in_job(context, arguments)
-        return await self._call(context, arguments)
+        finally:
+            with suppress(ValueError):  # The garbage collector closes a coroutine in any context.
+                hides_errors.reset(token)
+
+    async def _record(self, in_step: Work, context: ToolContext[Any], arguments: str) -> Any:
+        """Return the stored result of `in_step`, or the plain result of a tool that has waited."""
+        if not self._may_wait:
+            return await flows.record(self._tool.name, in_step, key=context.tool_call_id)
+        recorder = active_probe.get()
+        assert isinstance(recorder, Recorder)
+        inline = partial(self._call, context, arguments)
+        return await recorder.open_step(self._tool.name, context.tool_call_id, in_step, inline)
 
     async def _call_in_job(self, context: ToolContext[Any], arguments: str) -> Any:
         return await self._call(context, arguments)
@@ -165,7 +170,7 @@ class _StepInvoker(_Invoker):
 
         values.allow_type(_STRUCTURED_OUTPUT)
         values.allow_type(_return_hint(self._tool))
-        stored = await flows.record(self._tool.name, call, key=context.tool_call_id)
+        stored = await self._record(call, context, arguments)
         if not (isinstance(stored, dict) and _STORED_FLAGS in stored):
             # This is a plain result, without flags.
             return stored
@@ -190,15 +195,15 @@ class _InnerRunInvoker(_Invoker):
             usage = responses.dump_usage(inner_context.usage)
             return {"result": _storable(result, self._tool), _STORED_USAGE: usage}
 
-        stored = await flows.record(self._tool.name, run, key=context.tool_call_id)
+        stored = await self._record(run, context, arguments)
         if not (isinstance(stored, dict) and _STORED_USAGE in stored):
-            return stored  # The recipe in the manual of Holon 0.4 has stored it.
+            return stored  # The tool has waited, or the recipe of Holon 0.4 has stored this.
         context.usage.add(responses.load_usage(stored[_STORED_USAGE]))
         return stored["result"]
 
 
 class _CloneInvoker(_Invoker):
-    """Calls a tool that a clone has added in a step.
+    """Calls a tool that a clone has added in a step, until it waits: see `Recorder.open_step`.
 
     Holon 0.5.0 made such calls in the job's own code. A replay has to make those there again,
     because a new step before recorded ones would pause the job.
@@ -214,7 +219,7 @@ class _CloneInvoker(_Invoker):
         call_id = context.tool_call_id
         if recorder.has_run_unrecorded(self._tool.name, call_id, model_step=self._model_step):
             return await self._call(context, arguments)
-        return await _recording_invoker(self._tool)(context, arguments)
+        return await _recording_invoker(self._tool, may_wait=True)(context, arguments)
 
 
 def _return_hint(tool: Any) -> Any:

@@ -1,6 +1,7 @@
 """Agents of openai-agents do in a job what they do without one, also in a replay."""
 
 import asyncio
+import copy
 from dataclasses import dataclass
 
 import agents
@@ -502,19 +503,73 @@ def test_a_clone_with_a_named_model_uses_the_provider_of_a_run_outside_of_jobs(s
     assert [request["model"] for request in server.requests] == ["small", "small"]
 
 
-def test_a_tool_of_a_clone_may_wait_for_an_event(server):
+async def wait_for_reply():
+    return await flows.wait_for_event("reply", str)
+
+
+@both_ways
+@pytest.mark.parametrize("helper", [wait_for_reply, flow(wait_for_reply, durable=True)])
+def test_a_tool_of_a_clone_may_wait_through_a_helper(server, helper, run):
     @agents.function_tool
     async def ask_person() -> str:
-        return await flows.wait_for_event("reply", str)
+        return await helper()
 
     clone = durable(agents.Agent("a", model=model_of(server))).clone(tools=[ask_person])
 
     @flow(durable=True)
     async def ask() -> str:
-        return (await run_whole(clone, "Hello")).final_output
+        return (await run(clone, "Hello")).final_output
 
     with testing.TestEngine([ask]) as engine:
         job = engine.submit(ask, id="job")
         engine.advance("1h")
         engine.send_event("job", "reply", "yes")
         assert job.result() == "got yes"
+    assert len(server.requests) == 2
+
+
+@pytest.mark.parametrize("is_clone", [True, False])
+def test_a_wait_within_a_step_pauses_the_job_and_does_not_reach_the_model(server, is_clone):
+    @agents.function_tool
+    async def ask_person() -> str:
+        return await flows.step(wait_for_reply)
+
+    agent = durable(agents.Agent("a", model=model_of(server), tools=[ask_person]))
+    if is_clone:
+        agent = agent.clone(tools=[ask_person])
+    with pytest.raises(JobPaused, match="cannot be suspended"):
+        in_job(lambda: run_whole(agent, "Hello"))
+    assert len(server.requests) == 1
+
+
+@pytest.mark.parametrize("duplicate", [lambda agent: agent, copy.copy, copy.deepcopy])
+@pytest.mark.parametrize(
+    ("name", "part"),
+    [
+        ("model", None),
+        ("model", "small"),
+        ("tools", [agents.function_tool(model_tool)]),
+        ("handoffs", [agents.Agent("b")]),
+    ],
+)
+def test_a_clone_has_the_very_parts_that_it_was_given(duplicate, name, part):
+    agent = duplicate(durable(agents.Agent("a")).clone(model="large"))
+    agent.instructions = "Be kind."
+    clone = agent.clone(**{name: part})
+    assert getattr(clone, name) is part
+    assert clone.instructions == "Be kind."
+
+
+def test_a_job_may_add_a_handoff_to_a_clone(server):
+    refunds = []
+    server.reply = hand_off_or_refund
+    agent = durable(agents.Agent("a", model=model_of(server)))
+    billing = agents.Agent("b", model=model_of(server), tools=[refund_tool(refunds, False)])
+
+    async def output():
+        clone = agent.clone(handoffs=[])
+        clone.handoffs.append(billing)
+        return (await run_whole(clone, "Hello")).final_output
+
+    assert in_job(output) == "done"
+    assert refunds == [900]

@@ -7,18 +7,31 @@ import agents
 
 from holon_actors import DurableEngine, flow, flows
 from holon_actors.integrations.openai_agents import durable
-from tests.integrations.agents.servers import ModelServer, calls, says, tool_outputs
+from tests.integrations.agents.servers import ModelServer, calls, says, tool_names, tool_outputs
 from tests.support.waiting import EVERY_S
+
+
+@flow
+async def note(text: str) -> None:
+    sys.stdout.write(f"{text}, ")
 
 
 @agents.function_tool
 async def price() -> str:
+    await note("price")
     return "3"
+
+
+@agents.function_tool
+async def approval() -> str:
+    await note("mail")
+    await flows.wait_for_event("approved")
+    return "approved"
 
 
 def reply(request):
     outputs = tool_outputs(request)
-    return [says(outputs[0])] if outputs else [calls("price")]
+    return [says(outputs[0])] if outputs else [calls(*tool_names(request))]
 
 
 async def work(server, store, old_id, new_id):
@@ -28,7 +41,7 @@ async def work(server, store, old_id, new_id):
     async def quote() -> str:
         clone = agent.clone(name="till", tools=[price])
         results = [await agents.Runner.run(clone, "Tea?")]
-        await flows.wait_for_event("approved")
+        await agents.Runner.run(agent.clone(tools=[approval]), "May I?")
         results.append(await agents.Runner.run(durable(clone), "Cups?"))
         return " ".join(result.final_output for result in results)
 
@@ -38,7 +51,7 @@ async def work(server, store, old_id, new_id):
     async with DurableEngine(store, [quote]) as engine:
         if old_id:
             await engine.send_event(old_id, "approved")
-            sys.stdout.write(f"{await engine.job(old_id)} in {len(server.requests)} requests")
+            sys.stdout.write(f"{await engine.job(old_id)} in {len(server.requests)} requests, ")
         await engine.submit(quote, id=new_id)
         while not await is_waiting():  # noqa: ASYNC110
             await asyncio.sleep(EVERY_S)

@@ -12,5 +12,6 @@ def test_each_release_finishes_the_job_of_the_other(previous_release, tmp_path, 
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     worker = "tests.integrations.agents.cloned_agent", str(tmp_path / "store.db")
     previous_release.run(*worker, "", "first", timeout_s=180)
-    assert THIS_VERSION.run(*worker, "first", "second", timeout_s=180) == "3 3 in 2 requests"
-    assert previous_release.run(*worker, "second", "third", timeout_s=180) == "3 3 in 2 requests"
+    expected = "price, 3 3 in 3 requests, price, mail, "
+    assert THIS_VERSION.run(*worker, "first", "second", timeout_s=180) == expected
+    assert previous_release.run(*worker, "second", "third", timeout_s=180) == expected
