@@ -187,7 +187,9 @@ class Snapshot:
 
 def _is_same(old: Any, new: Any) -> bool:
     cls: Any = type(old)
-    return old is new or (cls is type(new) and is_simple(cls) and old == new)
+    if old is new:
+        return True
+    return is_simple(cls) and type(new) is cls and bool(old == new)
 
 
 def _are_same_parts(old: dict[Any, Any], new: dict[Any, Any]) -> bool:

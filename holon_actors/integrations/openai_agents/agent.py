@@ -90,7 +90,7 @@ class _Copier:
             return clone
 
         model = _in_job(agent, "model")
-        clone: agents.Agent[Any] = _empty_agent(_library_class(agent))
+        clone = _empty_agent(_library_class(agent))
         vars(clone).update(vars(_clone_with_fixed_settings(agent)))
         self._copies[id(agent)] = (agent, clone)
         clone.model = self._durable_model(clone, model)
@@ -245,8 +245,9 @@ def _library_class(agent: Any) -> Any:
     return type(agent).__bases__[-1] if isinstance(agent, _DurableAgent) else type(agent)
 
 
-def _empty_agent(library_class: Any) -> Any:
-    return object.__new__(_durable_class(library_class))
+def _empty_agent(library_class: Any) -> agents.Agent[Any]:
+    agent: agents.Agent[Any] = object.__new__(_durable_class(library_class))
+    return agent
 
 
 def _library_clone(agent: Any, /, **changes: Any) -> agents.Agent[Any]:
