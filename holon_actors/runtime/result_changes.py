@@ -12,13 +12,15 @@ its object has changed, because nothing declares what it depends on.
 from __future__ import annotations
 
 from collections import UserList, defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
+from itertools import chain
+from operator import is_
 from types import ModuleType
 from typing import Any, Literal, NamedTuple
 
-from holon_actors.flows.read_once.hints import SCALARS, is_simple
+from holon_actors.flows.read_once.hints import SCALARS, allows_extra_fields, is_simple
 from holon_actors.flows.read_once.search import INPUT_KINDS, attributes_of, kind_of
 from holon_actors.typed_values.orm_rows import is_mapped, is_query_class
 from holon_actors.typed_values.responses import Response
@@ -90,27 +92,34 @@ def _shape_of(cls: Any) -> Literal["mapping", "named tuple", "items", "model", "
     return "model" if is_model else "object"
 
 
-def _parts_of(value: Any) -> dict[Any, Any]:
-    """Return a copy of the parts of a value, by their keys, names or positions."""
-    cls: Any = type(value)
-    shape = _shape_of(cls)
-    if shape == "mapping":
-        return dict(value)
-    if shape == "named tuple":
-        return dict(zip(value._fields, value, strict=True))
-    if shape == "items":
-        return dict(enumerate(value))
-    if shape == "object":
-        return attributes_of(value)
-    parts = dict(vars(value))
-    parts.update(value.__pydantic_extra__ or ())
-    parts.update(value.__pydantic_private__ or ())
+def _parts_of_all(cls: Any, values: list[Any]) -> list[dict[Any, Any]]:
+    """Return a copy of the parts of each value, by their keys, names or positions.
+
+    It takes all values of a class at once, so that built-in functions do the work for each.
+    """
+    match _shape_of(cls):
+        case "mapping":
+            return list(map(dict, values))
+        case "named tuple":
+            return [dict(zip(value._fields, value, strict=True)) for value in values]
+        case "items":
+            return [dict(enumerate(value)) for value in values]
+        case "object":
+            return list(map(attributes_of, values))
+    if cls.__private_attributes__ or allows_extra_fields(cls):
+        return list(map(_parts_of_model, values))
+    return [model.__dict__.copy() for model in values]
+
+
+def _parts_of_model(model: Any) -> dict[Any, Any]:
+    parts = dict(vars(model))
+    parts.update(model.__pydantic_extra__ or ())
+    parts.update(model.__pydantic_private__ or ())
     return parts
 
 
-def _has_parts(value: Any) -> bool:
-    cls: Any = type(value)
-    return cls not in SCALARS and _shape_of(cls) is not None
+def _values_in(all_parts: list[dict[Any, Any]]) -> Iterator[Any]:
+    return chain.from_iterable(map(dict.values, all_parts))
 
 
 class Snapshot:
@@ -123,17 +132,15 @@ class Snapshot:
     def __init__(self, result: Any, sources: FieldSources, resources: Collection[Any]) -> None:
         self.result = result
         self.sources = sources
-        # Both are by id. `values` keeps each value alive, so that no other object gets its id.
-        self.values: dict[int, Any] = {}
-        self.parts: dict[int, dict[Any, Any]] = {}
-        self._sent_names: dict[type, set[str]] = {}
-        self._classes = {type(result)}
-        unsent = self._note_sent_values()
+        self.parts: dict[int, dict[Any, Any]] = {}  # By the id of their value.
+        # Values of one class, with their parts. This keeps other objects from getting their ids.
+        self._groups: list[tuple[type, list[Any], list[dict[Any, Any]]]] = []
+        self._classes: set[type] = set()
         resource_ids = set(map(id, resources))
-        for value in filter(_has_parts, unsent):
-            is_closable = hasattr(type(value), "close") or hasattr(type(value), "__exit__")
-            if not (is_closable or id(value) in resource_ids or id(value) in self.values):
-                self._note(value)
+        unsent = [value for value in self._note_sent_values() if id(value) not in resource_ids]
+        for cls in filter(_shape_of, set(map(type, unsent))):
+            if not (hasattr(cls, "close") or hasattr(cls, "__exit__")):
+                self._note(cls, unsent)
 
     @property
     def holds_input(self) -> bool:
@@ -142,47 +149,52 @@ class Snapshot:
 
     def is_current(self) -> bool:
         """Return whether each value still has the very same parts."""
-        for value, parts in zip(self.values.values(), self.parts.values(), strict=True):
-            if not _are_same_parts(parts, _parts_of(value)):
+        for cls, values, old in self._groups:
+            new = _parts_of_all(cls, values)
+            if list(map(len, old)) != list(map(len, new)):
+                return False
+            # Once the values are known to be identical, `==` compares only the keys.
+            is_identical = all(map(is_, _values_in(old), _values_in(new))) and old == new
+            if not is_identical and not all(map(_are_same_parts, old, new)):
                 return False
         return True
 
-    def _note(self, value: Any) -> dict[Any, Any]:
-        parts = _parts_of(value)
-        self.values[id(value)] = value
-        self.parts[id(value)] = parts
-        return parts
+    def _note(self, cls: type, candidates: list[Any]) -> list[dict[Any, Any]]:
+        """Note the new values of one class, and return their parts."""
+        of_class = {id(value): value for value in candidates if type(value) is cls}
+        for known in of_class.keys() & self.parts.keys():
+            del of_class[known]
+        values = list(of_class.values())
+        all_parts = _parts_of_all(cls, values)
+        self._groups.append((cls, values, all_parts))
+        self.parts.update(zip(of_class, all_parts, strict=True))
+        return all_parts
 
     def _note_sent_values(self) -> list[Any]:
-        """Note the values that are sent. Returns their other attributes."""
-        unsent = []
-        pending = [self.result]
-        while pending:
-            value = pending.pop()
-            if not _has_parts(value) or id(value) in self.values:
-                continue
-            parts = self._note(value)
-            classes = set(map(type, parts.values()))
-            if classes <= SCALARS:
-                continue
+        """Note the values that are sent, level by level. Returns their other attributes."""
+        unsent: list[Any] = []
+        level = [self.result]
+        while level:
+            classes: set[Any] = set(map(type, level))
             self._classes |= classes
-            cls: Any = type(value)
-            if cls is Response or _shape_of(cls) not in ("model", "object"):
-                pending += parts.values()
-                continue
-            sent_names = self._sent_names_of(cls)
-            for name, part in parts.items():
-                if name in sent_names or name.removeprefix("_") in sent_names:
-                    pending.append(part)
-                elif not is_mapped(cls):  # The ORM's own attributes change as a session closes.
-                    unsent.append(part)
+            next_level: list[Any] = []
+            for cls in filter(_shape_of, classes):
+                all_parts = self._note(cls, level)
+                if cls is Response or _shape_of(cls) not in ("model", "object"):
+                    next_level += _values_in(all_parts)
+                    continue
+                sent_names = {"root"}.union(
+                    *self.sources.values(), *_sources_of_class(cls).values()
+                )
+                for name in set(chain.from_iterable(all_parts)):
+                    column = [parts.get(name) for parts in all_parts]
+                    if name in sent_names or name.removeprefix("_") in sent_names:
+                        next_level += column
+                    elif not is_mapped(cls):  # The ORM's own attributes change as a session closes.
+                        unsent += column
+            level = next_level
+        self._classes.update(map(type, unsent))
         return unsent
-
-    def _sent_names_of(self, cls: Any) -> set[str]:
-        if cls not in self._sent_names:
-            declared = [*self.sources.values(), *_sources_of_class(cls).values()]
-            self._sent_names[cls] = {"root"}.union(*declared)
-        return self._sent_names[cls]
 
 
 def _is_same(old: Any, new: Any) -> bool:
