@@ -109,6 +109,7 @@ def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
     headers = {"Connection", "Forwarded", "Host", "Origin"}
     # Of libraries and the examples.
     of_others = {"Field", "Key", "PeriodicTask", "Pool", "Runner", "Session", "Table", "Tally"}
+    of_others.add("Method")  # of Thespian's capability "Process Startup Method"
     assert named & classes - public - headers - of_others == set()
 
 
