@@ -52,6 +52,7 @@ from holon_actors.compat.thespian._pickling import (
     returns_as_poison,
     sealed,
     unpacked,
+    unpacked_label,
 )
 from holon_actors.compat.thespian._shared_state import SharedState
 from holon_actors.compat.thespian._surroundings import Inheritance
@@ -251,7 +252,7 @@ class Adapter(actors.Actor):
         content = packed(message, self.shared.inherited)
         is_from_program = not isinstance(message, Sealed)
         envelope = Envelope(sender, label_of(message), is_from_program, self._new_names())
-        return Parcel(packed(envelope), content)
+        return Parcel(envelope.to_bytes(), content)
 
     def _new_names(self) -> dict[str, ActorAddress] | None:
         """Return the global names, or None if they have not changed since they were last sent to
@@ -284,10 +285,11 @@ class Adapter(actors.Actor):
             add_note(error, details)  # The real error could not be sent, or not be read here.
         self._publish_failure(sealed(label, data), error)
 
-    def deliver_packed(self, target: ActorRef[Any], label: Label, data: bytes) -> None:
+    def deliver_packed(self, target: ActorRef[Any], label_data: bytes, data: bytes) -> None:
         """Pass on a message of the process. It is unpickled here only for a receiver in this
         process, or if the receiver's adapter has to act on it.
         """
+        label = unpacked_label(label_data)
         receiver = _holon_actor(target)
         final_target = receiver.target if isinstance(receiver, Forwarder) else target
         is_for_adapter = label.base in (ActorExitRequest, ChildActorExited)

@@ -33,6 +33,19 @@ class Label(NamedTuple):
     base: type  # its nearest base class among Thespian's own messages, or else `object`
 
 
+@cache
+def packed_label(label: Label) -> bytes:
+    """Pickle a label once, because pickle would look up its classes for each message."""
+    return pickle.dumps(label)
+
+
+@cache
+def unpacked_label(data: bytes) -> Label:
+    """Return the label that was packed."""
+    label: Label = unpacked(data)
+    return label
+
+
 class Sealed:
     """A pickled message. As a part of another message, such as a `PoisonMessage`, it is unpickled
     together with that one. If that fails, the receiver gets this object in its place.

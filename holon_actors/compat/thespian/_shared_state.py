@@ -21,7 +21,6 @@ from holon_actors.compat.thespian._pickling import (
     label_of,
     opened_if_possible,
     sealed,
-    unpacked,
 )
 from holon_actors.compat.thespian._worker import Envelope, Parcel
 from holon_actors.compat.thespian.address import address_of
@@ -115,7 +114,7 @@ class SharedState:
         if isinstance(message, Parcel) and sender is not None:
             # The process of an actor has died, and the sender of the parcel is the actor's adapter.
             recipient = sender
-            envelope: Envelope = unpacked(message.envelope)
+            envelope = Envelope.from_bytes(message.envelope)
             sender = envelope.sender
             message = sealed(envelope.label, message.content)
         if issubclass(label_of(message).base, messages.ActorSystemMessage):

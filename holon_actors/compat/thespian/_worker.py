@@ -34,9 +34,11 @@ from holon_actors.compat.thespian._pickling import (
     Sealed,
     label_of,
     packed,
+    packed_label,
     returns_as_poison,
     sealed,
     unpacked,
+    unpacked_label,
 )
 from holon_actors.compat.thespian._surroundings import Inheritance
 from holon_actors.compat.thespian.actor import Actor, seconds_of
@@ -63,6 +65,14 @@ class Envelope(NamedTuple):
     label: Label
     is_from_program: bool  # The main process has pickled the message.
     names: dict[str, ActorAddress] | None  # the global names, if they have changed
+
+    def to_bytes(self) -> bytes:
+        return packed((self.sender.ref, packed_label(self.label), self.is_from_program, self.names))
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> Envelope:
+        sender, label, is_from_program, names = unpacked(data)
+        return cls(address_of(sender), unpacked_label(label), is_from_program, names)
 
 
 class Recipe(NamedTuple):
@@ -146,7 +156,7 @@ class Worker(HolonActor):
         if self._is_terminated:
             self.unhandled(message)
             return
-        envelope: Envelope = unpacked(message.envelope)
+        envelope = Envelope.from_bytes(message.envelope)
         if envelope.names is not None:
             self._names = envelope.names
         original = sealed(envelope.label, message.content)
@@ -227,7 +237,8 @@ class Worker(HolonActor):
         return address_of(self.parent)
 
     def deliver(self, target: ActorRef[Any], message: Any) -> None:
-        self._order("deliver_packed", target, label_of(message), self._packed(message))
+        label = packed_label(label_of(message))
+        self._order("deliver_packed", address_of(target).ref, label, self._packed(message))
 
     def create(
         self, kind: type | str, requirements: dict[str, Any] | None, global_name: str | None
