@@ -6,8 +6,9 @@ import inspect
 from importlib.metadata import version
 
 import pytest
-from aiokafka import errors
+from aiokafka import AIOKafkaConsumer, errors
 from aiokafka.consumer.fetcher import PartitionRecords
+from aiokafka.consumer.group_coordinator import GroupCoordinator
 
 from holon_actors.integrations.kafka.clients import INVALID_RECORD, correct_aiokafka
 
@@ -19,6 +20,11 @@ def test_an_empty_control_batch_is_no_abort_marker() -> None:
 
 def test_aiokafka_still_calls_the_corrected_method() -> None:
     assert "self._contains_abort_marker(" in inspect.getsource(PartitionRecords)
+
+
+def test_a_consumer_still_has_a_coordinator_that_can_rejoin() -> None:
+    assert "self._coordinator = GroupCoordinator(" in inspect.getsource(AIOKafkaConsumer)
+    assert list(inspect.signature(GroupCoordinator.request_rejoin).parameters) == ["self"]
 
 
 def test_an_invalid_record_has_an_error_class() -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 import click
 from click.core import ParameterSource
 
-from holon_actors.cli.input.loading import autouse_resources
+from holon_actors.cli.input.loading import autouse_resources, load_callable, names_flow
 from holon_actors.cli.options.brokers import consumer_options, source_of, source_options
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
@@ -17,9 +18,6 @@ from holon_actors.cli.options.params import duration_option
 from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
-
-if TYPE_CHECKING:
-    from holon_actors.integrations.consuming.settings import FormatName
 
 
 @click.command(
@@ -52,11 +50,14 @@ if TYPE_CHECKING:
 @click.option(
     "--format",
     "content",
-    type=click.Choice(("json", "msgpack", "bytes")),
+    type=click.Choice(("json", "msgpack", "bytes", "fields")),
     default="json",
     show_default=True,
-    help="Serialization format of inputs and results.",
+    help="Serialization format of inputs and results. `fields` reads a Redis entry's fields.",
 )
+@click.option("--decode", metavar="FUNCTION", help="Function that turns bytes into the input.")
+@click.option("--encode", metavar="FUNCTION", help="Function that turns a result into bytes.")
+@click.option("--split", is_flag=True, help="Write each item of the flow's list as one message.")
 @duration_option("--flow-timeout", "30s", "Timeout for processing one message.")
 @consumer_options
 @engine_options
@@ -68,7 +69,7 @@ def command(
     dlq: str | None,
     max_attempts: int,
     concurrency: int,
-    content: FormatName,
+    content: str,
     flow_timeout: float,
     **options: Any,
 ) -> None:
@@ -77,17 +78,18 @@ def command(
     Runs until SIGTERM or Ctrl-C. Exits with 0 once the messages in flight are processed, or with 1
     if some had to be cancelled. Those are redelivered to another member of the group. By default
     the messages in flight get --flow-timeout plus 5 seconds, and at least 30 seconds.
+
+    A FUNCTION is a name in FILE, or MODULE:NAME.
     """
     source = source_of(options)
     settings = settings_of(options)
     dashboard = dashboard_of(options)
     options["dashboard"] = None if dashboard is None else dashboard.with_store(settings)
-    for name, stream in (("output", output), ("dlq", dlq)):
-        if stream is None and options[f"{name}_maxlen"] is not None:
-            raise click.UsageError(f"--{name}-maxlen requires --{name}")
+    _check_requirements({**options, "output": output, "dlq": dlq})
     if click.get_current_context().get_parameter_source("drain_timeout") is ParameterSource.DEFAULT:
         options["drain_timeout"] = _drain_s(options["drain_timeout"], flow_timeout)
     flow = flow_to_call(target)
+    options["output_key"] = _function(target, options["output_key"])
     consumer_settings: dict[str, Any] = {
         "flow": flow,
         "dlq": dlq,
@@ -95,6 +97,9 @@ def command(
         "concurrency": concurrency,
         "output": output,
         "format": content,
+        "decode": _function(target, options["decode"]),
+        "encode": _function(target, options["encode"]),
+        "split": options["split"],
         "timeout": flow_timeout,
     }
     resources = autouse_resources(target)
@@ -118,6 +123,25 @@ def command(
         ServingOptions.of(options),
         lambda _consumer: announcement,
     )
+
+
+def _check_requirements(options: dict[str, Any]) -> None:
+    """Raise `UsageError` for an option about a topic or stream that is not given."""
+    requirements = dict.fromkeys(("output_maxlen", "encode", "split", "output_key"), "output")
+    requirements["dlq_maxlen"] = "dlq"
+    for name, required in requirements.items():
+        if options[name] and options[required] is None:
+            raise click.UsageError(f"--{name.replace('_', '-')} requires --{required}")
+
+
+def _function(target: str, name: str | None) -> Callable[..., Any] | None:
+    """Return the function `MODULE:NAME`, or the one with this name in the file of `target`."""
+    if name is None:
+        return None
+    if ":" in name:
+        return load_callable(name)
+    file = target.rpartition(":")[0] if names_flow(target) else target.removesuffix(":")
+    return load_callable(f"{file}:{name}")
 
 
 def _drain_s(default_s: float, flow_timeout: float) -> float:

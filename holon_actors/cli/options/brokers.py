@@ -6,7 +6,7 @@ commands do not branch on the broker. Client libraries are extras, and are impor
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -16,7 +16,7 @@ from click.core import ParameterSource
 
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.options.configuration import option, strongest
-from holon_actors.cli.options.params import add_options, duration_option
+from holon_actors.cli.options.params import SizeType, add_options, duration_option
 from holon_actors.cli.servers.logs import notice
 
 if TYPE_CHECKING:
@@ -28,6 +28,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 AddOption = Callable[[Any], Any]
 
 _SETTINGS_MAX = 1_000_000  # bytes
+_TOKEN_PROVIDER = "sasl_oauth_token_provider"  # noqa: S105  # the name of a setting
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,6 +58,17 @@ class Source:
     options: Mapping[str, Any]  # includes the values of the broker's own options
 
 
+def _name_option(flag: str, metavar: str, text: str) -> AddOption:
+    """Return the option for a topic or stream. If it is repeated, the last one counts."""
+
+    def last(_context: click.Context, _option: click.Parameter, names: Sequence[str]) -> str | None:
+        if len(set(names)) > 1:
+            notice(f"warning: {flag} takes one name, so only {names[-1]!r} is used")
+        return names[-1] if names else None
+
+    return click.option(flag, metavar=metavar, multiple=True, callback=last, help=text)
+
+
 # --- Kafka ---
 
 
@@ -64,7 +76,8 @@ def _kafka_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncCont
     from holon_actors.integrations.kafka import KafkaRunner  # noqa: PLC0415  # an optional dependency
 
     guarantee: Any = "exactly-once" if source.options["exactly_once"] else "at-least-once"
-    return KafkaRunner(**_kafka_arguments(source), guarantee=guarantee, **shared)
+    kafka_options = {name: source.options[name] for name in ("output_key", "buffer_size")}
+    return KafkaRunner(**_kafka_arguments(source), guarantee=guarantee, **kafka_options, **shared)
 
 
 def _kafka_dead_letters(source: Source, dlq: str) -> DeadLetters:
@@ -92,7 +105,31 @@ def _kafka_settings(path: str | None) -> dict[str, Any] | None:
     settings = read_file(path, "--kafka-client", _SETTINGS_MAX).value
     if not isinstance(settings, dict):
         raise InputRejected(f"--kafka-client {path!r}", "expected a mapping of names to values")
+    if isinstance(settings.get(_TOKEN_PROVIDER), str):
+        settings[_TOKEN_PROVIDER] = _token_provider(settings[_TOKEN_PROVIDER], path)
     return settings
+
+
+def _token_provider(target: str, path: str) -> Any:
+    """Return the provider that `MODULE:NAME` names, or that this class or function makes."""
+    from holon_actors.cli.input.loading import load_public  # noqa: PLC0415  # rarely needed
+
+    where = f"--kafka-client {path!r}"
+    setting = f"{_TOKEN_PROVIDER} = {target!r}"
+    module, _, name = target.rpartition(":")
+    if not module:
+        raise InputRejected(where, f"{setting}: expected MODULE:NAME")
+    provider = load_public(target).get(name)
+    if provider is None:
+        raise InputRejected(where, f"{setting}: {module} has no public name {name!r}")
+    if isinstance(provider, type) or (callable(provider) and not hasattr(provider, "token")):
+        try:
+            provider = provider()
+        except Exception as error:
+            raise InputRejected(where, f"{setting}: {name}() raised {error!r}") from error
+    if not hasattr(provider, "token"):
+        raise InputRejected(where, f"{setting}: expected an AbstractTokenProvider of aiokafka")
+    return provider
 
 
 _KAFKA = Broker(
@@ -101,7 +138,7 @@ _KAFKA = Broker(
     source_option="topic",
     options=(
         option("--kafka", metavar="HOST:PORT", help="Kafka bootstrap server. Requires --topic."),
-        click.option("--topic", metavar="TOPIC", help="Kafka topic that the flow consumes."),
+        _name_option("--topic", "TOPIC", "Kafka topic that the flow consumes."),
         option(
             "--kafka-client",
             metavar="FILE",
@@ -114,8 +151,20 @@ _KAFKA = Broker(
             is_flag=True,
             help="Commit results and offsets in one transaction (Kafka only).",
         ),
+        click.option(
+            "--output-key",
+            metavar="FUNCTION",
+            help="Function that returns the key for a result (Kafka only).",
+        ),
+        click.option(
+            "--buffer-size",
+            type=SizeType(),
+            default="64MiB",
+            show_default=True,
+            help="Memory for records that are not running (Kafka only).",
+        ),
     ),
-    own_flags=("exactly_once",),
+    own_flags=("exactly_once", "output_key", "buffer_size"),
     consumer=_kafka_consumer,
     dead_letters=_kafka_dead_letters,
 )
@@ -147,7 +196,7 @@ _REDIS = Broker(
     source_option="stream",
     options=(
         option("--redis", metavar="URL", help="URL of the Redis server. Requires --stream."),
-        click.option("--stream", metavar="STREAM", help="Redis stream that the flow consumes."),
+        _name_option("--stream", "STREAM", "Redis stream that the flow consumes."),
     ),
     consumer_options=(
         duration_option(

@@ -78,6 +78,7 @@ class Batches:
         self._suits_flow = not (
             flow.is_async or flow.meta.at_most_once or is_durable(flow) or server.retries
         )
+        self._suits_flow &= settings.decode is None  # That may wait too.
         self.size = 1  # the number of messages for the next batch
         self.is_cheap = False  # True if the last batch took less than `CHEAP_S` per message.
 

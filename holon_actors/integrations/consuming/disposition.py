@@ -37,6 +37,12 @@ class Disposition:
     counts: bool = True  # whether the run counts towards `max_attempts`
     stack: str = ""  # the traceback of the flow's error
     backoff: RetryWait | None = None  # the wait that the flow's error has asked for
+    is_invalid: bool = False  # True if the flow has not run, because the input is invalid
+
+    @property
+    def is_outage(self) -> bool:
+        """Whether the run has failed because a store or another service is unavailable."""
+        return bool(self.reason) and not self.counts
 
 
 _DONE = Disposition("done")
@@ -53,7 +59,9 @@ def disposition_of(
             return Disposition("dead", "the flow was cancelled while it ran")
         case Code.OVERLOADED | Code.DRAINING | Code.CANCELLED | Code.KEY_IN_USE:
             return Disposition("again", counts=False)  # The flow has not run, or was interrupted.
-        case Code.INVALID_INPUT | Code.NOT_FOUND | Code.KEY_REUSED | Code.OUTCOME_UNKNOWN:
+        case Code.INVALID_INPUT:
+            return Disposition("dead", reason_of(answer), is_invalid=True)
+        case Code.NOT_FOUND | Code.KEY_REUSED | Code.OUTCOME_UNKNOWN:
             return Disposition("dead", reason_of(answer))
         case Code.REJECTED:
             return Disposition("dead", reason_of(answer))

@@ -11,6 +11,7 @@ turns, under these rules:
 - A busy source leaves the last slot to the sources that have nothing in flight.
 - A message that may have crashed its process runs alone, so that another crash identifies it.
 - A batch runs one message at a time, so it may have *extra* messages, which take no slot.
+- An invalid message that is retried forever may be *parked*: it has no slot during its backoff.
 """
 
 from __future__ import annotations
@@ -21,6 +22,10 @@ from collections.abc import Set as AbstractSet
 from itertools import chain
 
 from holon_actors.integrations.consuming.source import Message
+
+# The limits of the parked messages. Each stays in memory, and is retried twice a minute.
+PARKED_MAX = 1_000
+PARKED_BYTES_MAX = 64 * 2**20
 
 
 class _Source:
@@ -93,10 +98,13 @@ class Intake:
         self._rotation: deque[Hashable] = deque()  # names of sources; the first is served next
         self._idle_sources = 0  # the number of sources that have nothing in flight
         self._alone: Message | None = None  # the running message that may crash the process
-        self._has_replays = False  # Before the first replay, no message is kept `apart`.
+        # The sources of replays. Before the first replay, no message is kept `apart`.
+        self._replaying: set[Hashable] = set()
         self.in_flight = 0
         self.in_backoff: set[Message] = set()
         self.extras: set[Message] = set()  # in flight without a slot
+        self.parked: set[Message] = set()  # the extras that are in no batch
+        self.failing: set[Message] = set()  # These keep their slots, and are retried without end.
         # The messages that hold a key, in two sets: the originals, and then the replays. The index
         # is `Message.is_replay`.
         self._keyed: tuple[set[Message], set[Message]] = set(), set()
@@ -116,13 +124,14 @@ class Intake:
         """Add messages, in their order."""
         for message in messages:
             source = self.know(message.source)
-            self._has_replays |= message.is_replay
+            if message.is_replay:
+                self._replaying.add(message.source)
             source.waiting.append(message)
             source.count += 1
 
     def next(self) -> Message | None:
         """Return a message that starts now, or None if all have to wait."""
-        if self._alone is not None or not self._free_slots:
+        if self._alone is not None or not self.free_slots:
             return None
         for _ in range(len(self._rotation)):
             source = self._sources[self._rotation[0]]
@@ -166,6 +175,8 @@ class Intake:
         """Undo the counting of `_start`. The message still holds its key."""
         self.in_flight -= 1
         self.extras.discard(message)
+        self.failing.discard(message)
+        self.parked.discard(message)
         source = self._sources.get(message.source)
         if source is not None:
             source.in_flight -= 1
@@ -175,7 +186,7 @@ class Intake:
     def _leave_key(self, message: Message) -> None:
         """Wake the messages that other sources have kept `apart` for this message's key."""
         self._keyed[message.is_replay].discard(message)
-        if message.key is not None and self._has_replays:
+        if message.key is not None and self._replaying:
             for source in self._sources.values():
                 if message.key in source.apart:
                     source.ready.appendleft(source.apart.pop(message.key))
@@ -185,10 +196,11 @@ class Intake:
         if not source.in_flight:
             return True
         reserved = 1 if self._idle_sources else 0
-        return self._free_slots > reserved
+        return self.free_slots > reserved
 
     @property
-    def _free_slots(self) -> int:
+    def free_slots(self) -> int:
+        """The number of slots that no message has."""
         return self._slots - self.in_flight + len(self.extras)
 
     def next_extra(self, name: Hashable, suits: Callable[[Message], bool]) -> Message | None:
@@ -211,7 +223,7 @@ class Intake:
         return message
 
     def give_slot(self, message: Message, *, has_run: bool) -> bool:
-        """Give a slot to a message that leaves its batch, and return whether it has one.
+        """Give a slot to a message that leaves its batch or was parked. Return whether it has one.
 
         Only an extra message lacks a slot. If none is free, the message waits again, ahead of the
         others with its key. A message that `has_run` may take the last slot, which its batch has
@@ -221,8 +233,9 @@ class Intake:
             return True
         source = self._sources.get(message.source)
         reserved = 1 if self._idle_sources and not has_run else 0
-        has_slot = self._free_slots > reserved
+        has_slot = self.free_slots > reserved
         self.extras.remove(message)
+        self.parked.discard(message)
         if has_slot:
             return True
         # No slot is free, so the message goes back among those that have not started.
@@ -233,6 +246,32 @@ class Intake:
             source.ready.append(message)
             source.count += 1
         return False
+
+    def park(self, message: Message) -> None:
+        """Take away a message's slot until `give_slot`, unless too many are parked.
+
+        A single slot is never taken away, because later messages would overtake this one.
+        """
+        if self._slots == 1 or len(self.parked) >= PARKED_MAX:
+            return
+        if sum(parked.size for parked in self.parked) >= PARKED_BYTES_MAX:
+            return
+        message.was_parked = True
+        self.failing.discard(message)
+        self.parked.add(message)
+        self.extras.add(message)
+
+    def blocker(self) -> Message | None:
+        """If no new message can start until a failing one succeeds, return such a message."""
+        if len(self.failing) >= self._slots:
+            return next(iter(self.failing))
+        blocker = None
+        for name, source in self._sources.items():
+            if source.halted_by:
+                blocker = next(iter(source.halted_by))
+            elif name not in self._replaying:
+                return None
+        return blocker
 
     def end(self, message: Message, *, keeps_key: bool = False) -> None:
         """Record that a message no longer runs. One that `keeps_key` needs `free_key` later."""

@@ -20,6 +20,8 @@ from holon_actors.util.values.secret_types import MASK, masked_paths, with_masks
 from holon_actors.util.wire_names import wire_named
 
 ALL_SECRET = "[[]]"  # noqa: S105  # As a list of paths, this says that the whole content is secret.
+# The input is in the fields of a Redis entry, so all of those are secret too.
+SECRET_FIELDS = "fields/1"  # noqa: S105
 # If the JSON text of the paths is longer than this, the whole content counts as secret.
 _SECRETS_MAX = 1_000
 
@@ -57,7 +59,7 @@ class DeadLetter:
         """The content as text, with a mask for each secret."""
         if not self.secrets:
             return self.content.decode("utf-8", "backslashreplace")
-        if self.secrets == ALL_SECRET:
+        if self.secrets in (ALL_SECRET, SECRET_FIELDS):
             return MASK
         try:
             masked = with_masks(json.loads(self.content), json.loads(self.secrets))

@@ -9,6 +9,7 @@ A message takes this path:
 
 1. The reader task gets it from the `Source`, and adds it to the `Intake`.
 2. When the intake lets it start, the flow runs on it, alone or in a batch (see `batches`).
+   The user's `Conversions` run before and after the flow, in the message's slot.
 3. Its `Disposition` says whether it is retried, done or a dead letter.
 4. A finished message waits in the `Outbox` until the source has *settled* it: written its result or
    dead letter, and then acknowledged it.
@@ -33,6 +34,7 @@ from typing import Any, TypeVar
 from holon_actors.flows.clock import unix_time
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
+from holon_actors.integrations.consuming.conversions import Conversions, failure_text
 from holon_actors.integrations.consuming.disposition import (
     Disposition,
     disposition_of,
@@ -42,7 +44,14 @@ from holon_actors.integrations.consuming.disposition import (
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.intake import Intake
 from holon_actors.integrations.consuming.settings import ConsumerSettings
-from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled, Source
+from holon_actors.integrations.consuming.source import (
+    NOT_DECODED,
+    BrokerRefused,
+    Message,
+    Settled,
+    Source,
+)
+from holon_actors.integrations.content import ContentError
 from holon_actors.serving import Answer, Call, Code, FlowServer, OutcomeUnknown
 from holon_actors.util.loops.eager_tasks import steps_in
 from holon_actors.util.random_source import RandomSource, UniformSource
@@ -69,14 +78,19 @@ _STILL_RUNS = (
 _logger = logging.getLogger("holon_actors")
 
 
+def failure_reason(source: Source, error: BaseException) -> str:
+    """Return why a request to the broker has failed."""
+    if isinstance(error, BrokerRefused):
+        return str(error)
+    if isinstance(error, source.unreachable_errors):
+        return f"the broker is unreachable: {str(error) or type(error).__name__}"
+    # The `repr` of an error of redis-py lacks its text.
+    return f"results were not written: {type(error).__name__}: {error}"
+
+
 def log_failure(source: Source, error: Exception) -> str:
     """Log why a request to the broker has failed, and return that reason."""
-    if isinstance(error, BrokerRefused):
-        reason = str(error)
-    elif isinstance(error, source.unreachable_errors):
-        reason = f"the broker is unreachable: {str(error) or type(error).__name__}"
-    else:  # The `repr` of an error of redis-py lacks its text.
-        reason = f"results were not written: {type(error).__name__}: {error}"
+    reason = failure_reason(source, error)
     _logger.warning("%s: %s", source.name, reason)
     return reason
 
@@ -197,16 +211,20 @@ class Session:
         self.last_message = clock()  # when a poll last brought messages
         self.lost = 0  # messages that the broker has deleted before the group had processed them
         self.is_blocked = False  # True while the source holds results that were rejected
+        self.may_lag = False  # True while the source gets no response about its lag
         # The source expects no progress until this time, as in a rebalance.
         self.pauses_until = 0.0
         # Why the consumer is not ready, by subject: see `note_problem`.
         self._problems: dict[Hashable, str] = {"read": "connecting to the broker"}
         self._server = server
         self._settings = settings
+        self._deliveries_max = max(settings.max_attempts, LOST_MAX)
         self._counts = counts
         self._clock = clock
         self._rng = rng
         self._batches = Batches(server, settings, clock, self._on_results, self._restart)
+        self._conversions = Conversions(settings, self._wait_out)
+        self._converts_results = settings.converts_results
         # The messages in flight, each with its task or execution, or with None until it has one.
         self._running: dict[Message, Any] = {}
         self._given_up: set[Message] = set()  # cancelled, but their executions have not ended
@@ -280,6 +298,7 @@ class Session:
         # Release the keys that `_hold_key` keeps for threads that have timed out.
         for free_key in filter(None, [message.on_last_run for message in self.intake.held]):
             free_key()
+        self._conversions.close()
         await self.source.close()
 
     async def _acknowledge_within(self, seconds: float, awaitable: Awaitable[None]) -> None:
@@ -295,7 +314,7 @@ class Session:
     def is_starved(self) -> bool:
         """Whether there is nothing to do here, though messages wait at the broker."""
         is_idle = not (self._running or self.outbox or self.intake.in_flight or self.intake.held)
-        return bool(self.source.lag) and is_idle and not self.is_blocked
+        return (bool(self.source.lag) or self.may_lag) and is_idle and not self.is_blocked
 
     # --- what a source reports ---
 
@@ -312,6 +331,12 @@ class Session:
             self._problems.pop(subject, None)
         else:
             self._problems[subject] = reason
+
+    def report(self, subject: Hashable, reason: str | None, level: int = logging.WARNING) -> None:
+        """Do as `note_problem`, and log a reason that is new."""
+        if reason not in (None, self._problems.get(subject)):
+            _logger.log(level, "%s: %s", self.source.name, reason)
+        self.note_problem(subject, reason)
 
     def resume(self, message: Message) -> None:
         """Continue a source that was halted for a message that had ended already."""
@@ -365,6 +390,17 @@ class Session:
             self.last_message = self.last_poll
             self.intake.add(messages)
             self._start_next()
+        blocker = self.intake.blocker()
+        if blocker is None:
+            self.note_problem("blocked", None)
+        elif "blocked" not in self._problems:
+            reason = f"nothing can run: failing messages block all others ({blocker.place})"
+            self.report("blocked", reason, logging.ERROR)
+
+    @property
+    def running(self) -> Collection[Message]:
+        """The messages in flight."""
+        return self._running.keys()
 
     @property
     def has_capacity(self) -> bool:
@@ -420,7 +456,7 @@ class Session:
         self._start_next()
 
     def _gets_slot(self, message: Message, *, has_run: bool) -> bool:
-        """Return whether a message that leaves its batch stays in flight, or has to wait again."""
+        """Return whether a message that may lack a slot stays in flight, or has to wait again."""
         if message in self._given_up or self.intake.give_slot(message, has_run=has_run):
             return True
         self._running.pop(message, None)
@@ -459,9 +495,7 @@ class Session:
         taken: dict[Hashable, list[tuple[Message, Any]]] = {}
         room = self._batches.size
         while room and (message := self.intake.next()) is not None:
-            if not message.is_counted:
-                self._work(message, self._count_and_run(message))
-            elif not self._batches.takes(message):
+            if not message.is_counted or not self._batches.takes(message):
                 self._run(message)
             else:
                 value = self._prepared(message, self._settings.input_of)
@@ -478,23 +512,32 @@ class Session:
         """
         settings = self._settings
         message.has_started = True
-        is_exhausted = message.attempts > max(settings.max_attempts, LOST_MAX)
-        if is_exhausted and self._keeps_dead_letter(message):
+        if message.attempts > self._deliveries_max and self._keeps_dead_letter(message):
             reason = f"each of {message.attempts - 1} attempts has ended its process, or was lost"
             self._settle(Settled(message, reason=reason))
             return _DISPOSED
         if settings.runs_once and message.attempts > 1:
-            self._dispose(message, Disposition("dead", str(OutcomeUnknown(settings.name))), None)
+            reason = str(OutcomeUnknown(settings.name))
+            self._dispose(message, Disposition("dead", reason, is_invalid=message.was_parked), None)
             return _DISPOSED
         try:
             return copy_context().run(read, message)
+        except OSError as error:
+            disposition = Disposition("again", failure_text("a deserializer", error), counts=False)
         except Exception as error:  # noqa: BLE001
             # An unreadable message must not stop the others.
-            self._dispose(message, Disposition("dead", str(error) or repr(error)), None)
-            return _DISPOSED
+            disposition = Disposition("dead", str(error) or repr(error), is_invalid=True)
+        self._dispose(message, disposition, None)
+        return _DISPOSED
 
     def _run(self, message: Message) -> None:
         """Run the flow on one message by itself, outside of any batch."""
+        if self._settings.decode is not None and self._needs_decoding(message):
+            self._work(message, self._decode_and_run(message))
+            return
+        if not message.is_counted:
+            self._work(message, self._count_and_run(message))
+            return
         call = self._prepared(message, self._settings.call_of)
         if call is _DISPOSED:
             return
@@ -508,6 +551,46 @@ class Session:
         self._note_execution(
             message, self._server.begin(call, partial(self._on_call_end, message, call))
         )
+
+    def _needs_decoding(self, message: Message) -> bool:
+        if message.content is None or message.decoded is not NOT_DECODED:
+            return False
+        # It may be `decode` that has crashed the earlier processes.
+        return not (message.attempts > self._deliveries_max and self._keeps_dead_letter(message))
+
+    async def _decode_and_run(self, message: Message) -> None:
+        try:
+            message.decoded = await steps_in(copy_context(), self._conversions.decoded(message))
+        except ContentError as error:
+            self._dispose(message, Disposition("dead", str(error), is_invalid=True), None)
+        else:
+            self._run(message)
+        finally:
+            self.note_problem(message, None)
+
+    async def _convert_and_settle(self, message: Message, result: Any) -> None:
+        try:
+            outputs = await steps_in(copy_context(), self._conversions.outputs_of(message, result))
+        except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
+            self._dispose(message, self._unwritable(error), None)
+        else:
+            self._settle(Settled(message, outputs=outputs))
+        finally:
+            self.note_problem(message, None)
+
+    async def _wait_out(self, message: Message, reason: str, *, has_run: bool) -> None:
+        """Back off after an outage of a user's function. Meanwhile the consumer is not ready.
+
+        A stop or a rebalance waits for the message only if its flow `has_run`.
+        """
+        self.report(message, f"{message.place}: {reason}")
+        message.outages += 1
+        if not has_run:
+            self.intake.set_backoff(message)
+            if message.source not in self.intake.sources:
+                self._give_up(message)
+        await asyncio.sleep(pause_s(message.outages, self._rng))
+        self.intake.set_backoff(message, waits=False)
 
     def _work(self, message: Message, work: Coroutine[Any, Any, None]) -> None:
         """Run `work` for a message in a task.
@@ -604,12 +687,18 @@ class Session:
         )
         result = None
         if disposition.verdict == "done":
+            if self._converts_results:
+                self._work(message, self._convert_and_settle(message, answer.value))
+                return
             try:
                 result = copy_context().run(self._settings.result_of, message, answer.value)
             except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
-                self._server._recount(self._settings.name, Code.FAILED, unsendable=error)
-                disposition = Disposition("dead", f"the result cannot be written: {error}")
+                disposition = self._unwritable(error)
         self._dispose(message, disposition, result)
+
+    def _unwritable(self, error: Exception) -> Disposition:
+        self._server._recount(self._settings.name, Code.FAILED, unsendable=error)
+        return Disposition("dead", f"the result cannot be written: {error}")
 
     def _dispose(self, message: Message, disposition: Disposition, result: bytes | None) -> None:
         """Carry out a disposition: settle the message, drop it, or schedule its next attempt."""
@@ -626,8 +715,12 @@ class Session:
                 self._counts["failed"] += 1
             if disposition.reason:
                 _logger.warning("%s, %s: %s", self.source.name, message.place, disposition.reason)
+            if disposition.verdict == "dead" or disposition.is_outage:
+                self.intake.failing.add(message)
             if disposition.verdict == "dead" and self._settings.halts:
                 self.intake.halt(message)
+            elif disposition.is_invalid:
+                self.intake.park(message)
             self._work(message, self._retry(message, disposition))
             self.intake.set_backoff(message)
             self._start_next()
@@ -644,21 +737,23 @@ class Session:
     async def _retry(self, message: Message, disposition: Disposition) -> None:
         """Run a message again after a backoff.
 
-        The message keeps its slot meanwhile. So if all messages fail, no further ones start.
+        Unless it is parked, the message keeps its slot. So if all fail, no further ones start.
         """
         if disposition.backoff is None:
             await asyncio.sleep(pause_s(message.attempts + message.outages, self._rng))
         else:
             await asyncio.sleep(disposition.backoff.seconds_from(unix_time()))
-        is_store_outage = bool(disposition.reason) and not disposition.counts
-        if is_store_outage:
+        while message in self.intake.parked and self.intake.blocker() is not None:
+            await self.wait_for_change(RETRY_S)  # It would only change places with that message.
+        if disposition.is_outage:
             message.outages += 1
         self.intake.set_backoff(message, waits=False)
         if disposition.counts:
             if not await self._record_attempt(message):
                 return
             message.attempts += 1
-        self._run(message)
+        if self._gets_slot(message, has_run=True):
+            self._run(message)
 
     # --- the end of a message ---
 

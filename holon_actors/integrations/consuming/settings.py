@@ -11,7 +11,7 @@ consumer has given up on.
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from inspect import isasyncgen, isgenerator
 from itertools import islice
 from typing import Any, Literal
@@ -24,8 +24,9 @@ from holon_actors.flows.signatures.json_input import InputTypes
 from holon_actors.flows.signatures.result_type import result_encoder
 from holon_actors.flows.signatures.schema import masked_input, takes_secrets
 from holon_actors.flows.stages import is_durable
-from holon_actors.integrations.consuming.letters import ALL_SECRET, secrets_header
-from holon_actors.integrations.consuming.source import Message
+from holon_actors.integrations.consuming.letters import ALL_SECRET, SECRET_FIELDS, secrets_header
+from holon_actors.integrations.consuming.serializers import BINARY, Function, Serializers
+from holon_actors.integrations.consuming.source import NOT_DECODED, Message
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, UNTYPED, ContentError, Format
 from holon_actors.runtime.execution import level_of
 from holon_actors.serving import Call, Catalog, NameNeeded
@@ -71,6 +72,11 @@ class ConsumerSettings:
     halts: bool
     message_max: int | None  # the size of the largest message that the broker takes
     group: str = ""  # the consumer group, which is a part of the ids of jobs
+    decode: Function | None = None  # replaces `format` for inputs
+    encode: Function | None = None  # replaces `format` for results
+    split: bool = False  # whether each item of a result is written by itself
+    output_key: Function | None = None
+    serializers: Serializers | None = None
 
     @classmethod
     def of(
@@ -96,7 +102,9 @@ class ConsumerSettings:
         check_seconds("timeout", timeout)
         level_of(priority)
         if format not in _FORMATS:
-            raise ConfigError(f"format={format!r}: must be json, msgpack or bytes")
+            raise ConfigError(
+                f"format={format!r}: must be json, msgpack or bytes, or fields for Redis"
+            )
         for name, target in (("output", output), ("dlq", letters)):
             if target == "":
                 raise ConfigError(f"{owner}({name}=''): must be a name, or None for no {name}")
@@ -126,6 +134,51 @@ class ConsumerSettings:
             group=group,
         )
 
+    def with_conversions(
+        self,
+        owner: str,
+        *,
+        decode: Function | None,
+        encode: Function | None,
+        split: bool,
+        output_key: Function | None = None,
+        serializers: Serializers | None = None,
+    ) -> ConsumerSettings:
+        """Return these settings with the user's functions. Raises `ConfigError`."""
+        for name, function, rival in (
+            ("decode", decode, "value_deserializer"),
+            ("encode", encode, "value_serializer"),
+            ("output_key", output_key, "key_serializer"),
+        ):
+            if function is None:
+                continue
+            if not callable(function):
+                raise ConfigError(f"{owner}({name}={function!r}): must be a function")
+            if getattr(serializers, rival, None) is not None:
+                raise ConfigError(f"{owner}: {name} replaces the client's {rival}, so remove that")
+        for name, option in (("encode", encode), ("split", split), ("output_key", output_key)):
+            if option and not self.has_output:
+                raise ConfigError(f"{owner}: {name} applies to results, so it requires output")
+        return replace(
+            self,
+            decode=decode,
+            encode=encode,
+            split=split,
+            output_key=output_key,
+            serializers=serializers,
+        )
+
+    @property
+    def needs_typed_results(self) -> bool:
+        """Whether a function of the user's gets each result, with its declared type."""
+        return self.encode is not None or self.output_key is not None
+
+    @property
+    def converts_results(self) -> bool:
+        """Whether results need `Conversions`, and not just `result_of`."""
+        has_options = self.split or self.needs_typed_results or self.serializers is not None
+        return self.has_output and has_options
+
     @property
     def slots(self) -> int:
         """The number of messages in flight. For a durable flow, `concurrency` counts steps."""
@@ -139,6 +192,17 @@ class ConsumerSettings:
     def input_of(self, message: Message) -> Any:
         """Return the input of the flow for a message. Raises whatever is wrong with that."""
         content = message.content
+        if message.fields is not None:
+            return dict(message.fields)
+        if self.serializers is not None:
+            deserialized = self.serializers.read(message)
+            if deserialized is not None and not isinstance(deserialized, BINARY):
+                return self.types.fit(deserialized).value
+            content = None if deserialized is None else bytes(deserialized)
+        if message.decoded is not NOT_DECODED:
+            # The flow may change its input, so each attempt decodes the message again.
+            decoded, message.decoded = message.decoded, NOT_DECODED
+            return self.types.fit(decoded).value
         # In the format "bytes", empty content is a value too.
         if content or (content is not None and self.format is BYTES):
             return self.types.fit(self.format.read(content, self.types.exact)).value
@@ -160,6 +224,8 @@ class ConsumerSettings:
             if call.idempotency_key is not None:
                 call.convert = self._to_store
                 call.awaits_key = True
+                if self.decode is not None:  # It may return objects that the store cannot compare.
+                    call.key_input = message.content
                 # A stored failure would keep every later attempt and replay from running the flow.
                 # That is wanted only for a flow that must not run twice.
                 call.stores_failure = self.runs_once
@@ -178,9 +244,11 @@ class ConsumerSettings:
 
     def secrets_in(self, message: Message) -> str:
         """Return where a message may have secrets, for its dead letter."""
+        if message.fields is not None and takes_secrets(self.flow):
+            return SECRET_FIELDS
         if not message.content or not takes_secrets(self.flow):
             return ""
-        if self.format is not JSON:
+        if self.format is not JSON or self.decode is not None or self.serializers is not None:
             return ALL_SECRET
         try:
             return secrets_header(masked_input(self.flow, JSON.read(message.content, False)))
@@ -192,6 +260,10 @@ class ConsumerSettings:
 
         Without an output the result is not needed, so one that cannot be converted becomes None.
         """
+        if self.needs_typed_results:
+            from holon_actors.integrations.consuming import typed_results  # noqa: PLC0415  # slow
+
+            return typed_results.with_typed_copy(self.flow, result)
         try:
             return self.results.values(result)
         except Exception:
@@ -205,21 +277,24 @@ class ConsumerSettings:
             if value is not None and _has_generator(value):
                 warn_once(_UNREAD, self.name)
             return None
-        if value is None and message.content is None and message.key is not None:
+        if value is None and message.is_tombstone:
             return None  # A Kafka tombstone is passed on as a tombstone.
-        # With an idempotency key, `_to_store` has already converted the result.
-        is_stored = bool(message.headers.get("idempotency-key"))
-        encoder = UNTYPED if is_stored else self.results
+        encoder = UNTYPED if message.is_stored else self.results
         result = self.format.write(encoder, value)
-        if self.message_max is not None:
-            size = OVERHEAD + len(result) + len(message.key or b"")
-            if message.traceparent is not None:
-                size += OVERHEAD
-            for name, text in message.headers.items():
-                size += OVERHEAD + len(name.encode()) + len(text.encode())
-            if size > self.message_max:
-                raise ContentError(f"{len(result):,} bytes exceed the maximum message size")
+        self.check_size(message, result, message.key)
         return result
+
+    def check_size(self, message: Message, value: bytes, key: bytes | None) -> None:
+        """Raise `ContentError` if the broker would not take a result with a message's headers."""
+        if self.message_max is None:
+            return
+        size = OVERHEAD + len(value) + len(key or b"")
+        if message.traceparent is not None:
+            size += OVERHEAD
+        for name, text in message.headers.items():
+            size += OVERHEAD + len(name.encode()) + len(text.encode())
+        if size > self.message_max:
+            raise ContentError(f"{len(value):,} bytes exceed the maximum message size")
 
 
 def _has_generator(value: Any) -> bool:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holon_actors.errors import HolonError
 from holon_actors.flows.running import Origin
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 _NOT_PASSED_ON = frozenset(
     {"idempotency-key", "request-timeout", "holon-letter", "holon-timestamp"}
 )
+NOT_DECODED: Any = object()
 
 
 @dataclass(slots=True, eq=False)
@@ -60,6 +61,22 @@ class Message:
     is_counted: bool = True  # False: the source has to store this attempt before it starts
     late_runs: int = 0  # failed attempts whose threads are still running
     on_last_run: Callable[[], object] | None = None  # called when `late_runs` falls to 0
+    # What `decode` has returned, until the next attempt takes it.
+    decoded: Any = NOT_DECODED
+    deserialized_key: Any = NOT_DECODED  # the key after a deserializer of the client
+    fields: Mapping[str, str | bytes] | None = None  # the input, in the format "fields"
+    size: int = 0  # the bytes that the message takes in memory, roughly
+    was_parked: bool = False  # True once it has waited without a slot, because it is invalid
+
+    @property
+    def is_tombstone(self) -> bool:
+        """Whether the message has a key and no value, which in Kafka deletes that key."""
+        return self.content is None and self.key is not None
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether the result passes through the idempotency store, which needs plain values."""
+        return bool(self.headers.get("idempotency-key"))
 
     def note_failure(self, call: Call) -> None:
         """Count a failed call among the `late_runs` until its thread has ended."""
@@ -74,7 +91,8 @@ class Message:
 
     def call_origin(self) -> Origin:
         """Return what `current_call()` returns for this message."""
-        return Origin(self.headers, None, self.key, self.timestamp_ms, None, self.attempts - 1)
+        key = self.key if self.deserialized_key is NOT_DECODED else self.deserialized_key
+        return Origin(self.headers, None, key, self.timestamp_ms, None, self.attempts - 1)
 
     def note_span(self, span: TraceContext) -> None:
         """Remember the span of the flow's run, so that the result continues its trace."""
@@ -88,7 +106,7 @@ class Message:
     @property
     def may_have_killed(self) -> bool:
         """Whether the message may have crashed a process, as two attempts have not finished it."""
-        return self.attempts > 2
+        return self.attempts > 2 and not self.was_parked
 
 
 def exact_key(texts: Mapping[str, str], headers: Iterable[tuple[str, bytes]]) -> str | None:
@@ -97,6 +115,13 @@ def exact_key(texts: Mapping[str, str], headers: Iterable[tuple[str, bytes]]) ->
         return None
     sent = {name.lower(): value for name, value in headers}["idempotency-key"]
     return f"bytes/1\x1f{sent.hex()}"
+
+
+class Output(NamedTuple):
+    """One record or entry to write for a result."""
+
+    value: bytes | None
+    key: bytes | None
 
 
 @dataclass(slots=True, eq=False)
@@ -112,6 +137,9 @@ class Settled:
     secrets: str = ""  # see `DeadLetter.secrets`
     # True if `settle` has put off the write. The source then counts the message once it is written.
     is_deferred: bool = False
+    # What to write in place of `result`, if that is not one value under the message's key.
+    outputs: Sequence[Output] | None = None
+    accepted: int = 0  # how many of the first `outputs` are written, and are not to be sent again
 
 
 @wire_named("holon_actors.integrations.consuming.source.BrokerRefused")

@@ -26,10 +26,13 @@ from inspect import signature
 from typing import Any
 
 from holon_actors.errors import ConfigError
+from holon_actors.integrations.consuming import serializers
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.util.private_names import missing_private_name
 
 INVALID_RECORD = 87  # Kafka's error code for a record that a topic does not accept
+NO_LEADER = -1  # in place of a broker's id, for a partition that is offline
+STRATEGY = "partition_assignment_strategy"
 
 CANCEL_S = 3.0  # A start that was cancelled gets this long to finish.
 STOP_S = 5.0  # The time limit of a stop, which may hang if the broker is unreachable.
@@ -109,14 +112,14 @@ async def start_client(client: Any) -> None:
     try:
         await asyncio.wait([starting])
     except asyncio.CancelledError:
-        await _uninterrupted(asyncio.ensure_future(_end_within(starting, CANCEL_S)))
+        await uninterrupted(asyncio.ensure_future(_end_within(starting, CANCEL_S)))
         raise
     starting.result()
 
 
 async def stop_client(client: Any) -> None:
     """Stop a client, by force if need be. A cancellation is raised afterwards."""
-    await _uninterrupted(asyncio.ensure_future(_stop(client)))
+    await uninterrupted(asyncio.ensure_future(_stop(client)))
 
 
 async def _stop(client: Any) -> None:
@@ -151,7 +154,7 @@ async def _end_within(task: asyncio.Future[None], seconds: float) -> bool:
     return not task.cancelled() and task.exception() is None and is_in_time
 
 
-async def _uninterrupted(task: asyncio.Future[Any]) -> None:
+async def uninterrupted(task: asyncio.Future[Any]) -> None:
     """Wait for a task, and only then raise a cancellation that came meanwhile."""
     cancelled: asyncio.CancelledError | None = None
     while not task.done():
@@ -211,6 +214,10 @@ def checked_settings(
     for name in settings:
         if name not in valid_names:
             raise ConfigError(f"client={{{name!r}: ...}}: aiokafka has no such setting")
+    for name in serializers.SETTINGS:  # A runner applies these itself.
+        function = settings.pop(name, None)
+        if function is not None and not callable(function):
+            raise ConfigError(f"client={{{name!r}: {function!r}}}: must be a function")
     return settings
 
 
@@ -299,8 +306,13 @@ class Clients:
         from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra
 
         self.admin = new_client(AIOKafkaAdminClient, self._settings)
+        await self._connect(self.admin)
+
+    async def _connect(self, admin: Any) -> None:
         try:
-            await start_client(self.admin)
+            await start_client(admin)
+            if self._settings.get("sasl_mechanism") == "OAUTHBEARER":
+                await admin.describe_topics([])  # With a rejected token, only a request fails.
         except unreachable_errors() as error:
             raise await explained(error, self._settings) from error
 
@@ -330,6 +342,9 @@ class Clients:
         from aiokafka import AIOKafkaConsumer  # noqa: PLC0415  # an extra
 
         user_settings = {name: value for name, value in self._settings.items() if value is not None}
+        user_settings.pop(STRATEGY, None)  # `defaults` has it, with classes in place of names.
+        if self.consumer is not None:  # The group has rejected its assignor.
+            await stop_client(self.consumer)
         self.consumer = new_client(
             AIOKafkaConsumer,
             {**defaults, **user_settings},
@@ -356,13 +371,43 @@ class Clients:
             raise errors.GroupCoordinatorNotAvailableError(f"no offsets of {self._group!r}")
         return offsets
 
-    async def has_topic(self, topic: str) -> bool:
-        """Return whether a topic is there, and the user may see it."""
-        (described,) = await self.admin.describe_topics([topic])
-        return bool(described["partitions"])
+    async def leaders(self, topics: list[str]) -> dict[Any, int]:
+        """Return the leader of each partition, for the topics that exist and the user may see."""
+        from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
+
+        leaders = {}
+        for described in await self.admin.describe_topics(topics):
+            for partition in described["partitions"]:
+                name = TopicPartition(described["topic"], partition["partition"])
+                leaders[name] = partition["leader"]
+        return leaders
+
+    async def assigned_in_group(self, topic: str) -> set[int] | None:
+        """Return the partitions of a topic that any member has, or None during a rebalance."""
+        from aiokafka.coordinator.protocol import ConsumerProtocol  # noqa: PLC0415  # an extra
+
+        (response,) = await self.admin.describe_consumer_groups([self._group])
+        (group,) = response.to_object()["groups"]
+        if group["state"] != "Stable":
+            return None
+        numbers = set()
+        for member in group["members"]:
+            if member["member_assignment"]:
+                names = ConsumerProtocol.ASSIGNMENT.decode(member["member_assignment"]).partitions()
+                numbers |= {name.partition for name in names if name.topic == topic}
+        return numbers
+
+    def rejoin(self) -> None:
+        """Ask for a rebalance. A new subscription would too, but allows no last commit."""
+        try:
+            self.consumer._coordinator.request_rejoin()
+        except AttributeError:
+            name = "AIOKafkaConsumer._coordinator.request_rejoin"
+            feature = "reading added partitions with a group_instance_id"
+            _logger.warning("%s", missing_private_name("aiokafka", name, feature))
 
     async def probe(self, topic: str) -> None:
-        """Ask with a new client. Raises unless the group has a coordinator, and each partition of
+        """Ask with a new client. Raises unless the group has a coordinator, and some partition of
         the topic a leader.
         """
         from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra
@@ -370,13 +415,10 @@ class Clients:
 
         admin = new_client(AIOKafkaAdminClient, self._settings)
         try:
-            try:
-                await start_client(admin)
-            except unreachable_errors() as error:
-                raise await explained(error, self._settings) from error
+            await self._connect(admin)
             (described,) = await admin.describe_topics([topic])
-            if any(partition["leader"] < 0 for partition in described["partitions"]):
-                raise LeaderNotAvailableError(f"a partition of {topic!r} has no leader")
+            if {partition["leader"] for partition in described["partitions"]} == {NO_LEADER}:
+                raise LeaderNotAvailableError(f"no partition of {topic!r} has a leader")
             await admin.list_consumer_group_offsets(self._group)
         finally:
             await stop_client(admin)
@@ -405,6 +447,19 @@ def listener_of(revoked: OnPartitions, assigned: OnPartitions) -> Any:
     return Listener()
 
 
+async def _check_token(connection: Any) -> None:
+    """Raise if the broker has rejected the token of a new connection, which aiokafka overlooks.
+
+    The broker reports that only once the client has acknowledged it with one byte (RFC 7628).
+    """
+    from aiokafka.errors import SaslAuthenticationFailed  # noqa: PLC0415  # an extra
+    from aiokafka.protocol.admin import SaslAuthenticateRequest  # noqa: PLC0415  # an extra
+
+    response = await connection.send(SaslAuthenticateRequest(b"\x01"))
+    if response.error_code == SaslAuthenticationFailed.errno:
+        raise SaslAuthenticationFailed(f"the token is invalid or expired: {response.error_message}")
+
+
 async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
     """Return a `ConfigError` if the login or a certificate has caused `error`, else `error`.
 
@@ -418,7 +473,7 @@ async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
     first = servers.split(",")[0] if isinstance(servers, str) else servers[0]
     host, _, port = first.rpartition(":")
     names = {"ssl_context", "security_protocol", "sasl_mechanism"}
-    names |= {"sasl_plain_username", "sasl_plain_password"}
+    names |= {"sasl_plain_username", "sasl_plain_password", "sasl_oauth_token_provider"}
     security = {name: settings[name] for name in names & settings.keys()}
     rejections = (
         errors.AuthenticationFailedError,
@@ -428,7 +483,11 @@ async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
     )
     try:
         connection = await create_conn(host.strip("[]"), int(port), **security)
-        connection.close()
+        try:
+            if settings.get("sasl_mechanism") == "OAUTHBEARER":
+                await _check_token(connection)
+        finally:
+            connection.close()
     except rejections as rejected:
         return ConfigError(f"Kafka at {first} rejected the login: {rejected}")
     except ssl.SSLCertVerificationError as wrong:

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
@@ -46,7 +47,7 @@ class ExactWriter:
             state, record = settled.message.origin
             settled.is_deferred = True
             state.uncommitted[record.offset] = settled
-            state.transactions.write(record.offset, self._results.sent_for(settled))
+            state.transactions.write(record.offset, *self._results.sent_for(settled))
             state.progress.finish(record.offset)
 
     async def commit(self, state: Partition, *, attempts: bool) -> bool:
@@ -120,16 +121,20 @@ class ExactWriter:
         has_cause = False
         for offset in suspects:
             settled = state.uncommitted[offset]
-            while (sent := self._results.sent_for(settled)) is not None:
+            untried = deque(self._results.sent_for(settled))
+            while untried:
+                sent = untried.popleft()
                 fault = await transactions.fault_of(sent)
                 if fault is None:
-                    transactions.write(offset, sent)
-                    break
+                    continue
                 has_cause = True
                 if not self._results.fall_back(settled, sent.topic, fault):
                     self._results.hold(settled)
                     state.reopen(offset)
                     break
+                untried = deque(self._results.sent_for(settled))
+            else:
+                transactions.write(offset, *self._results.sent_for(settled))
         if suspects:
             if not has_cause:
                 # Each record was accepted alone, so the batch was too large for the topic.

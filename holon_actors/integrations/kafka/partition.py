@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors.integrations.consuming.source import Message, Settled, exact_key
+from holon_actors.integrations.kafka.budget import size_of
 from holon_actors.integrations.kafka.letters import texts_of, timestamp_of
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
@@ -29,6 +30,7 @@ class Partition:
     # None without the guarantee "exactly-once"
     transactions: PartitionTransactions | None
     buffer: deque[Any] = field(default_factory=deque)  # fetched records that are not yet messages
+    size: int = 0  # the bytes of the records that are fetched, and whose results are not written
     due: list[Message] = field(default_factory=list)  # These start after the next commit.
     is_retry: bool = False  # whether the partition belongs to the retry topic
     # True once no more records may start
@@ -47,13 +49,25 @@ class Partition:
     retry_at: float = 0.0  # after a failed commit, the earliest time of the next one
     is_taken: bool = False  # True once another member turns out to have committed
 
-    def add(self, records: list[Any]) -> None:
-        """Buffer fetched records, except for those that an earlier owner has finished."""
+    def add(self, records: list[Any]) -> int:
+        """Buffer the records that no earlier owner has finished, and return their bytes."""
         finished = self.progress.finished
         if finished:
             records = [record for record in records if record.offset not in finished]
-        if not self.is_leaving:
-            self.buffer.extend(records)
+        if self.is_leaving:
+            return 0
+        self.buffer.extend(records)
+        added = sum(map(size_of, records))
+        self.size += added
+        return added
+
+    def release(self, message: Message) -> None:
+        """Drop the record of a written message, which may long wait for earlier ones to finish."""
+        _, record = message.origin
+        self.size -= message.size
+        message.size = 0
+        message.content = None
+        record.value = None
 
     def to_commit(self, *, attempts: bool) -> tuple[int, str] | None:
         """Return the offset and the metadata to commit, or None if the broker has them."""
@@ -136,6 +150,7 @@ class Partition:
             origin=(self, record),
             key=record.key,
             headers=texts,
+            size=size_of(record),
             exact_key=key_with_all_bytes,
             is_replay=self.is_retry,
             timestamp_ms=timestamp_of(record, is_replay=self.is_retry),

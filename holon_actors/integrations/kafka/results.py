@@ -4,7 +4,7 @@ A rejected result becomes a dead letter. A rejected dead letter is tried in a pl
 nothing is accepted, the record is held: its partition waits, and the write is retried.
 
 A *dead letter* is a copy of a failed record, with the reason, for the dead-letter topic. A
-`Settled` is a message whose processing has ended, and a `Sent` is the record to write for it. The
+`Settled` is a message whose processing has ended, and a `Sent` is a record to write for it. The
 `origin` of a message is the pair of its `Partition` and its Kafka record. The session's *outbox* is
 the queue of the messages that wait to be written.
 """
@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
@@ -43,8 +44,8 @@ class Results:
         self._keyed: set[Settled] = set()  # dead letters that get a key, as their record has none
         self._retry_at = 0.0  # when `retry_held` may next release the held messages
 
-    def sent_for(self, settled: Settled) -> Sent | None:
-        """Return the result or the dead letter to write for a message, if it has one."""
+    def sent_for(self, settled: Settled) -> list[Sent]:
+        """Return the results that are still to be written for a message, or its dead letter."""
         topics = self._topics
         message = settled.message
         _, record = message.origin
@@ -54,13 +55,16 @@ class Results:
             if settled in self._keyed:
                 key = f"{record.topic}:{record.partition}:{record.offset}".encode()
                 headers = [*headers, (KEYLESS, b"1")]
-            return Sent(topics.letters, letter_value(record), key, headers)
+            return [Sent(topics.letters, letter_value(record), key, headers)]
         if topics.output is None or settled.reason is not None:
-            return None
+            return []
         passed_on = [(name, value) for name, value in record.headers if message.passes_on(name)]
         if message.traceparent is not None:
             passed_on.append(("traceparent", message.traceparent))
-        return Sent(topics.output, settled.result, record.key, passed_on)
+        if settled.outputs is None:
+            return [Sent(topics.output, settled.result, record.key, passed_on)]
+        remaining = settled.outputs[settled.accepted :]
+        return [Sent(topics.output, value, key, passed_on) for value, key in remaining]
 
     def fall_back(self, settled: Settled, topic: str, fault: str) -> bool:
         """Change a record that `topic` has rejected into a plainer one, if there is any.
@@ -109,6 +113,7 @@ class Results:
         """Note that a message's record is written, and resume a partition that it has halted."""
         partition, record = settled.message.origin
         self._keyed.discard(settled)
+        partition.release(settled.message)
         if partition.halted_by.pop(record.offset, None) is not None:
             self._session.resume(settled.message)
 
@@ -120,7 +125,7 @@ class Writer:
         self._clients = clients
         self._results = results
         # Sends that the producer has accepted. It retries them itself, so they are not sent again.
-        self._sending: dict[Settled, asyncio.Future[Any]] = {}
+        self._sending: dict[Settled, list[asyncio.Future[Any]]] = {}
         # True after a failed send. The rest of that `write` goes record by record, to find the
         # cause.
         self._is_careful = False
@@ -148,39 +153,42 @@ class Writer:
         producer = None
         async with asyncio.timeout(SEND_S):
             for settled in done:
-                if settled.written or settled in self._sending:
+                if settled.written:
                     continue
-                sent = self._results.sent_for(settled)
-                if sent is None:
-                    settled.written = True
-                    continue
-                producer = producer or await self._clients.started_producer()
-                self._sending[settled] = await send(producer, sent)
-            for future in self._sending.values():
-                if not future.done():
-                    await asyncio.wait([future])
-        for settled, future in self._sending.items():
-            settled.written = future.exception() is None
-            self._is_careful |= not settled.written
+                futures = self._sending.setdefault(settled, [])
+                for sent in self._results.sent_for(settled)[len(futures) :]:
+                    producer = producer or await self._clients.started_producer()
+                    futures.append(await send(producer, sent))
+            for futures in self._sending.values():
+                for future in futures:
+                    if not future.done():
+                        await asyncio.wait([future])
+        for settled, futures in self._sending.items():
+            # The records after a failed one are sent again too, so that they follow it.
+            settled.written = True
+            for future in futures:
+                if future.exception() is not None:
+                    settled.written = False
+                    self._is_careful = True
+                elif settled.written:
+                    settled.accepted += 1
         self._sending.clear()
         if self._is_careful:
             await self._clients.drop_producer()
 
     async def _write_alone(self, settled: Settled) -> None:
-        """Send one record in a batch of its own, so that a rejection is known to be its fault."""
+        """Send each record in a batch of its own, so that a rejection is known to be its fault."""
         partition, record = settled.message.origin
         if partition.waits_for_key(record):
             self._results.hold(settled)
             return
-        while (sent := self._results.sent_for(settled)) is not None:
-            async with asyncio.timeout(SEND_S):
-                if settled not in self._sending:
-                    producer = await self._clients.started_producer()
-                    self._sending[settled] = await send(producer, sent)
-                await asyncio.wait([self._sending[settled]])
-            error = self._sending.pop(settled).exception()
+        due = deque(self._results.sent_for(settled))
+        while due:
+            sent = due.popleft()
+            error = await self._send_next(settled, sent)
             if error is None:
-                break
+                settled.accepted += 1
+                continue
             await self._clients.drop_producer()
             fault = record_fault(error)
             if fault is None:
@@ -188,4 +196,15 @@ class Writer:
             if not self._results.fall_back(settled, sent.topic, fault):
                 self._results.hold(settled)
                 return
+            due = deque(self._results.sent_for(settled))
         settled.written = True
+
+    async def _send_next(self, settled: Settled, sent: Sent) -> BaseException | None:
+        """Send the next record of a message, unless the producer has it. Return its error."""
+        async with asyncio.timeout(SEND_S):
+            if settled not in self._sending:
+                producer = await self._clients.started_producer()
+                self._sending[settled] = [await send(producer, sent)]
+            await asyncio.wait(self._sending[settled])
+        (future,) = self._sending.pop(settled)
+        return future.exception()

@@ -6,18 +6,20 @@ broker, which is replaced if it fails. The package `consuming` does the rest.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Literal
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.consumer import Consumer
+from holon_actors.integrations.consuming.serializers import Serializers
 from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName, warn_of_loops
 from holon_actors.integrations.kafka.clients import checked_settings, record_max
 from holon_actors.integrations.kafka.source import KafkaSource
 from holon_actors.integrations.kafka.topics import Topics, check_member_settings
 from holon_actors.runtime import Engine, PriorityLevel
 from holon_actors.serving import IdempotencyStore
+from holon_actors.typed_values.units import parse_size
 
 if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
@@ -37,6 +39,12 @@ class KafkaRunner(Consumer):
     - `guarantee`: "at-least-once", or "exactly-once" for results in `output`: offsets and results
       are then committed together.
     - `format`: the format of values and results: "json", "msgpack" or "bytes".
+    - `decode`, `encode`: functions from bytes to the flow's input, and from a result to bytes. Each
+      replaces `format` on its side. They may be async, and otherwise run in threads. One that
+      raises `OSError` or exceeds `timeout` is retried. Any other error makes a dead letter.
+    - `split`: the flow returns a list, and each item is written to `output` by itself.
+    - `output_key`: a function from a result to its key: a string, bytes, or None for no key.
+    - `buffer_size`: the memory for records that are not running.
     - `concurrency`: the number of records that are processed concurrently.
     - `timeout`: the flow's time limit, such as "30s". A rebalance or a stop waits that long for it.
     - `client`: aiokafka settings, such as those for a login.
@@ -56,7 +64,12 @@ class KafkaRunner(Consumer):
     runner pauses a partition when 1,000 of its records are waiting to start, or when it has read
     10,000 records past the oldest unfinished one. It pauses all partitions while 2,000 finished
     records are waiting for the broker to accept their results. The runner keeps polling meanwhile,
-    so it stays in its group.
+    so it stays in its group. One partition fills at most half of `buffer_size`. Apart from that
+    buffer, aiokafka keeps each broker's last response, of at most `fetch_max_bytes`.
+
+    A `value_deserializer` in `client` gives the flow's input, or bytes that are read by `format`. A
+    `value_serializer` gets the result in `format`, or the result itself if it rejects bytes. Unlike
+    `decode` and `encode`, they run in the event loop.
 
     The runner discovers added partitions, and a topic that was deleted and recreated, within
     `metadata_max_age_ms` (a setting of `client`, 5 minutes by default).
@@ -90,6 +103,11 @@ class KafkaRunner(Consumer):
         dlq: str | None = None,
         guarantee: Guarantee = "at-least-once",
         format: FormatName = "json",  # noqa: A002  # the name that users expect
+        decode: Callable[[bytes], Any] | None = None,
+        encode: Callable[[Any], Any] | None = None,
+        split: bool = False,
+        output_key: Callable[[Any], Any] | None = None,
+        buffer_size: int | str = "64MiB",
         concurrency: int = 10,
         max_attempts: int = 5,
         timeout: Duration = 30.0,
@@ -121,7 +139,15 @@ class KafkaRunner(Consumer):
             letters=dlq,
             halts=True,
             message_max=record_max(client or {}),
+        ).with_conversions(
+            "KafkaRunner",
+            decode=decode,
+            encode=encode,
+            split=split,
+            output_key=output_key,
+            serializers=Serializers.of(client or {}),
         )
+        self._buffer_size = parse_size(buffer_size, "buffer_size")
         super().__init__(settings, engine, idempotency_store, store)
         self._topics = Topics(topic, group, output, dlq)
         self._client = checked_settings(bootstrap, client or {}, group)
@@ -135,5 +161,6 @@ class KafkaRunner(Consumer):
             is_exact=self._is_exact,
             slots=self._settings.slots,
             grace_s=self._settings.grace_s,
+            buffer_size=self._buffer_size,
             runs_once=self._settings.runs_once,
         )

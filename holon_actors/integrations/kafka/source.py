@@ -8,6 +8,10 @@ Each call of `read` polls, commits if that is due, and returns the messages that
 partition that has enough to do is *full*, and is paused. Polling goes on even if all are full, or
 the group would drop the member.
 
+`read` waits for nothing that is about a single partition. Background tasks *open* assigned
+partitions, reset offsets that have vanished, and run the `Monitor`. Until a partition is open or
+reset, it is paused.
+
 In a *rebalance* the group reassigns its partitions. aiokafka then calls `revoked`, which lets the
 running flows finish and commits, and afterwards `assigned`, which starts at the committed offsets.
 Both run concurrently with `read`, so a partition may be gone after any `await`.
@@ -23,33 +27,52 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.session import (
+    RETRY_S,
+    Session,
+    failure_reason,
+    log_failure,
+)
 from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled
+from holon_actors.integrations.kafka import budget
 from holon_actors.integrations.kafka.clients import (
+    STRATEGY,
     Clients,
     listener_of,
     record_max,
+    uninterrupted,
     unreachable_errors,
 )
 from holon_actors.integrations.kafka.exactly_once import ExactWriter
 from holon_actors.integrations.kafka.letters import least_dead_letter_size
+from holon_actors.integrations.kafka.monitor import Monitor
+from holon_actors.integrations.kafka.offsets import (
+    end_offsets,
+    listed,
+    request_beginnings,
+    reset_of,
+)
 from holon_actors.integrations.kafka.partition import Partition
+from holon_actors.integrations.kafka.poller import Poller
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.rejections import missing_permission, permissions_named
 from holon_actors.integrations.kafka.results import Results, Writer
-from holon_actors.integrations.kafka.topics import Topics, consumer_defaults, no_topic, revoke_s
+from holon_actors.integrations.kafka.topics import (
+    Topics,
+    assignor_choices,
+    consumer_defaults,
+    revoke_s,
+)
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
 POLL_MS = 200
-FULL_POLL_S = 0.5  # the interval between polls while all partitions are full
 COMMIT_S = 1.0  # the interval between commits
 LAST_COMMIT_S = 5.0  # the time limit of the last commit of a partition
 LAG_S = 5.0  # the interval between measurements of the lag
@@ -57,61 +80,10 @@ ASK_S = 10.0  # the time limit of a request for topics or offsets
 # While the broker keeps rejecting fetches, the next rejection comes within this time. So after this
 # long without one, the problem counts as over.
 REJECTION_S = 3.0
-READ_MAX = 500  # records per poll, by default
-AHEAD = 1_000  # A partition is full when this many of its records wait to start.
-# A partition is also full when it has started this many records from its first unfinished one on.
-OPEN_MAX = 10_000
+STARTING_MAX = 50  # This many transactional producers start at a time.
+_FETCH_WAIT_MS = 500  # the default of aiokafka
 
 _logger = logging.getLogger("holon_actors")
-
-
-# --- where to start, and where to continue if an offset is gone ---
-#
-# aiokafka would reset such an offset without a warning, so `auto_offset_reset` is applied here.
-
-
-@dataclass(frozen=True, slots=True)
-class Reset:
-    """The offset at which to continue after the next one has vanished, and the loss to report."""
-
-    offset: int
-    lost: int  # offsets that were skipped, or 0 if it is unknown how many records are gone
-    text: str
-
-
-async def first_offset(consumer: Any, partition: Any, policy: str) -> int | None:
-    """Seek to the start for a group that has committed nothing.
-
-    Returns the offset if it has to be committed. That is so for "latest": otherwise the next owner
-    would start at a later end, and skip the records in between.
-    """
-    if policy == "none":
-        raise BrokerRefused(
-            f"the group has no offset for partition {partition.partition}, and auto_offset_reset"
-            ' is "none"'
-        )
-    if policy == "earliest":
-        await consumer.seek_to_beginning(partition)
-        return None
-    end: int = (await consumer.end_offsets([partition]))[partition]
-    consumer.seek(partition, end)
-    return end
-
-
-def reset_of(partition: Any, offset: int, first: int, end: int, policy: str) -> Reset:
-    """Return what follows if an offset is not in a partition that reaches from `first` to `end`.
-    Raises `BrokerRefused` if the policy is to wait for an operator.
-    """
-    where = f"partition {partition.partition} of {partition.topic!r}"
-    if offset < first:
-        text = f"Kafka deleted the offsets {offset} to {first - 1} of {where} before they were read"
-    else:
-        text = f"{where} was truncated or recreated: it ends at {end}, before the offset {offset}"
-    if policy == "none":
-        raise BrokerRefused(f'{text}, and auto_offset_reset is "none"')
-    target = first if policy == "earliest" else end
-    lost = target - offset if offset < first else 0
-    return Reset(target, lost, f"{text}; continuing at the {policy} offset, {target}")
 
 
 class KafkaSource:
@@ -120,6 +92,8 @@ class KafkaSource:
     # `open` sets these.
     _session: Session
     _results: Results
+    _monitor: Monitor
+    _poller: Poller
     _writer: Writer | ExactWriter
 
     def __init__(
@@ -130,6 +104,7 @@ class KafkaSource:
         is_exact: bool,
         slots: int,
         grace_s: float,
+        buffer_size: int,
         runs_once: bool = False,
     ) -> None:
         self.name = f"topic {topics.source}"
@@ -146,10 +121,16 @@ class KafkaSource:
         self._unopened: set[Any] = set()  # assigned partitions that are not in `_partitions` yet
         # For partitions whose last commit has failed: what the broker had, and what it should have.
         self._unsaved: dict[Any, tuple[tuple[int, str], tuple[int, str]]] = {}
-        self._opening = asyncio.Lock()
+        self._opening: asyncio.Task[None] | None = None  # opens those in `_unopened`
+        self._open_at = 0.0  # when to retry the partitions that could not be opened
+        self._resets: dict[Any, asyncio.Task[None]] = {}  # for partitions whose offset has vanished
+        self._watchers: list[asyncio.Task[None]] = []  # These run the monitor.
+        self._buffer_size = buffer_size
+        # A request for offsets shares its connection with a fetch, and waits behind that.
+        self._ask_s = ASK_S + (settings.get("fetch_max_wait_ms") or _FETCH_WAIT_MS) / 1000
         self._revoke_s = revoke_s(settings, grace_s)  # how long flows get in a rebalance
         self._defaults = consumer_defaults(settings, grace_s)
-        self._read_max = settings.get("max_poll_records") or READ_MAX
+        self._defaults["fetch_max_bytes"] = budget.fetch_bytes(buffer_size)
         self._rejected_until = 0.0  # until then, fetches count as rejected: see `REJECTION_S`
         self._committing = asyncio.Lock()
         # Commits in flight. Their callers may be cancelled, so this set keeps the tasks alive.
@@ -157,8 +138,6 @@ class KafkaSource:
         self._is_closed = True
         self._is_revoking = False  # True during a rebalance
         self._commit_at = 0.0  # when the next commit is due
-        self._lag_at = 0.0  # when the lag is next measured
-        self._poll_at = 0.0  # when the next poll is due if all partitions are full
 
     # --- life ---
 
@@ -173,7 +152,14 @@ class KafkaSource:
         results = self._results = Results(topics, record_max(self._settings), session)
         self._writer = Writer(clients, results)
         await clients.start()
-        await topics.prepare(clients.admin, self._settings["bootstrap_servers"])
+        subscribed = await topics.prepare(clients.admin, self._settings["bootstrap_servers"])
+        self._monitor = Monitor(
+            clients=clients,
+            session=session,
+            topics=subscribed,
+            is_static=self._settings.get("group_instance_id") is not None,
+            note_response=self._note_response,
+        )
         self._note_response()
         if self._is_exact:
             self._writer = ExactWriter(clients, results, session, self._explain)
@@ -184,14 +170,60 @@ class KafkaSource:
         self._expect_rebalance()
         session.note_problem("read", "joining the group")
         with permissions_named("Read", ConfigError):
-            listener = listener_of(self.revoked, self.assigned)
-            await clients.join([topics.source, topics.retry], listener, self._defaults)
-            with suppress(BrokerRefused, *self.unreachable_errors):  # `read` tries again.
-                await self._open_partitions()
+            await self._join(subscribed)
+            await self._wait_for_opening()
+        self._poller = Poller(
+            clients.consumer,
+            session,
+            self._partitions,
+            buffer_size=self._buffer_size,
+            read_max=self._settings.get("max_poll_records"),
+        )
+        self._watchers = [
+            _in_background(self._repeat("topic", self._check_topic)),
+            _in_background(self._repeat("lag", self._measure_lag)),
+        ]
+
+    async def _wait_for_opening(self) -> None:
+        """Wait until a partition is open, so that a missing permission fails the start.
+
+        With "latest" this waits for all, so that no record from after the start is skipped.
+        """
+        needs_all = self._settings.get("auto_offset_reset") == "latest"
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + ASK_S
+        while self._opening is not None and not self._opening.done():
+            await asyncio.wait([self._opening], timeout=POLL_MS / 1000)
+            if not needs_all and (self._partitions or clock() >= deadline):
+                break
+        self._check_opening()
+
+    async def _join(self, topics: list[str]) -> None:
+        """Join the group with the first assignor that its members have too."""
+        from aiokafka.errors import InconsistentGroupProtocolError  # noqa: PLC0415  # an extra
+
+        has_joined = asyncio.Event()
+
+        async def assigned(partitions: set[Any]) -> None:
+            has_joined.set()
+            await self.assigned(partitions)
+
+        listener = listener_of(self.revoked, assigned)
+        offered = []
+        for assignors in assignor_choices(self._settings):
+            with suppress(InconsistentGroupProtocolError):
+                await self._clients.join(topics, listener, self._defaults | {STRATEGY: assignors})
+                await has_joined.wait()  # aiokafka may call the listener a moment later.
+                return
+            offered += [assignor.name for assignor in assignors]
+        raise ConfigError(
+            f"the members of the group {self._topics.group!r} do not offer the assignor"
+            f" {' or '.join(offered)}: set the client's {STRATEGY}, or use another group"
+        )
 
     async def flush(self) -> None:
         """Commit the finished records, and take back the attempts of those that were given up."""
-        self._leave(self._partitions)
+        self._leave([*self._partitions, *self._unopened])
         await self._commit_last(set(self._partitions))
 
     async def close(self) -> None:
@@ -203,6 +235,8 @@ class KafkaSource:
             steps.push_async_callback(self._clients.stop)
             steps.push_async_callback(self._drop, tuple(self._partitions))
             steps.push_async_callback(end_tasks, *self._commits)
+            steps.push_async_callback(self._cancel_partition_tasks)
+            steps.push_async_callback(end_tasks, *self._watchers)
             if self._commits:
                 await asyncio.wait(self._commits, timeout=LAST_COMMIT_S)
 
@@ -233,6 +267,7 @@ class KafkaSource:
         self._is_revoking = True
         self._expect_rebalance()
         self._leave(partitions)
+        await self._cancel_partition_tasks()
         if partitions:
             await self._hand_over(partitions)
         for name in partitions & self._partitions.keys():
@@ -242,6 +277,12 @@ class KafkaSource:
                 if change is not None:
                     self._unsaved[name] = state.saved, change
         await self._drop(partitions)
+
+    async def _cancel_partition_tasks(self) -> None:
+        await end_tasks(self._opening, *self._resets.values())
+        self._opening = None
+        self._resets.clear()
+        self._session.note_problem("open", None)
 
     async def _hand_over(self, partitions: set[Any]) -> None:
         """Wait for the running flows of these partitions, and commit for their next owner."""
@@ -272,8 +313,7 @@ class KafkaSource:
     async def assigned(self, partitions: set[Any]) -> None:
         """Open new partitions at the offsets and attempts that earlier owners have committed.
 
-        If this raised, aiokafka would only log the error and read on. So a partition that fails
-        stays in `_unopened`, and `read` tries again before it polls.
+        aiokafka sends no heartbeats until this has returned, so a task does the work.
         """
         # A closed member must not start producers, which would fence the next owner.
         if self._is_closed:
@@ -281,43 +321,121 @@ class KafkaSource:
         self._is_revoking = False
         self._note_response()
         self._session.pauses_until = asyncio.get_running_loop().time() + ASK_S
-        self._unopened |= partitions
-        try:
-            await self._open_partitions()
-        except Exception as error:  # noqa: BLE001  # `read` raises the error if it persists.
-            _logger.warning("%s: partitions could not be opened: %r", self.name, error)
+        consumer = self._clients.consumer
+        for name in partitions & consumer.assignment():
+            self._unopened.add(name)
+            consumer.pause(name)
+            # aiokafka fetches nothing from a broker while one of its partitions has no position.
+            consumer.seek(name, 0)
+        self._open_at = 0.0
+        if self._opening is None:
+            self._check_opening()
+
+    def _check_opening(self) -> None:
+        """Report how the opening has ended, and start it again if partitions are left.
+
+        Raises an error of the opening that no retry can fix.
+        """
+        now = asyncio.get_running_loop().time()
+        if self._opening is not None and self._opening.done():
+            opening, self._opening = self._opening, None
+            error = None if opening.cancelled() else opening.exception()
+            if error is None:
+                self._session.report("open", None)
+            else:
+                self._open_at = now + RETRY_S
+                if not isinstance(error, (BrokerRefused, *self.unreachable_errors)):
+                    raise error
+                self._session.report("open", failure_reason(self, error))
+        if self._opening is None and self._unopened and now >= self._open_at:
+            self._opening = _in_background(self._open_partitions())
 
     async def _open_partitions(self) -> None:
-        """Create the state of each assigned partition that has none, from its committed offset."""
-        async with self._opening:
-            names = self._unopened & self._clients.consumer.assignment()
-            if not names:
+        """Create the state of each assigned partition that has none. Raises if some are left."""
+        names = set(self._unopened)
+        await self._drop(names)
+        if not self._is_exact:
+            await self._open_at_offsets(names, {})
+            return
+        # Each partition takes its producer out of this dict. Those that remain are stopped.
+        group = self._topics.group
+        producers = {name: PartitionTransactions(name, group, self._settings) for name in names}
+        starting = asyncio.Semaphore(STARTING_MAX)
+
+        async def fence(name: Any) -> None:
+            async with starting:
+                await producers[name].start()
+
+        # Fence the last owners before reading the offsets, so that they cannot change.
+        fences = {_in_background(fence(name)): name for name in await self._by_backlog(names)}
+        pending = set(fences)
+        errors: list[BaseException] = []
+        try:
+            while pending:
+                ended, pending = await asyncio.wait(pending, timeout=RETRY_S)
+                errors += filter(None, [task.exception() for task in ended])
+                fenced = {fences[task] for task in ended if task.exception() is None}
+                try:
+                    await self._open_at_offsets(fenced, producers)
+                except BrokerRefused as error:
+                    errors.append(error)
+        finally:
+            # The cancellation of this task is repeated, and must not leave a producer running.
+            await uninterrupted(_in_background(_stop_unused(pending, producers.values())))
+        if errors:
+            raise errors[0]
+
+    async def _by_backlog(self, names: set[Any]) -> list[Any]:
+        """Return the partitions with the most records first, as many producers start slowly."""
+        if len(names) <= STARTING_MAX:
+            return list(names)
+        committed = await self._clients.committed(list(names))
+        await self._check_topic()
+        ends = await end_offsets(self._clients.consumer, names, self._monitor.leaders, RETRY_S)
+        return sorted(names, key=lambda name: committed[name].offset - ends.get(name, 0))
+
+    async def _open_at_offsets(
+        self, names: set[Any], producers: dict[Any, PartitionTransactions]
+    ) -> None:
+        """Open partitions where the group has left them, or else where the policy says."""
+        if not names:
+            return
+        consumer = self._clients.consumer
+        committed = await self._clients.committed(list(names))
+        saved = {name: (committed[name].offset, committed[name].metadata or "") for name in names}
+
+        def open_at(name: Any, offset: int | None, metadata: str = "") -> None:
+            if name not in self._unopened:  # At each `await`, it may go to another member.
                 return
-            await self._drop(names)
-            # Each partition takes its producer out of this dict. Those that remain are stopped.
-            producers: dict[Any, PartitionTransactions] = {}
-            try:
-                if self._is_exact:
-                    # Fence the last owners before reading the offsets, so that they cannot change.
-                    for name in names:
-                        producers[name] = PartitionTransactions(
-                            name, self._topics.group, self._settings
-                        )
-                    starts = (producer.start() for producer in producers.values())
-                    for error in await asyncio.gather(*starts, return_exceptions=True):
-                        if error is not None:
-                            raise error
-                committed = await self._clients.committed(list(names))
-                for name in names:
-                    # At each `await`, the partition may go to another member.
-                    if name not in self._unopened:
-                        continue
-                    saved = committed[name].offset, committed[name].metadata or ""
-                    progress = await self._start_at(name, saved)
-                    if name in self._unopened:
-                        self._add(Partition(name, progress, producers.pop(name, None), saved=saved))
-            finally:
-                await asyncio.gather(*(producer.stop() for producer in producers.values()))
+            if offset is not None:
+                consumer.seek(name, offset)
+            progress = PartitionProgress(offset, metadata, stays_careful=self._runs_once)
+            progress.assume(*saved[name])
+            self._add(Partition(name, progress, producers.pop(name, None), saved=saved[name]))
+
+        new: dict[str, list[Any]] = {"earliest": [], "latest": [], "none": []}  # by policy
+        for name in names & self._unopened:
+            offset, metadata = self._start_of(name, saved[name])
+            if offset >= 0:
+                open_at(name, offset, metadata)
+            else:
+                new[self._policy(name)].append(name)
+        await request_beginnings(consumer, new["earliest"])
+        for name in new["earliest"]:
+            open_at(name, None)
+        if new["latest"]:
+            await self._check_topic()
+            ends = await end_offsets(consumer, new["latest"], self._monitor.leaders, self._ask_s)
+            # The end gets committed, or the next owner would skip the records until its own start.
+            for name, end in ends.items():
+                open_at(name, end)
+        left = names & self._unopened
+        if left and new["none"]:
+            raise BrokerRefused(
+                f'the group has no offset for {listed(left)}, and auto_offset_reset is "none"'
+            )
+        if left:
+            raise BrokerRefused(f"no leader has reported the end of {listed(left)}")
 
     def _add(self, state: Partition) -> None:
         self._unopened.discard(state.name)
@@ -327,38 +445,35 @@ class KafkaSource:
         if not state.is_retry:
             self._session.intake.know(state.name)
 
-    async def _start_at(self, partition: Any, saved: tuple[int, str]) -> PartitionProgress:
-        """Seek to the first record to run. `saved` is the offset and metadata at the broker.
+    def _start_of(self, partition: Any, saved: tuple[int, str]) -> tuple[int, str]:
+        """Return the offset and the metadata to start with. `saved` is what the broker has.
 
         This member may have had the partition before, and failed to commit. If no other member has
         committed since, it continues where it was, so that finished records do not run again.
         """
-        consumer = self._clients.consumer
         saved_at_failure, unsaved = self._unsaved.get(partition, (None, saved))
-        offset, metadata = unsaved if saved_at_failure == saved else saved
-        if offset >= 0:
-            consumer.seek(partition, offset)
-            return self._progress_from(offset, metadata, saved)
-        first = await first_offset(consumer, partition, self._policy(partition))
-        return self._progress_from(first, "", saved)
-
-    def _progress_from(
-        self, offset: int | None, metadata: str, saved: tuple[int, str]
-    ) -> PartitionProgress:
-        progress = PartitionProgress(offset, metadata, stays_careful=self._runs_once)
-        progress.assume(*saved)
-        return progress
+        return unsaved if saved_at_failure == saved else saved
 
     def _policy(self, partition: Any) -> str:
         """Return `auto_offset_reset` for a partition. No replayed dead letter is skipped."""
         is_source = partition.topic == self._topics.source
         return str(self._settings.get("auto_offset_reset", "earliest")) if is_source else "earliest"
 
+    async def _try_reset(self, name: Any, offset: int) -> None:
+        """Reset a partition. After a failure, its next fetch starts another attempt."""
+        try:
+            await self._reset(name, offset)
+        except BrokerRefused as rejected:
+            self._note_rejection(rejected)
+            await asyncio.sleep(RETRY_S)
+        except self.unreachable_errors as error:
+            log_failure(self, error)
+
     async def _reset(self, name: Any, offset: int) -> None:
         """Continue a partition that no longer has `offset`, by the policy, and report the loss."""
         consumer = self._clients.consumer
         state = self._partitions.get(name)
-        async with asyncio.timeout(ASK_S):
+        async with asyncio.timeout(2 * self._ask_s):
             first = (await consumer.beginning_offsets([name]))[name]
             end = (await consumer.end_offsets([name]))[name]
         if state is None or state.is_leaving:
@@ -395,44 +510,31 @@ class KafkaSource:
             return await self._read(session)
 
     async def _read(self, session: Session) -> Sequence[Message]:
-        """Poll, commit and measure the lag when due, and return the messages that may start."""
+        """Poll, commit when that is due, and return the messages that may start."""
         clock = asyncio.get_running_loop().time
-        consumer = self._clients.consumer
-        if self._unopened:
-            await self._open_partitions()
+        self._check_tasks()
         await self._skip_markers()
         session.is_blocked = any(state.is_blocked for state in self._partitions.values())
         self._results.retry_held(tuple(self._partitions.values()), clock())
-        full = self._full(session)
-        if full:  # Wait for capacity here, because a poll would only wait for the other partitions.
-            await session.wait_for_change(POLL_MS / 1000)
-            full = self._full(session)
-        are_all_full = bool(full) and len(full) >= len(self._partitions)
-        if not are_all_full or clock() >= self._poll_at:
-            self._pause(full, consumer)
-            fetched = await self._poll(self._poll_wait_ms(has_full=bool(full)))
-            self._poll_at = clock() + FULL_POLL_S
-            for partition, records in fetched.items():
-                if partition in self._partitions:  # Otherwise it has just gone to another member.
-                    self._partitions[partition].add(records)
+        await self._poller.wait_for_capacity(POLL_MS / 1000)
+        await self._poll(session)
         now = clock()
         if now >= self._commit_at or self._has_waiting():
             await self._commit()
             self._commit_at = now + COMMIT_S
-        if now >= self._lag_at:
-            await self._measure_lag(session)
-            self._lag_at = now + LAG_S
         return await self._next(session)
+
+    def _check_tasks(self) -> None:
+        """Forget the background tasks that have ended, and raise the error of one."""
+        self._check_opening()
+        ended = [self._resets.pop(name) for name, task in [*self._resets.items()] if task.done()]
+        for task in (*ended, *self._watchers):
+            if task.done() and not task.cancelled():
+                task.result()
 
     def _has_waiting(self) -> bool:
         """Return whether a partition that starts carefully has records that wait for a commit."""
         return any(state.is_waiting for state in self._partitions.values())
-
-    def _poll_wait_ms(self, *, has_full: bool) -> int:
-        """Return how long a poll may wait for records, without holding up other work."""
-        if has_full:
-            return 0
-        return POLL_MS // 20 if self._has_waiting() else POLL_MS
 
     async def _skip_markers(self) -> None:
         """Let the offset to commit pass the transaction markers and aborted records at the end.
@@ -447,55 +549,34 @@ class KafkaSource:
             if state.saved[0] >= 0 and not state.buffer and not state.is_leaving:
                 state.progress.skip_to(await consumer.position(name))
 
-    async def _poll(self, wait_ms: int) -> Mapping[Any, list[Any]]:
-        """Return new records. A partition that cannot be read holds up no other."""
+    async def _poll(self, session: Session) -> None:
+        """Buffer new records. A partition that cannot be read holds up no other."""
         from aiokafka import errors  # noqa: PLC0415  # an extra
 
-        clock = asyncio.get_running_loop().time
-        consumer = self._clients.consumer
-        if clock() >= self._rejected_until:
-            self._session.note_problem("fetch", None)
+        if asyncio.get_running_loop().time() >= self._rejected_until:
+            session.note_problem("fetch", None)
+        has_other_work = self._has_waiting() or self._opening is not None
+        wait_ms = POLL_MS // 20 if has_other_work else POLL_MS
         try:
             with permissions_named("Read", BrokerRefused):
-                try:
-                    records: Mapping[Any, list[Any]] = await consumer.getmany(
-                        timeout_ms=wait_ms, max_records=self._read_max
-                    )
-                except errors.OffsetOutOfRangeError as error:
-                    for name, offset in error.args[0].items():
-                        await self._reset(name, offset)
-                except errors.NoOffsetForPartitionError:
-                    pass  # The partition is not open yet.
-                else:
-                    return records
+                await self._poller.poll(self._unopened | self._resets.keys(), wait_ms)
+        except errors.OffsetOutOfRangeError as error:
+            for name, offset in error.args[0].items():
+                if name not in self._resets:
+                    self._resets[name] = _in_background(self._try_reset(name, offset))
+        except errors.NoOffsetForPartitionError:
+            pass  # The partition is not open yet.
         except BrokerRefused as rejected:
-            if clock() >= self._rejected_until:
-                _logger.error("%s: %s", self.name, rejected)  # A traceback would add nothing.
-            self._session.note_problem("fetch", str(rejected))
-            self._rejected_until = clock() + REJECTION_S
-            self._session.pauses_until = max(self._session.pauses_until, clock() + ASK_S)
+            self._note_rejection(rejected)
             await asyncio.sleep(POLL_MS / 1000)
-        return {}
 
-    def _full(self, session: Session) -> set[Any]:
-        """Return the partitions that have enough to do."""
-        if not session.has_capacity:
-            return set(self._partitions)
-        return {
-            partition
-            for partition, state in self._partitions.items()
-            if len(state.buffer) + session.intake.count(partition) >= AHEAD
-            or len(state.progress) >= OPEN_MAX
-            or state.is_blocked
-        }
-
-    def _pause(self, full: set[Any], consumer: Any) -> None:
-        """Fetch nothing for partitions that are full, while others are read."""
-        paused = consumer.paused()
-        if full - paused:
-            consumer.pause(*full - paused)
-        if paused - full:
-            consumer.resume(*(paused - full) & consumer.assignment())
+    def _note_rejection(self, rejected: BrokerRefused) -> None:
+        now = asyncio.get_running_loop().time()
+        if now >= self._rejected_until:
+            _logger.error("%s: %s", self.name, rejected)
+        self._session.note_problem("fetch", str(rejected))
+        self._rejected_until = now + REJECTION_S
+        self._session.pauses_until = max(self._session.pauses_until, now + ASK_S)
 
     async def _next(self, session: Session) -> list[Message]:
         """Return the messages that may start.
@@ -522,46 +603,22 @@ class KafkaSource:
                     messages += state.take_all()
         return messages
 
-    async def _measure_lag(self, session: Session) -> None:
-        """Set `lag` to the number of this member's records that have not started yet."""
-        from aiokafka.errors import (  # noqa: PLC0415  # an extra
-            IllegalStateError,
-            UnknownTopicOrPartitionError,
-        )
+    async def _repeat(self, subject: str, check: Callable[[], Awaitable[None]]) -> None:
+        while True:
+            try:
+                with permissions_named("Read", BrokerRefused):
+                    await check()
+            except BrokerRefused as rejected:
+                self._session.report(subject, str(rejected))
+            await asyncio.sleep(LAG_S)
 
-        consumer = self._clients.consumer
-        partitions = [name for name in self._partitions if name in consumer.assignment()]
-        try:
-            async with asyncio.timeout(ASK_S):
-                ends = await consumer.end_offsets(partitions) if partitions else {}
-                positions = {name: await consumer.position(name) for name in partitions}
-        except IllegalStateError:  # A partition has just gone to another member.
-            return
-        except (UnknownTopicOrPartitionError, *self.unreachable_errors):
-            if await self._is_topic_missing():
-                return
-            raise
-        if any(name.topic == self._topics.source for name in partitions):
-            self._note_response()
-            session.note_problem("topic", None)
-        else:
-            await self._is_topic_missing()
-        lag = sum(max(0, ends[name] - positions[name]) for name in partitions)
-        for name, state in self._partitions.items():
-            lag += len(state.buffer) + session.intake.count(name)
-        self.lag = lag
+    async def _check_topic(self) -> None:
+        await self._monitor.check_topic(self._clients.consumer.assignment())
 
-    async def _is_topic_missing(self) -> bool:
-        """Ask for the source topic, and report if it has gone. False if no broker responds."""
-        source = self._topics.source
-        try:
-            async with asyncio.timeout(REJECTION_S):
-                is_missing = not await self._clients.has_topic(source)
-        except Exception:  # noqa: BLE001  # aiokafka raises errors of many kinds
-            return False
-        self._note_response()
-        self._session.note_problem("topic", f"Kafka has {no_topic(source)}" if is_missing else None)
-        return is_missing
+    async def _measure_lag(self) -> None:
+        lag = await self._monitor.lag(self._partitions, self._ask_s)
+        if lag is not None:
+            self.lag = lag
 
     async def record_attempt(self, message: Message) -> bool:
         """See `Source`. An attempt after the first is committed with the next offsets."""
@@ -685,3 +742,17 @@ class KafkaSource:
                 if self._partitions.get(state.name) is state and not self._is_revoking:
                     await self.assigned({state.name})
         return has_succeeded
+
+
+def _in_background(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    """Start a task whose error is of no interest if its member closes before it has looked."""
+    task = asyncio.ensure_future(work)
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())
+    return task
+
+
+async def _stop_unused(
+    starts: Collection[asyncio.Task[None]], producers: Iterable[PartitionTransactions]
+) -> None:
+    await end_tasks(*starts)
+    await asyncio.gather(*(producer.stop() for producer in producers))

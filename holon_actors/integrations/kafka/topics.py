@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.errors import ConfigError
+from holon_actors.integrations.kafka.clients import STRATEGY
 from holon_actors.integrations.kafka.letters import retry_topic
 
 COMMIT_MS = 7_000  # the part of a rebalance that is for the last commit and the request to rejoin
@@ -41,6 +42,7 @@ def check_member_settings(settings: Mapping[str, Any], *, is_exact: bool, grace_
     for name, why in _objections(settings, is_exact=is_exact):
         if name in settings:
             raise ConfigError(f"client={{{name!r}: {settings[name]!r}}}: {why}")
+    assignor_choices(settings)
     left_s = revoke_s(settings, grace_s)
     if left_s < grace_s:
         _logger.warning(
@@ -64,6 +66,32 @@ def _objections(settings: Mapping[str, Any], *, is_exact: bool) -> Iterator[tupl
         is_positive = isinstance(value, int | float) and value > 0
         if value is not None and not is_positive:
             yield name, "must be a positive number"
+
+
+def assignor_choices(settings: Mapping[str, Any]) -> list[list[Any]]:
+    """Return the values of `partition_assignment_strategy` with which to join, in turn.
+
+    Assignors that are given by name are offered one at a time. For a list of them, aiokafka sends
+    several requests to join, and each starts another rebalance.
+    """
+    from aiokafka.coordinator.assignors import range as by_range  # noqa: PLC0415  # an extra
+    from aiokafka.coordinator.assignors import roundrobin  # noqa: PLC0415  # an extra
+    from aiokafka.coordinator.assignors.sticky import sticky_assignor  # noqa: PLC0415  # an extra
+
+    by_name = {
+        "roundrobin": roundrobin.RoundRobinPartitionAssignor,
+        "range": by_range.RangePartitionAssignor,
+        "sticky": sticky_assignor.StickyPartitionAssignor,
+    }
+    chosen = settings.get(STRATEGY) or ["roundrobin", "range"]
+    if isinstance(chosen, str):
+        chosen = [name.strip() for name in chosen.split(",")]
+    names = [assignor for assignor in chosen if isinstance(assignor, str)]
+    if not names:
+        return [list(chosen)]
+    if not by_name.keys() >= set(names):
+        raise ConfigError(f"client={{{STRATEGY!r}: {chosen!r}}}: must be {' or '.join(by_name)}")
+    return [[by_name.get(assignor, assignor)] for assignor in chosen]
 
 
 def consumer_defaults(settings: Mapping[str, Any], grace_s: float) -> dict[str, Any]:
@@ -132,21 +160,28 @@ class Topics:
         names = self.source, *self.written
         return next((no_topic(name) for name in names if name not in existing), None)
 
-    async def prepare(self, admin: Any, bootstrap: str) -> None:
-        """Make the retry topic. Raises `ConfigError` if that is rejected, or one of the others is
-        missing.
+    async def prepare(self, admin: Any, bootstrap: str) -> list[str]:
+        """Make the retry topic, and return the topics to read. Raises `ConfigError` if a topic is
+        missing. Without dead letters there is nothing to replay, so the retry topic may be missing.
         """
         existing = set(await admin.list_topics())
         missing = self.missing(existing)
         if missing is not None:
             raise ConfigError(f"Kafka at {bootstrap}: {missing}")
         if self.retry not in existing:
-            await self._make_retry(admin, bootstrap)
+            try:
+                await self._make_retry(admin, bootstrap)
+            except ConfigError as error:
+                if self.letters is not None:
+                    raise
+                _logger.info("topic %s is read without a retry topic: %s", self.source, error)
+                return [self.source]
             # A group that forms before the brokers know the topic would overlook it for minutes.
             async with asyncio.timeout(KNOWN_S):
                 # There is no event to wait for.
                 while self.retry not in await admin.list_topics():  # noqa: ASYNC110
                     await asyncio.sleep(0.02)
+        return [self.source, self.retry]
 
     async def _make_retry(self, admin: Any, bootstrap: str) -> None:
         """Create the retry topic, with one partition and as many replicas as the source has."""

@@ -52,7 +52,7 @@ class PartitionTransactions:
         self._partition = partition
         self._group = group
         self._settings = settings
-        self._buffered: dict[int, Sent | None] = {}  # by the offset of the input record
+        self._buffered: dict[int, tuple[Sent, ...]] = {}  # by the offset of the input record
         self._producer: Any = None
         self._is_in_doubt = False  # a commit has started, and its outcome is unknown
         self._is_trying = False  # `fault_of` has opened a transaction to be aborted
@@ -95,9 +95,9 @@ class PartitionTransactions:
         await self.restart()
         return fault
 
-    def write(self, offset: int, sent: Sent | None) -> None:
-        """Buffer the record to write for the input record at `offset`, or None if there is none."""
-        self._buffered[offset] = sent
+    def write(self, offset: int, *records: Sent) -> None:
+        """Buffer the records to write for the input record at `offset`."""
+        self._buffered[offset] = records
 
     async def commit(self, offset: int, metadata: str) -> None:
         """Commit an offset together with the buffered records that it covers, or nothing at all.
@@ -122,25 +122,24 @@ class PartitionTransactions:
 
     async def _send_all(self, due: list[int], limit: asyncio.Timeout) -> None:
         """Send the buffered records. Raise if one is rejected: aiokafka would commit without it."""
-        sending: dict[int, asyncio.Future[Any]] = {}
-        for offset in due:
-            sent = self._buffered[offset]
-            if sent is None:
-                continue
-            future = sending[offset] = await send(self._producer, sent)
+        sending: list[tuple[int, asyncio.Future[Any]]] = []
+        records = [(offset, sent) for offset in due for sent in self._buffered[offset]]
+        for offset, sent in records:
+            future = await send(self._producer, sent)
+            sending.append((offset, future))
             if self.sends_alone:
                 await asyncio.wait([future])
                 limit.reschedule(asyncio.get_running_loop().time() + LIMIT_S)
             if future.done() and future.exception() is not None:
                 break
-        for future in sending.values():
+        for _, future in sending:
             if not future.done():
                 await asyncio.wait([future])
-        errors = {}
-        for offset, future in sending.items():
+        errors: dict[int, BaseException] = {}
+        for offset, future in sending:
             error = future.exception()
             if error:
-                errors[offset] = error
+                errors.setdefault(offset, error)
         self.suspects = [offset for offset, error in errors.items() if record_fault(error)]
         if errors:
             raise next(iter(errors.values()))

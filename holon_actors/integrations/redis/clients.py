@@ -8,7 +8,8 @@ or for a cluster. Unlike those of redis-py, they
 
 - drop a connection whose server has become a replica, so that the retry finds the new primary,
 - raise an error response as the class that tells whether it is an outage (see `failures`),
-- name the command and the keys in an error about permissions, and
+- name the command and the keys in an error about permissions,
+- let a command wait for a connection if `max_connections` are in use, and
 - close their connections when the event loop ends.
 
 This module imports redis-py, which is an extra. The other modules reach it through `connection`.
@@ -21,11 +22,12 @@ import math
 import os
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from contextvars import ContextVar
 from functools import cache, cached_property
 from inspect import signature
-from typing import Any
+from typing import Any, cast
 
 from redis import exceptions
 from redis.asyncio import ConnectionPool, Redis, RedisCluster
@@ -71,6 +73,8 @@ _OF_CLUSTER = {
     "topology_refresh_min_interval",
     "connection_error_retry_attempts",
 }
+# True within a command that has a permit. A cluster client nests commands.
+_has_permit = ContextVar("holon_redis_has_permit", default=False)
 
 
 class AppendingPipeline(Pipeline):
@@ -275,8 +279,39 @@ class _ClosedWithLoop:
         self.connection_pool.reset()  # type: ignore[no-untyped-call]
 
 
+class _Queueing:
+    """Lets the commands beyond `max_connections` wait, which redis-py would reject.
+
+    Its pool that waits is bound to one event loop, and does not exist for a cluster.
+    """
+
+    commands_max = CONNECTIONS_MAX
+
+    @cached_property
+    def _permits(self) -> LoopStates[asyncio.Semaphore]:
+        return LoopStates()
+
+    async def _with_permit(
+        self, execute: Callable[..., Awaitable[Any]], args: Any, options: Any
+    ) -> Any:
+        if self.commands_max == CONNECTIONS_MAX or _has_permit.get():
+            return await execute(*args, **options)
+        permits = self._permits.get() or self._permits.put(asyncio.Semaphore(self.commands_max))
+        try:
+            async with asyncio.timeout(RESPONSE_S):
+                await permits.acquire()
+        except TimeoutError:
+            raise exceptions.ConnectionError("all of max_connections stay in use") from None
+        token = _has_permit.set(True)
+        try:
+            return await execute(*args, **options)
+        finally:
+            permits.release()
+            _has_permit.reset(token)
+
+
 # redis-py's own base classes conflict.
-class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]
+class _Client(_ClosedWithLoop, _Queueing, Redis):  # type: ignore[misc]
     """A client for a single server."""
 
     def appending_pipeline(self) -> Pipeline:
@@ -287,7 +322,10 @@ class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]
     async def execute_command(self, *args: Any, **options: Any) -> Any:
         self._note_loop()
         try:
-            return await super().execute_command(*args, **options)  # type: ignore[no-untyped-call]
+            return await self._with_permit(super().execute_command, args, options)
+        except exceptions.MovedError as error:
+            error.args = (f"MOVED {error}: the server is in a cluster, so use redis+cluster://",)
+            raise
         except exceptions.NoPermissionError as error:
             name_command(error, args)
             raise
@@ -333,7 +371,7 @@ class _SentinelClient(_Client):
 
 
 # redis-py's own base classes conflict.
-class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]
+class ClusterClient(_ClosedWithLoop, _Queueing, RedisCluster):  # type: ignore[misc]
     """A client for a cluster, which tells its errors apart.
 
     redis-py raises the same class for a cluster that is down, a wrong login and a misuse.
@@ -362,7 +400,7 @@ class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]
     async def execute_command(self, *args: Any, **options: Any) -> Any:
         self._note_loop()
         try:
-            return await super().execute_command(*args, **options)
+            return await self._with_permit(super().execute_command, args, options)
         except exceptions.NoPermissionError as error:
             name_command(error, args)
             raise
@@ -444,8 +482,14 @@ def make_client(url: RedisUrl) -> Redis:
         "retry": Retry(FullJitterBackoff(cap=1.0, base=0.05), TRIES),
         **url.options,
     }
+    client = _client_of(url, options)
+    client.commands_max = url.options.get("max_connections") or CONNECTIONS_MAX
+    return cast("Redis", client)
+
+
+def _client_of(url: RedisUrl, options: dict[str, Any]) -> Any:
     if url.kind == "cluster":
-        return ClusterClient(url, options)  # type: ignore[return-value]
+        return ClusterClient(url, options)
     # Without this option, redis-py 5 retries no command.
     options["retry_on_error"] = [exceptions.ConnectionError]
     if url.kind == "sentinel":

@@ -6,8 +6,9 @@ Redis, which is replaced if it fails. The package `consuming` does the rest.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
@@ -36,7 +37,13 @@ class RedisStreamConsumer(Consumer):
     - `output`: the stream for results, which go into the field `data`.
     - `output_maxlen`, `dlq_maxlen`: the maximum number of entries in those streams. A new entry
       deletes the oldest one, even if no group has read it. By default there is no limit.
-    - `format`: the format of inputs and results: "json", "msgpack" or "bytes".
+    - `format`: the format of inputs and results: "json", "msgpack" or "bytes". With "fields", the
+      entry's fields are the input, as strings, or as bytes if they are not UTF-8. A result is then
+      JSON, and gets only the fields for tracing.
+    - `decode`, `encode`: functions from bytes to the flow's input, and from a result to bytes. Each
+      replaces `format` on its side. They may be async, and otherwise run in threads. One that
+      raises `OSError` or exceeds `timeout` is retried. Any other error makes a dead letter.
+    - `split`: the flow returns a list, and each item is written to `output` by itself.
     - `concurrency`: the number of entries that are processed concurrently. Entries have no key, so
       they keep their order only with `concurrency=1`, in a group with one consumer.
     - `timeout`: the flow's time limit, such as 30 or "30s".
@@ -91,7 +98,10 @@ class RedisStreamConsumer(Consumer):
         dlq: str | None = None,
         output_maxlen: int | None = None,
         dlq_maxlen: int | None = None,
-        format: FormatName = "json",  # noqa: A002  # the name that users expect
+        format: FormatName | Literal["fields"] = "json",  # noqa: A002  # as users expect
+        decode: Callable[[bytes], Any] | None = None,
+        encode: Callable[[Any], Any] | None = None,
+        split: bool = False,
         max_attempts: int = 5,
         max_deliveries: int | None = None,
         min_idle: Duration = 30.0,
@@ -110,7 +120,7 @@ class RedisStreamConsumer(Consumer):
         settings = ConsumerSettings.of(
             flow,
             owner="RedisStreamConsumer",
-            format=format,
+            format="json" if format == "fields" else format,
             concurrency=concurrency,
             max_attempts=max_attempts if max_deliveries is None else max_deliveries,
             timeout=timeout,
@@ -119,7 +129,7 @@ class RedisStreamConsumer(Consumer):
             group=group,
             letters=dlq,
             halts=False,
-        )
+        ).with_conversions("RedisStreamConsumer", decode=decode, encode=encode, split=split)
         super().__init__(settings, engine, idempotency_store, store)
         # This call only rejects an invalid URL early. It sends nothing.
         connect(url, "RedisStreamConsumer")
@@ -139,6 +149,7 @@ class RedisStreamConsumer(Consumer):
             min_idle_s=min_idle,
             slots=settings.slots,
             runs_once=settings.runs_once,
+            takes_fields=format == "fields" and decode is None,
         )
 
     def _make_source(self) -> RedisSource:

@@ -19,10 +19,11 @@ import re
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Self
 
-from holon_actors.integrations.consuming.letters import DeadLetter, LetterNotFound
+from holon_actors.integrations.consuming.letters import SECRET_FIELDS, DeadLetter, LetterNotFound
 from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.redis.connection import connect, disconnect
 from holon_actors.integrations.redis.stream import Fields, retry_stream
+from holon_actors.util.values.secret_types import MASK
 
 # The fields that Holon adds to a dead letter or to its replay.
 LETTER_FIELDS = frozenset(
@@ -53,7 +54,7 @@ def letter_fields(settled: Settled, stream: str, group: str) -> Fields:
     reason = settled.reason or ""
     # An entry without `data` is valid for a flow that needs no input, so it was not rejected. Now
     # that the flow has failed, the missing field is a likely cause.
-    if b"data" not in entry.fields:
+    if b"data" not in entry.fields and settled.message.fields is None:
         reason = f"the field 'data' is missing, so the flow had no input: {reason}"
     failure = {
         b"error": reason.encode("utf-8", "replace"),
@@ -139,6 +140,9 @@ class RedisDeadLetters:
     ) -> DeadLetter:
         headers = original_fields(fields)
         content = headers.pop(b"data", b"")
+        secrets = _text(fields.get(b"holon-secrets", b""))
+        if secrets == SECRET_FIELDS:
+            headers = dict.fromkeys(headers, MASK.encode())
         # Redis makes an id of the time in milliseconds and a sequence number.
         milliseconds, _, _ = letter_id.partition(b"-")
         return DeadLetter(
@@ -153,7 +157,7 @@ class RedisDeadLetters:
             headers={_text(name): _text(value) for name, value in headers.items()},
             replayed=is_replayed,
             stack=_text(fields.get(b"holon-stack", b"")),
-            secrets=_text(fields.get(b"holon-secrets", b"")),
+            secrets=secrets,
         )
 
     async def replay(self, letters: Sequence[DeadLetter]) -> None:

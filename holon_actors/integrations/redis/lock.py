@@ -22,9 +22,10 @@ from holon_actors import errors
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.redis.connection import connect, disconnect, is_outage
+from holon_actors.integrations.redis.connection import is_outage
 from holon_actors.integrations.redis.eviction import LOCKS, eviction_check
 from holon_actors.integrations.redis.scripts import LOCK, RENEW, free
+from holon_actors.integrations.redis.shared_clients import SharedClient, check_url
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.typed_values.setting_checks import check_seconds
@@ -101,9 +102,12 @@ class RedisLock:
     - `holon_actors.LockLost` catches the loss of both a Redis lock and a Raft lock.
     """
 
+    _shared: SharedClient  # set while a task takes or holds the lock
+
     def __init__(self, *, url: str, name: str, ttl: Duration = 10.0) -> None:
         ttl = to_seconds("ttl", ttl)
         check_seconds("ttl", ttl)
+        check_url(url)
         self._url = url
         self._eviction = eviction_check(url, LOCKS)
         self._key = f"{{{name}}}:lock"
@@ -119,11 +123,10 @@ class RedisLock:
     def _start(self) -> None:
         """Create the state of one process. A forked process does not hold its parent's lock."""
         self._process = this_process()
-        self._client = connect(self._url, "RedisLock")
         self._renewing: asyncio.Task[None] | None = None
         # The task that is in the block. None once it has been told that the lock is lost.
         self._holder: asyncio.Task[object] | None = None
-        # Tasks that share this object take turns, because they also share its connection.
+        # Tasks that share this object take turns, because they also share its name as an owner.
         self._local_lock = _LocalLock()
 
     @property
@@ -138,6 +141,11 @@ class RedisLock:
         if self._holder is asyncio.current_task():
             raise ConfigError(f"{self._key} is already held by this task, and is not reentrant")
         await self._local_lock.acquire()
+        try:
+            self._shared = SharedClient.borrow(self._url)
+        except BaseException:
+            self._local_lock.release()
+            raise
         try:
             token, asked_at = await self._take()
         except BaseException as error:
@@ -158,16 +166,16 @@ class RedisLock:
         The server starts the `ttl` no earlier than that time, so the owner can safely count from
         it.
         """
-        take = self._client.register_script(LOCK)
+        take = self._shared.client.register_script(LOCK)
         clock = asyncio.get_running_loop().time
         if self._eviction.is_due:
-            await self._eviction.run(self._client, self._key)
+            await self._eviction.run(self._shared.client, self._key)
         while True:
             asked_at = clock()
             try:
                 token = await take([self._key, self._fence_key], (self._owner, self._ttl_ms))
             except asyncio.CancelledError:  # The server may have granted the lock already.
-                await free(self._client, self._key, self._owner)
+                await free(self._shared.client, self._key, self._owner)
                 raise
             if token:
                 if clock() < asked_at + self._trusted_s:
@@ -177,7 +185,7 @@ class RedisLock:
 
     async def _hold(self, asked_at: float) -> None:
         """Keep renewing the lock. A timer signals its loss, because a renewal may hang."""
-        renew = self._client.register_script(RENEW)
+        renew = self._shared.client.register_script(RENEW)
         loop = asyncio.get_running_loop()
         ttl_s = self._ttl_ms / 1000
         expiry = loop.call_at(self._lost_at, self._lose)
@@ -236,16 +244,14 @@ class RedisLock:
             await self._leave(frees=not is_lost)
 
     async def _leave(self, *, frees: bool = False) -> None:
-        """Disconnect, and let the next task use this object.
+        """Return the client, and let the next task use this object.
 
         With `frees`, the lock is released first.
         """
         try:
-            if frees and not await free(self._client, self._key, self._owner):
+            if frees and not await free(self._shared.client, self._key, self._owner):
                 count_loss("lock")
                 _logger.warning("%s %s", self._key, _GONE)
         finally:
-            try:
-                await disconnect(self._client)
-            finally:
-                self._local_lock.release()
+            self._shared.give_back()
+            self._local_lock.release()

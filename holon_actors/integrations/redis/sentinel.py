@@ -11,7 +11,6 @@ replica is being promoted, and drops its connections when the primary has change
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import contextvars
 import logging
 from collections.abc import Callable, Sequence
@@ -24,6 +23,7 @@ from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.telemetry.store_losses import count_loss
 
 POLL_S = 1.0  # Polling backs up the events, which can be missed or denied.
+DENIED_POLL_S = 0.05  # Without events, polls have to see a failover before its promotion.
 RETRY_S = 0.25
 PAUSE_MAX_S = 3.0  # the longest pause for a promotion, which usually takes about a second
 _STARTS = "+elected-leader"  # the event with which a failover starts
@@ -60,6 +60,8 @@ class PrimaryWatcher:
         self._tasks: list[asyncio.Task[None]] = []
         self._changed = asyncio.Event()
         self._paused_until = 0.0  # the end of the wait for a promotion, or 0.0 if there is none
+        self._promoting: set[int] = set()  # the Sentinels that last reported a promotion
+        self._has_warned = False
 
     async def address(self) -> Address:
         """Return the address of the primary. Raises redis-py's `ConnectionError`."""
@@ -100,6 +102,7 @@ class PrimaryWatcher:
     def _start(self) -> None:
         self.current = None
         self._responses = {}
+        self._promoting = set()
         self._paused_until = 0.0
         self._changed = asyncio.Event()  # The event loop may have changed since `close`.
         self._tasks = [
@@ -125,16 +128,28 @@ class PrimaryWatcher:
         sentinel = self._sentinels[number]
         async with sentinel.pubsub() as events:
             await events.subscribe(*_EVENTS)
-            is_first = True
+            poll_s = POLL_S
             while True:
-                self._note(number, await self._ask(sentinel, is_first=is_first))
-                is_first = False
-                with contextlib.suppress(exceptions.NoPermissionError):  # polling still works
-                    message = await events.get_message(timeout=POLL_S)
+                self._note(number, await self._ask(number))
+                try:
+                    message = await events.get_message(timeout=poll_s)
                     while message is not None and message["type"] != "message":
-                        message = await events.get_message(timeout=POLL_S)
-                    if message is not None:
-                        self._on_event(message["channel"], message["data"].split())
+                        message = await events.get_message(timeout=poll_s)
+                except exceptions.NoPermissionError:
+                    self._warn_of_denial()
+                    poll_s = DENIED_POLL_S
+                    continue
+                if message is not None:
+                    self._on_event(message["channel"], message["data"].split())
+
+    def _warn_of_denial(self) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            _logger.warning(
+                "Sentinel denied its events, so a failover may be noticed late and lose writes: "
+                "allow its user SUBSCRIBE and the channels %s",
+                " ".join(f"&{channel}" for channel in _EVENTS),
+            )
 
     def _on_event(self, event: str, words: list[str]) -> None:
         # An event about a primary has the words "master NAME HOST PORT".
@@ -149,8 +164,9 @@ class PrimaryWatcher:
     def _pause(self) -> None:
         self._paused_until = asyncio.get_running_loop().time() + PAUSE_MAX_S
 
-    async def _ask(self, sentinel: Any, *, is_first: bool) -> tuple[int, Address]:
+    async def _ask(self, number: int) -> tuple[int, Address]:
         """Ask one Sentinel for the configuration epoch and the address of the primary."""
+        sentinel: Any = self._sentinels[number]
         state = (await sentinel.sentinel_masters()).get(self._name)
         if state is None:
             raise exceptions.ConnectionError("Sentinel does not know this name")
@@ -158,11 +174,17 @@ class PrimaryWatcher:
             raise exceptions.ConnectionError("Sentinel knows fewer than min_other_sentinels")
         host = state["ip"]
         port = state["port"]
+        is_promoting = False
         if "failover_in_progress" in state["flags"]:
             # The state has the new epoch with the old address until all replicas have moved.
             host, port = await sentinel.sentinel_get_master_addr_by_name(self._name)
-            if is_first and (host, int(port)) == (state["ip"], int(state["port"])):
-                self._pause()  # The failover's event came before the subscription.
+            is_promoting = (host, int(port)) == (state["ip"], int(state["port"]))
+        if not is_promoting:
+            self._promoting.discard(number)
+        elif number not in self._promoting:
+            self._promoting.add(number)
+            if self.current in (None, (host, int(port))):
+                self._pause()  # The failover's event may have been missed or denied.
         return int(state["config-epoch"]), (host, int(port))
 
     def _rank(self, answer: tuple[int, Address]) -> tuple[int, bool]:

@@ -37,6 +37,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.settings import CALL_HEADERS
 from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled, exact_key
 from holon_actors.integrations.redis.connection import disconnect, error_kinds, socket_timeout_s
 from holon_actors.integrations.redis.connection import rejection as denial
@@ -62,6 +63,8 @@ FINISHED_MAX = 10_000
 FINISHED_BYTES_MAX = 32 * 2**20
 # The default name of a consumer: HOST-PID-RANDOM.
 _GENERATED = re.compile(r".*-\d+-[0-9a-f]{12}")
+# These fields are no part of the input, even in the format "fields".
+_HEADERS = CALL_HEADERS | {"tracestate"}
 
 WAIT_MS = 1_000  # the longest wait for new entries, which is below a connection's timeout
 LAG_S = 5.0  # the interval between measurements of the lag
@@ -93,7 +96,7 @@ class Finished:
             if entry.key in self._outcomes:
                 _, _, earlier_size = self._outcomes.pop(entry.key)
                 self._bytes -= earlier_size
-            size = len(settled.result or b"") + sum(map(len, entry.fields.values()))
+            size = sum(map(len, _results_of(settled))) + settled.message.size
             self._outcomes[entry.key] = settled, now, size
             self._bytes += size
         while len(self._outcomes) > FINISHED_MAX or self._bytes > FINISHED_BYTES_MAX:
@@ -170,6 +173,7 @@ class StreamSettings:
     min_idle_s: float
     slots: int  # how many entries may run at a time
     runs_once: bool  # whether the flow must not run twice on an entry
+    takes_fields: bool = False  # whether the input is in all fields, and not in `data`
 
 
 class RedisSource:
@@ -316,10 +320,10 @@ class RedisSource:
             return 0
         slots = self._settings.slots
         intake = session.intake
-        capacity = 2 * slots - len(self._held)
+        capacity = 2 * slots - len(self._held) + len(intake.parked)
         # Take only what can start, or a crash would make dead letters of entries that only wait.
         if self._settings.runs_once:
-            return min(capacity, slots - intake.in_flight - intake.count(self._settings.stream))
+            return min(capacity, intake.free_slots - intake.count(self._settings.stream))
         # Results that are being written free slots soon, and one large read is cheaper than two.
         return 0 if session.outbox and not intake.in_flight else capacity
 
@@ -344,7 +348,9 @@ class RedisSource:
             if self._settings.runs_once:
                 done = self._member.finished.outcome_of(entry, now)
             if done is not None:
-                finished.append(replace(done, written=False))
+                finished.append(replace(done, written=False, accepted=0))
+            elif self._settings.takes_fields:
+                messages.append(_message_of_fields(entry, self._settings.stream))
             else:
                 messages.append(_message_of(entry, self._settings.stream))
         if finished:
@@ -529,24 +535,31 @@ class RedisSource:
         rejected = None
         for settled in due:
             target = settings.output if settled.reason is None else settings.letters
-            if target is None:
+            if target is None or settled.outputs == []:
                 settled.written = True
             else:
-                sent.append((settled, target))
+                sent.append((settled, target, self._entries_for(settled)))
         if not sent:
             return None
         client: Any = self._client
         async with client.appending_pipeline() as commands:
-            for settled, target in sent:
+            for settled, target, entries in sent:
                 is_result = settled.reason is None
                 limit = settings.output_maxlen if is_result else settings.dead_letters_maxlen
-                commands.xadd(target, self._fields_of(settled), maxlen=limit, approximate=False)
-            responses = await commands.execute(raise_on_error=False)
-        for (settled, target), response in zip(sent, responses, strict=True):
-            settled.written = not isinstance(response, Exception)
-            if not settled.written and rejected is None:
-                rejected = rejection(response, "XADD", target)
-        dead_letters = (settled for settled, _ in sent if settled.reason is not None)
+                for fields in entries:
+                    commands.xadd(target, fields, maxlen=limit, approximate=False)
+            responses = iter(await commands.execute(raise_on_error=False))
+        for settled, target, entries in sent:
+            # The entries after a rejected one are sent again too, so that they follow it.
+            settled.written = True
+            for _ in entries:
+                response = next(responses)
+                if isinstance(response, Exception):
+                    settled.written = False
+                    rejected = rejected or rejection(response, "XADD", target)
+                elif settled.written:
+                    settled.accepted += 1
+        dead_letters = (settled for settled, _, _ in sent if settled.reason is not None)
         if settings.dead_letters_maxlen and any(letter.written for letter in dead_letters):
             await self._warn_of_full_dlq()
         return rejected
@@ -560,18 +573,22 @@ class RedisSource:
                 text = "%s: %s is at its limit of %d: each new dead letter deletes the oldest"
                 _logger.warning(text, self.name, letters, limit)
 
-    def _fields_of(self, settled: Settled) -> dict[Any, Any]:
-        """Return the fields of the result or the dead letter to write for a finished message."""
+    def _entries_for(self, settled: Settled) -> list[dict[Any, Any]]:
+        """Return the results that are still to be written for a message, or its dead letter."""
         if settled.reason is not None:
-            return letter_fields(settled, self._settings.stream, self._settings.group)
+            return [letter_fields(settled, self._settings.stream, self._settings.group)]
         message = settled.message
         fields = message.origin.fields
+        if message.fields is not None:
+            fields = {name: value for name, value in fields.items() if _text(name) in _HEADERS}
         passed_on = {
             name: value for name, value in fields.items() if message.passes_on(_text(name))
         }
         if message.traceparent is not None:
             passed_on[b"traceparent"] = message.traceparent
-        return {**passed_on, b"data": settled.result or b""}
+        if settled.outputs is None:
+            return [{**passed_on, b"data": settled.result or b""}]
+        return [{**passed_on, b"data": data} for data in _results_of(settled)[settled.accepted :]]
 
     # --- closing ---
 
@@ -629,6 +646,31 @@ def _text(name: bytes) -> str:
     return name.decode("utf-8", "replace").lower()
 
 
+def _results_of(settled: Settled) -> list[bytes]:
+    if settled.outputs is None:
+        return [settled.result or b""]
+    return [output.value or b"" for output in settled.outputs]
+
+
+def _text_or_bytes(value: bytes) -> str | bytes:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return value
+
+
+def _message_of_fields(entry: Entry, stream: str) -> Message:
+    """Return the message for an entry in the format "fields"."""
+    message = _message_of(entry, stream)
+    message.place = f"entry {entry.id.decode()}"
+    message.fields = {
+        name.decode("utf-8", "backslashreplace"): _text_or_bytes(value)
+        for name, value in entry.fields.items()
+        if _text(name) not in _HEADERS
+    }
+    return message
+
+
 def _message_of(entry: Entry, stream: str) -> Message:
     headers = {
         _text(name): value.decode("utf-8", "replace")
@@ -643,6 +685,7 @@ def _message_of(entry: Entry, stream: str) -> Message:
         content=content,
         origin=entry,
         headers=headers,
+        size=sum(map(len, entry.fields.values())),
         exact_key=exact_key(
             headers, ((_text(name), value) for name, value in entry.fields.items())
         ),

@@ -116,6 +116,8 @@ def _options(url: str, query: str) -> dict[str, Any]:
         options[name] = _converted(name, value, options[name])
     if options.pop("decode_responses", False):
         _warn_of_decoding()
+    # This option only changes the shape of responses, which no code of the user's gets to see.
+    options.pop("legacy_responses", None)
     return options
 
 

@@ -34,10 +34,10 @@ def bootstrap(request: pytest.FixtureRequest) -> str:
 
 
 @contextmanager
-def own_broker(folder: Path, *, has_logins: bool = False) -> Iterator[KafkaBroker]:
+def own_broker(folder: Path, **options: Any) -> Iterator[KafkaBroker]:
     """Yield a broker that has not started yet, and kill it at the end."""
     try:
-        broker = KafkaBroker(folder, has_logins=has_logins)
+        broker = KafkaBroker(folder, **options)
     except ServiceMissing as error:
         skip_or_fail(error)
     try:

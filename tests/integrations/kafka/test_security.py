@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -9,7 +10,8 @@ import pytest
 from aiokafka.protocol.admin import CreateAclsRequest
 
 from holon_actors import ConfigError, flow
-from holon_actors.integrations.kafka import KafkaRunner
+from holon_actors.integrations.kafka import KafkaDeadLetters, KafkaRunner
+from tests.integrations.kafka import tokens
 from tests.integrations.kafka.conftest import Topics
 from tests.mesh.processes import started
 from tests.support.services.kafka import PASSWORD, USER, KafkaBroker
@@ -17,7 +19,7 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.full]  # the first test waits for the broker
 KINDS = {"topic": 2, "group": 3, "transactional id": 5}  # Kafka's codes
-OPERATIONS = {"Read": 3, "Write": 4, "Create": 5, "Describe": 8}
+OPERATIONS = {"Read": 3, "Write": 4, "Create": 5, "Delete": 6, "Describe": 8}
 LITERAL, PREFIXED, ALLOW = 3, 4, 3
 Acl = tuple[str, str, str]  # the operation, the kind of resource, and its name
 
@@ -115,7 +117,7 @@ async def test_an_acl_without_which_a_runner_cannot_start_is_named(
 ) -> None:
     await grant(topics, *shop.without(missing))
     with pytest.raises(ConfigError, match=text):
-        async with shop.runner(guarantee="exactly-once"):
+        async with shop.runner(guarantee="exactly-once", dlq=shop.output):
             pass
 
 
@@ -135,3 +137,87 @@ async def test_a_runner_names_a_missing_acl_and_continues_once_it_is_granted(
         await until(lambda: found.counts["done"] and found.ready, within_s=60.0)
     assert shop.ran == [1]
     assert [record.value for record in await topics.read(shop.output)] == [b"1"]
+
+
+async def test_a_user_who_may_only_read_runs_a_consumer_without_a_dlq(
+    shop: Shop, topics: Topics
+) -> None:
+    await grant(topics, shop.acls["source"], shop.acls["group"])
+    async with shop.runner(output=None) as runner:
+        await topics.until_committed(shop.source, shop.source, 1)
+        assert runner.ready
+    assert shop.ran == [1]
+
+
+@pytest.mark.parametrize("guarantee", ["at-least-once", "exactly-once"])
+async def test_each_row_of_the_manuals_acls_is_enough_for_its_task(
+    shop: Shop, topics: Topics, guarantee: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    name = shop.source
+    dlq = await topics.new(1)
+    retry = f"{name}.{name}.retry"
+    await topics.fill(name, b"invalid")
+    await grant(
+        topics,
+        *(shop.acls[row] for row in ("source", "group", "output", "retry", "create")),
+        ("Write", "topic", dlq),
+    )
+    if guarantee == "exactly-once":
+        await grant(topics, ("Write", "transactional id", f"{name}.{name}."))
+    queue = KafkaDeadLetters(
+        bootstrap=shop.broker.tls_address,
+        topic=name,
+        group=name,
+        dlq=dlq,
+        client=login(shop.broker),
+    )
+    async with shop.runner(guarantee=guarantee, dlq=dlq), queue:
+        await topics.until_committed(name, name, 2)
+        await grant(topics, ("Read", "topic", dlq))
+        letters = await queue.read()
+        await grant(topics, ("Write", "topic", retry))
+        await queue.replay(letters)
+        await topics.until_committed(retry, name, 1)
+        await grant(topics, ("Delete", "topic", dlq), ("Delete", "topic", retry))
+        await queue.drop(letters)
+    assert [record.value for record in await topics.read(shop.output)] == [b"1"]
+    assert await topics.read(retry) == []
+    assert "denied" not in caplog.text
+
+
+async def test_an_expired_token_is_named(shop: Shop) -> None:
+    oauth = {"sasl_mechanism": "OAUTHBEARER", "sasl_oauth_token_provider": tokens.Tokens(-3600)}
+    with pytest.raises(ConfigError, match=r"rejected the login.*expired"):
+        async with shop.runner(client=login(shop.broker) | oauth):
+            pass
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("Tokens", b"no topic 'any'"),
+        ("valid", b"no topic 'any'"),
+        ("typo", b"has no public name 'typo'"),
+    ],
+)
+async def test_the_file_of_settings_names_a_token_provider(
+    shop: Shop, tmp_path: Path, name: str, text: bytes
+) -> None:
+    oauth = {
+        "sasl_mechanism": "OAUTHBEARER",
+        "sasl_oauth_token_provider": f"{tokens.__file__}:{name}",
+    }
+    settings = tmp_path / "login.json"
+    settings.write_text(json.dumps(login(shop.broker) | oauth))
+    place = [
+        "--kafka",
+        shop.broker.tls_address,
+        "--topic=first",
+        "--topic=any",
+        "--group=g",
+        "--dlq=any",
+    ]
+    process = await started("dlq", "list", *place, f"--kafka-client={settings}")
+    _, errors = await process.communicate()
+    assert text in errors
+    assert b"--topic takes one name, so only 'any' is used" in errors

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.timeout(300), pytest.mark.full]  # the first test wait
 async def test_a_retry_topic_that_the_broker_refuses_is_named(topics: Topics) -> None:
     place = {"bootstrap": topics.bootstrap, "topic": await topics.new(), "group": "no topic:name"}
     with pytest.raises(ConfigError, match=r"no topic:name\.retry.*InvalidTopic"):
-        async with KafkaRunner(flow=str, **place):
+        async with KafkaRunner(flow=str, dlq=await topics.new(), **place):
             pass
 
 

@@ -68,17 +68,22 @@ def jars() -> Path:
 
 
 def _logins(folder: Path) -> dict[str, str]:
-    """Return the settings of a listener with SCRAM over TLS. Only its clients are subject to
+    """Return the settings of a listener with logins over TLS. Only its clients are subject to
     ACLs.
     """
     make_certificates(folder)
     keystore = folder / "keystore.pem"
     keystore.write_text("".join((folder / f"server.{end}").read_text() for end in ("key", "pem")))
     module = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+    unsigned_tokens = (
+        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required"
+        ' unsecuredLoginStringClaim_sub="broker";'
+    )
     return {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,TLS:SASL_SSL",
         "inter.broker.listener.name": "PLAINTEXT",
-        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512,OAUTHBEARER",
+        "listener.name.tls.oauthbearer.sasl.jaas.config": unsigned_tokens,
         "listener.name.tls.scram-sha-512.sasl.jaas.config": module,
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": str(keystore),
@@ -89,11 +94,14 @@ def _logins(folder: Path) -> dict[str, str]:
 
 class KafkaBroker(ServiceProcess):
     """A broker that is its own controller. With `has_logins` it also listens at `tls_address`, with
-    a certificate of the authority `cafile`.
+    a certificate of the authority `cafile`. With `joins`, it is the second broker of that one.
     """
 
-    def __init__(self, folder: Path, *, has_logins: bool = False) -> None:
-        self.port, controller = kept_port(self), kept_port(self)
+    def __init__(
+        self, folder: Path, *, has_logins: bool = False, joins: KafkaBroker | None = None
+    ) -> None:
+        self.port = kept_port(self)
+        self.controller: int = kept_port(self) if joins is None else joins.controller
         self.address = f"127.0.0.1:{self.port}"
         settings, listeners, users = dict(SETTINGS), f"PLAINTEXT://{self.address}", list[str]()
         if has_logins:
@@ -102,11 +110,13 @@ class KafkaBroker(ServiceProcess):
             listeners += f",TLS://{self.tls_address}"
             users = ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"]
         settings |= {
-            "listeners": f"{listeners},CONTROLLER://127.0.0.1:{controller}",
+            "listeners": f"{listeners},CONTROLLER://127.0.0.1:{self.controller}",
             "advertised.listeners": listeners,
-            "controller.quorum.voters": f"1@127.0.0.1:{controller}",
+            "controller.quorum.voters": f"1@127.0.0.1:{self.controller}",
             "log.dirs": str(folder / "data"),
         }
+        if joins is not None:
+            settings |= {"process.roles": "broker", "node.id": "2", "listeners": listeners}
         config = folder / "server.properties"
         config.write_text("".join(f"{k}={v}\n" for k, v in settings.items()))
         java = [*JAVA, "-cp", f"{jars()}/*"]
