@@ -175,8 +175,9 @@ class Intake:
         """Undo the counting of `_start`. The message still holds its key."""
         self.in_flight -= 1
         self.extras.discard(message)
-        self.failing.discard(message)
-        self.parked.discard(message)
+        if self.failing or self.parked:
+            self.failing.discard(message)
+            self.parked.discard(message)
         source = self._sources.get(message.source)
         if source is not None:
             source.in_flight -= 1

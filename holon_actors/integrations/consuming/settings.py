@@ -279,9 +279,10 @@ class ConsumerSettings:
             return None
         if value is None and message.is_tombstone:
             return None  # A Kafka tombstone is passed on as a tombstone.
-        encoder = UNTYPED if message.is_stored else self.results
+        encoder = UNTYPED if message.headers and message.is_stored else self.results
         result = self.format.write(encoder, value)
-        self.check_size(message, result, message.key)
+        if self.message_max is not None:  # This saves a call for each entry of Redis.
+            self.check_size(message, result, message.key)
         return result
 
     def check_size(self, message: Message, value: bytes, key: bytes | None) -> None:

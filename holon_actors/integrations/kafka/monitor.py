@@ -65,13 +65,13 @@ class Monitor:
         static member, it forgets this in a restart, which causes no rebalance.
         """
         source = self.topics[0]
-        known = self.clients.consumer.partitions_for_topic(source) or set()
-        if len(known) == self._checked_count:
+        numbers = self.clients.consumer.partitions_for_topic(source) or set()
+        if len(numbers) == self._checked_count:
             return
         assigned = await self.clients.assigned_in_group(source)
         if assigned is not None:
-            self._checked_count = len(known)
-            if known - assigned:
+            self._checked_count = len(numbers)
+            if numbers - assigned:
                 self.clients.rejoin()
 
     async def lag(self, states: Mapping[Any, Partition], limit_s: float) -> int | None:

@@ -74,16 +74,16 @@ class Poller:
             names = [*self._partitions.keys() - left_out, TopicPartition("", -1)]
         records_left = self._read_max
         while records_left > 0 and bytes_left > 0:
-            wanted = min(records_left, budget.chunk_records(bytes_left, self._record_size))
-            fetched = await self._consumer.getmany(*names, timeout_ms=wait_ms, max_records=wanted)
+            chunk_size = min(records_left, budget.chunk_records(bytes_left, self._record_size))
+            fetched = await self._consumer.getmany(*names, timeout_ms=wait_ms, max_records=chunk_size)
             for name, records in fetched.items():
                 if name in self._partitions:  # Otherwise it has just gone to another member.
                     size = self._partitions[name].add(records)
                     bytes_left -= size
                     self._record_size = size // len(records)
-            if sum(map(len, fetched.values())) < wanted:
+            if sum(map(len, fetched.values())) < chunk_size:
                 return False
-            records_left -= wanted
+            records_left -= chunk_size
             wait_ms = 0
         return True
 
