@@ -37,7 +37,9 @@ class Serializers:
     def read(self, message: Message) -> Any:
         """Return the deserialized value of a message, and set the key that its flow sees."""
         message.deserialized_key = _applied(self.key_deserializer, message.key)
-        return _applied(self.value_deserializer, message.content)
+        value = _applied(self.value_deserializer, message.content)
+        message.lacks_value = value is None
+        return value
 
     def key_of(self, message: Message) -> bytes | None:
         """Return the key for a result. Without a matching serializer, that is the original key."""

@@ -64,6 +64,7 @@ class Message:
     # What `decode` has returned, until the next attempt takes it.
     decoded: Any = NOT_DECODED
     deserialized_key: Any = NOT_DECODED  # the key after a deserializer of the client
+    lacks_value: bool = False  # True if a deserializer of the value has returned None
     fields: Mapping[str, str | bytes] | None = None  # the input, in the format "fields"
     size: int = 0  # the bytes that the message takes in memory, roughly
     was_parked: bool = False  # True once it has waited without a slot, because it is invalid
@@ -71,7 +72,9 @@ class Message:
     @property
     def is_tombstone(self) -> bool:
         """Whether the message has a key and no value, which in Kafka deletes that key."""
-        return self.content is None and self.key is not None
+        if self.key is None:
+            return False
+        return self.content is None or self.lacks_value
 
     @property
     def is_stored(self) -> bool:

@@ -71,6 +71,9 @@ class KafkaRunner(Consumer):
     `value_serializer` gets the result in `format`, or the result itself if it rejects bytes. Unlike
     `decode` and `encode`, they run in the event loop.
 
+    With an `idempotency-key`, `encode` and `output_key` get a stored copy of the result. The flow's
+    return type must then name its classes, and the flow must not return a `Response`.
+
     The runner discovers added partitions, and a topic that was deleted and recreated, within
     `metadata_max_age_ms` (a setting of `client`, 5 minutes by default).
 
