@@ -122,6 +122,7 @@ nav:
           - how-to/exactly-one.md
           - how-to/replicate-coordinators.md
           - how-to/consume-kafka-or-redis.md
+          - how-to/read-avro-change-events.md
       - Test:
           - how-to/testing-routes.md
           - how-to/testing-jobs.md
