@@ -75,7 +75,9 @@ class Poller:
         records_left = self._read_max
         while records_left > 0 and bytes_left > 0:
             chunk_size = min(records_left, budget.chunk_records(bytes_left, self._record_size))
-            fetched = await self._consumer.getmany(*names, timeout_ms=wait_ms, max_records=chunk_size)
+            fetched = await self._consumer.getmany(
+                *names, timeout_ms=wait_ms, max_records=chunk_size
+            )
             for name, records in fetched.items():
                 if name in self._partitions:  # Otherwise it has just gone to another member.
                     size = self._partitions[name].add(records)
