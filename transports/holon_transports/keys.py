@@ -3,10 +3,14 @@
 `NAME.key` has a node's public key, `NAME.key_secret` both of its keys, in the format of ZeroMQ's
 certificates (ZPL). A file in the directory belongs to the system after which it is named. The
 directory is read again whenever its files have changed.
+
+While a key is being rotated, `NAME.key_next` lists a second public key of that system. It counts
+only beside `NAME.key`, so deleting that file still locks the system out.
 """
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 from collections.abc import Mapping
@@ -23,6 +27,7 @@ __all__ = ["KeyFolder", "KeyPair", "KeyPairFiles", "read_key_pair", "write_key_p
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
 _VALUES = {digit: value for value, digit in enumerate(_DIGITS.encode())}
 _KEY_DIGITS = 40
+_NEXT_SUFFIX = ".key_next"
 _FILE_BYTES_MAX = 16 * 1024
 _LINE = re.compile(r'\s*(public|secret)-key\s*=\s*"([^"]*)"\s*')
 _ANY_ACCESS_BY_OTHERS = 0o077
@@ -99,6 +104,7 @@ class KeyFolder:
         self.problems: tuple[KeyFileError, ...] = ()
         self._stamps: dict[str, tuple[int, int, int]] = {}
         self._by_name: dict[str, bytes] = {}
+        self._next_by_name: dict[str, bytes] = {}
         self._by_key: dict[bytes, str] = {}
         if not self.path.is_dir():
             raise KeyFileError(
@@ -124,6 +130,12 @@ class KeyFolder:
             raise KeyFileError(str(path), f"is missing: copy the public key of {name!r} there")
         return key
 
+    def keys_of(self, name: str) -> tuple[bytes, ...]:
+        """Return `key_of` a peer, followed by its next key if it has one."""
+        key = self.key_of(name)
+        next_key = self._next_by_name.get(name, key)
+        return (key,) if next_key == key else (key, next_key)
+
     def name_of(self, key: bytes) -> str | None:
         """Return the name of the system that has this public key, or None if the key is unknown."""
         return self._by_key.get(key)
@@ -139,8 +151,9 @@ class KeyFolder:
         self._stamps = stamps
         problems = []
         self._by_name = {}
+        self._next_by_name = {}
         self._by_key = {}
-        for file in sorted(stamps):
+        for file in sorted(stamps, key=lambda file: (file.endswith(_NEXT_SUFFIX), file)):
             try:
                 self._add_file(self.path / file)
             except KeyFileError as error:
@@ -154,23 +167,32 @@ class KeyFolder:
         try:
             with os.scandir(self.path) as entries:
                 for entry in entries:
-                    if entry.name.endswith(".key"):
-                        status = entry.stat()
+                    if entry.name.endswith((".key", _NEXT_SUFFIX)):
+                        try:
+                            status = entry.stat()
+                        except FileNotFoundError:
+                            continue  # The file was just renamed, or Kubernetes is removing it.
                         stamps[entry.name] = (status.st_mtime_ns, status.st_size, status.st_ino)
-        except OSError:
+        except OSError as error:
+            if error.errno in (errno.EMFILE, errno.ENFILE):
+                return self._stamps  # A lack of descriptors revokes no key.
             return {}  # the directory is gone, so no peer is authorised any more
         return stamps
 
     def _add_file(self, path: Path) -> None:
+        is_next = path.suffix == _NEXT_SUFFIX
+        if is_next and path.stem not in self._by_name:
+            return
         keys, mode = _read(path)
         _reject_access(path, mode, forbidden=_WRITABLE_BY_OTHERS, remedy="chmod o-w")
         key = keys["public"]
         other = self._by_key.get(key)
-        if other is not None:
+        if other not in (None, path.stem):
             raise KeyFileError(
                 str(path), f"has the same key as {other}.key: each system needs its own key"
             )
-        self._by_name[path.stem] = key
+        keys_by_name = self._next_by_name if is_next else self._by_name
+        keys_by_name[path.stem] = key
         self._by_key[key] = path.stem
 
 

@@ -14,7 +14,7 @@ A *frame* is one piece of bytes, and each send has one or more. A node *dials* a
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol, TypeAlias, runtime_checkable
 
 __all__ = ["Buffer", "Channel", "Frames", "Receiver", "Transport", "WatchedChannel"]
 
@@ -64,6 +64,24 @@ class WatchedChannel(Channel, Protocol):
         ...
 
 
+class InspectedChannel(WatchedChannel, Protocol):
+    """A channel that can also tell a slow or stalled network from a peer that has exited."""
+
+    def received_bytes(self) -> int:
+        """Return a count that grows with the bytes that arrive, even before their frame is whole.
+        It is 0 without a connection, or if the channel cannot tell. May take a system call.
+        """
+        ...
+
+    def is_closed_by_peer(self) -> bool:
+        """Return whether the peer's host has closed the connection, as it does after an exit."""
+        ...
+
+    def connect_failure(self) -> str | None:
+        """Return why a dialled channel has no connection, or None if there is only silence."""
+        ...
+
+
 class Receiver(Protocol):
     """The callbacks through which a `Transport` hands over what it receives."""
 
@@ -84,6 +102,15 @@ class Receiver(Protocol):
         reason is reported once. An accepted channel is closed: if its peer sends again, the frames
         come from a new channel.
         """
+        ...
+
+
+@runtime_checkable
+class RejectingReceiver(Receiver, Protocol):
+    """A receiver whose protocol can tell a caller that the transport has no room for it."""
+
+    def rejection(self, first_frame: Buffer, reason: str) -> Frames:
+        """Return the reply to a caller that gets no channel. It is empty if there is none."""
         ...
 
 

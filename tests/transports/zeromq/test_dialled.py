@@ -183,6 +183,7 @@ class Blocked:
         self.breaks = []
         self.socket = Socket()
         self.loop = Loop(self.socket)
+        self.loop.time = lambda: 0.0
         self.socket.recv = self._recv
         monkeypatch.setattr(_dialled, "Monitor", lambda *_: BytesIO())
         monkeypatch.setattr(_dialled, "send_of", lambda socket: self._send)
@@ -194,7 +195,7 @@ class Blocked:
             receiver=self,
             socket=lambda kind, measured: self.socket,
         )
-        dial_keys = DialKeys("there", b"their key", KeyPair(b"our key", b"our secret"))
+        dial_keys = DialKeys("there", (b"their key",), KeyPair(b"our key", b"our secret"))
         there, rng = TcpEndpoint("127.0.0.1", 9), random.Random(1)
         self.channel = DialledChannel(
             transport_context, there, rng, lambda channel: None, dial_keys
@@ -234,20 +235,20 @@ def blocked(monkeypatch):
 
 
 def test_a_channel_without_room_tells_of_that_of_its_new_connection(blocked):
-    blocked.channel.use_key(b"another key")
+    blocked.channel.use_keys((b"another key",))
     blocked.settle()
     assert blocked.drained_times == 1
 
 
-@pytest.mark.parametrize("key", [b"another key", None])
-def test_what_came_before_a_key_changed_is_read(blocked, key):
+@pytest.mark.parametrize("keys", [(b"another key",), ()])
+def test_what_came_before_a_key_changed_is_read(blocked, keys):
     blocked.socket.happens("message")
-    blocked.channel.use_key(key)
+    blocked.channel.use_keys(keys)
     blocked.settle()
     assert blocked.messages == 1
 
 
 def test_the_key_of_a_channel_that_has_been_closed_is_nothing_to_it(blocked):
     blocked.channel.close()
-    blocked.channel.use_key(None)
+    blocked.channel.use_keys(())
     assert blocked.breaks == []

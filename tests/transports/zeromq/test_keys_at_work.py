@@ -138,8 +138,8 @@ async def test_the_reason_is_told_and_logged_once_however_often_it_is_tried(site
     at_server, at_stranger = start(server), start(stranger)
     tries = []
     gatekeeper = at_server.transport._authority._gatekeeper
-    decide = gatekeeper._user
-    gatekeeper._user = lambda *facts: (
+    decide = gatekeeper._credential
+    gatekeeper._credential = lambda *facts: (
         tries.append(facts),
         at_server._changed.set(),
         decide(*facts),

@@ -52,19 +52,24 @@ async def test_who_says_nothing_for_long_is_forgotten_and_may_come_back(make):
     assert client.got == []
 
 
-async def test_the_longest_silent_makes_room_when_there_are_too_many(make):
+async def test_a_newcomer_takes_the_place_of_a_caller_only_after_that_has_left(make):
     server = make("server", echo=True, connections_max=3)
+    server.rejection = lambda first_frame, reason: [reason.encode()]
     endpoint = server.transport.bind("tcp://127.0.0.1:0")
-    listener = server.transport._listeners[0]
     clients = []
-    for n in range(3):
+    for n in range(4):
         clients.append(make(f"client-{n}"))
-        clients[-1].transport.dial(endpoint).send([b"%d" % n])
+        channel = clients[-1].transport.dial(endpoint)
+        channel.send([b"%d" % n])
         await clients[-1].wait_frames(1)
-    eldest = server.got[0][0]
-    listener._limit_channels()
-    assert [channel for channel, _ in server.breaks] == [eldest]
-    assert len(listener._channels) == 2
+    newcomer = clients[-1]
+    assert b"connections_max = 3" in newcomer.frames[0][0]
+    assert server.frames == [[b"0"], [b"1"], [b"2"]]
+    assert server.breaks == []
+
+    clients[1].transport.close()
+    await send_until(channel, [b"again"], lambda: [b"echo", b"again"] in newcomer.frames)
+    assert [channel for channel, _ in server.breaks] == [server.got[1][0]]
 
 
 async def test_answers_to_who_has_gone_are_lost_without_a_word(make):

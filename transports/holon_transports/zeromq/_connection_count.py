@@ -20,6 +20,13 @@ class ConnectionCount:
         self._refused = 0  # failed handshakes; libzmq does not report their connections
         self._ended: set[int] = set()  # ended without an explanation since the last `ended`
 
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def descriptors(self) -> list[int]:
+        """Return the descriptors of the open connections."""
+        return list(self._open)
+
     def opened(self, descriptor: int) -> bool:
         """Add a connection. Returns False if there are too many, and it has to be ended."""
         self._open.add(descriptor)

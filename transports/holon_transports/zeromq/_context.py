@@ -13,6 +13,7 @@ import zmq
 from holon_actors.util.throttle import Throttle
 from holon_transports.transport import Receiver
 from holon_transports.zeromq._driver import Driver
+from holon_transports.zeromq._resolver import Resolver
 from holon_transports.zeromq.settings import ZmqSettings
 
 # An upper bound of what encryption adds to a frame; libzmq counts it towards the limit.
@@ -21,6 +22,11 @@ _ENCRYPTION_BYTES = 64
 # libzmq converts the time to live of a received ping to milliseconds in 16 bits.
 _TTL_MAX_S = 65.0
 _MS_MAX = 2**31 - 1
+# While its bytes keep arriving, one frame may take this many times `probe_patience_s`.
+_SLOW_FRAME_FACTOR = 20
+
+# A dialled channel has a socket for its frames, and a pair of sockets for its events.
+_SOCKETS_PER_CHANNEL = 3
 
 _PAUSE_S = 10.0  # the least time between two log records of one kind
 _logger = logging.getLogger("holon_transports")
@@ -33,6 +39,10 @@ class TransportContext:
         self.loop = asyncio.get_running_loop()
         self.run_in = copy_context()  # the context variables with which callbacks run
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
+        sockets_max = int(self.context.get(zmq.MAX_SOCKETS))
+        sockets_max += _SOCKETS_PER_CHANNEL * settings.connections_max
+        self.context.set(zmq.MAX_SOCKETS, min(sockets_max, int(self.context.get(zmq.SOCKET_LIMIT))))
+        self.resolver = Resolver(self.loop, self.run_in)
         self.settings = settings
         self.receiver = receiver
         self.limited_log = LimitedLog(system_name, self.loop.time)
@@ -49,15 +59,20 @@ class TransportContext:
         `measured` says that the kernel reports when the socket's connections last received a byte.
         """
         settings = self.settings
-        patience_s = None if measured else settings.unmeasured_patience_s
         socket = self.context.socket(kind)
         socket.sndhwm = settings.sends_queued_max
         socket.rcvhwm = settings.receives_queued_max or settings.sends_queued_max
         socket.maxmsgsize = settings.frame_bytes_max + _ENCRYPTION_BYTES
         socket.handshake_ivl = _ms(settings.handshake_s)
         socket.heartbeat_ivl = _ms(settings.probe_s)
-        socket.heartbeat_timeout = _ms(patience_s or settings.probe_patience_s)
-        socket.heartbeat_ttl = _ms(min(settings.probe_s + settings.probe_patience_s, _TTL_MAX_S))
+        patience_s = settings.probe_patience_s
+        if measured:
+            # Only a whole frame resets libzmq's timeouts. The transport's housekeeping ends a
+            # connection on which no byte arrives.
+            socket.heartbeat_timeout = _ms(_SLOW_FRAME_FACTOR * patience_s)
+        else:
+            socket.heartbeat_timeout = _ms(settings.unmeasured_patience_s or patience_s)
+            socket.heartbeat_ttl = _ms(min(settings.probe_s + patience_s, _TTL_MAX_S))
         socket.tcp_keepalive = 1
         return socket
 

@@ -3,30 +3,27 @@
 A ROUTER puts the *identity* of the peer before each message, and one channel stands for one
 identity, over all its reconnections. The connections themselves are known only by their file
 descriptors, which libzmq reports with frames and events.
+
+A *newcomer* is a connection that has no channel yet. At a limit, the listener rejects newcomers,
+and never ends a working connection for one.
 """
 
 from __future__ import annotations
 
-import errno
 import math
-import socket
-import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 import zmq
 
 from holon_transports.endpoints import (
-    EVERYWHERE,
     Endpoint,
     IpcEndpoint,
     TcpEndpoint,
-    parse_endpoint,
 )
-from holon_transports.errors import EndpointInUse, EndpointRefused, InvalidEndpoint
 from holon_transports.keys import KeyPair
-from holon_transports.socket_paths import absolute_endpoint
-from holon_transports.transport import Frames
+from holon_transports.transport import Frames, RejectingReceiver
+from holon_transports.zeromq._binding import bind, bound_address, wait_until_free
 from holon_transports.zeromq._connection_count import ConnectionCount
 from holon_transports.zeromq._context import TransportContext
 from holon_transports.zeromq._driver import (
@@ -41,18 +38,24 @@ from holon_transports.zeromq._driver import (
 from holon_transports.zeromq._identity import is_identity
 from holon_transports.zeromq._liveness import (
     address_of,
+    credential_of,
     hang_up,
     is_measured,
     is_open,
+    is_unresponsive,
     traffic_of,
-    user_of,
 )
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
-from holon_transports.zeromq._socket_files import SocketFile, check_free, private_umask
-from holon_transports.zeromq._zap import ZAP_DOMAIN
+from holon_transports.zeromq._socket_files import SocketFile
+from holon_transports.zeromq._zap import ZAP_DOMAIN, split_credential
+from holon_transports.zeromq.open_files import open_files_max
 
 _PROBE_S = 0.02  # how often a send that found no capacity is retried
-_RELEASE_S = 1.0  # the longest wait for the port of a closed socket; usually it takes 0.1 ms
+
+_NEWCOMERS_MAX = 500  # This bounds the unfinished handshakes, which anybody can start.
+# Beyond `connections_max`, this share of connections is accepted only to report that limit.
+_SURPLUS_SHARE = 1 / 16
+_SPARE_FILES = 8  # No channel gets one of the process's last descriptors.
 
 # The frame property that has the file descriptor of the connection, as a plain number.
 _SOURCE = int(zmq.SRCFD)
@@ -76,6 +79,7 @@ class AcceptedChannel:
     # listener's housekeeping updates both, which saves reading the clock for every frame.
     active_at: float
     active: bool = True
+    credential: str | None = None  # the user with its key, see `_zap`
     descriptor: int = 0  # the connection that last delivered a frame, which may have ended
     connected: bool = True  # False once the end of that connection was logged
     pending: Frames | None = None  # the send that found no capacity
@@ -94,6 +98,15 @@ class AcceptedChannel:
 
     def quiet_s(self) -> float:
         return math.inf if self._listener is None else self._listener.quiet_s(self)
+
+    def received_bytes(self) -> int:
+        return 0 if self._listener is None else self._listener.received_bytes(self)
+
+    def is_closed_by_peer(self) -> bool:
+        return self._listener is None or not self._listener.is_connected(self)
+
+    def connect_failure(self) -> str | None:
+        return None
 
     def close(self) -> None:
         listener, self._listener = self._listener, None
@@ -114,7 +127,12 @@ class Listener:
         self._receiver = transport_context.receiver
         self._channels: dict[bytes, AcceptedChannel] = {}
         self._without_capacity: dict[AcceptedChannel, None] = {}
-        self._connection_count = ConnectionCount(self._settings.connections_max)
+        connections_max = self._settings.connections_max
+        surplus = math.ceil(connections_max * _SURPLUS_SHARE)
+        self._connection_count = ConnectionCount(connections_max + surplus)
+        self._newcomers_max = min(_NEWCOMERS_MAX, connections_max)
+        # When each newcomer was rejected at a limit, by descriptor. It has a moment to read why.
+        self._rejected_at: dict[int, float] = {}
         # The channel of each open connection that has delivered a frame, by descriptor.
         self._owners: dict[int, AcceptedChannel] = {}
         # True if the kernel reports when a connection last received a byte.
@@ -126,6 +144,8 @@ class Listener:
         except BaseException:
             self._socket.close(linger=0)
             raise
+        # The endpoint may have a host name, which `close` must not look up.
+        self._address = bound_address(self._socket) if isinstance(endpoint, TcpEndpoint) else None
         self._file: SocketFile | None = None
         if isinstance(endpoint, IpcEndpoint):
             self._file = SocketFile(self.endpoint.removeprefix("ipc://"))
@@ -139,9 +159,8 @@ class Listener:
         for channel in list(self._channels.values()):
             channel.close()
         self._driver.close(self._settings.linger_s)
-        endpoint = parse_endpoint(self.endpoint)
-        if isinstance(endpoint, TcpEndpoint):
-            _wait_until_free(endpoint)
+        if self._address is not None:
+            wait_until_free(self._address)
 
     def send(self, identity: bytes, frames: Frames) -> bool:
         """Send frames to a peer. Returns False if there is no capacity for them."""
@@ -166,17 +185,24 @@ class Listener:
 
     def quiet_s(self, channel: AcceptedChannel) -> float:
         """See `WatchedChannel.quiet_s`."""
-        if not self._is_connected(channel):
+        if not self.is_connected(channel):
             return math.inf
         return traffic_of(channel.descriptor).quiet_s if self._measured else 0.0
 
-    def _is_connected(self, channel: AcceptedChannel) -> bool:
+    def received_bytes(self, channel: AcceptedChannel) -> int:
+        """See `InspectedChannel.received_bytes`."""
+        if not (self._measured and self.is_connected(channel)):
+            return 0
+        return traffic_of(channel.descriptor).received_bytes
+
+    def is_connected(self, channel: AcceptedChannel) -> bool:
+        """Return whether the connection of a channel's last frame is still open."""
         return self._owners.get(channel.descriptor) is channel
 
     def forget(self, channel: AcceptedChannel) -> None:
         """Remove a channel. If its peer sends again, it gets a new channel."""
         self._without_capacity.pop(channel, None)
-        if self._is_connected(channel):
+        if self.is_connected(channel):
             del self._owners[channel.descriptor]
         if self._channels.get(channel.identity) is channel:
             del self._channels[channel.identity]
@@ -185,6 +211,7 @@ class Listener:
         """Log connections that have ended, and end channels that have been silent for too long."""
         self._log_ended()
         self._connection_count.recount(lambda descriptor: is_open(descriptor, self.endpoint))
+        self._hang_up_overdue(now)
         for channel in list(self._channels.values()):
             if channel.active:
                 channel.active = False
@@ -192,15 +219,30 @@ class Listener:
             elif now - channel.active_at > self._idle_max_s(channel):
                 self._end(channel, "it has been idle for too long")
 
+    def _hang_up_overdue(self, now: float) -> None:
+        """End the connections that reply to no pings, and the rejected ones that have not left."""
+        self._monitor.catch_up()
+        for descriptor in self._connection_count.descriptors():
+            owner = self._owners.get(descriptor)
+            if owner is not None and owner.active:
+                continue
+            if now - self._rejected_at.get(descriptor, now) >= self._settings.housekeeping_s:
+                self._hang_up(descriptor)
+            elif self._measured and is_unresponsive(descriptor, self._settings):
+                hang_up(descriptor, self.endpoint)
+
     def _idle_max_s(self, channel: AcceptedChannel) -> float:
-        connected_s = self._settings.connected_idle_s if self._is_connected(channel) else None
+        connected_s = self._settings.connected_idle_s if self.is_connected(channel) else None
         return connected_s or self._settings.accepted_idle_s
 
-    def disconnect_users(self, users: Collection[str]) -> None:
-        """End all connections of users whose keys have changed or are not authorised any more."""
+    def apply_key_changes(self, changes: Mapping[str, Collection[bytes]]) -> None:
+        """End the connections whose keys are revoked. `changes` has the new keys of some users."""
         for channel in list(self._channels.values()):
-            if channel.user in users:
-                self._hang_up(channel.descriptor)
+            user, key = split_credential(channel.credential or "")
+            if user in changes and key not in changes[user]:
+                # The descriptor of a connection that has ended may be another peer's by now.
+                if self.is_connected(channel):
+                    self._hang_up(channel.descriptor)
                 self._end(channel, f"the key of {channel.user!r} is no longer authorised")
 
     def _end(self, channel: AcceptedChannel, reason: str) -> None:
@@ -214,10 +256,15 @@ class Listener:
         except zmq.Again:
             return 0
         first = self._socket.recv(NOW, copy=False)
-        channel = self._channels.get(identity) or self._accept(identity, first)
+        channel = self._channels.get(identity)
         if channel is None:
-            return self._reject(first)
-        if self._with_keys and user_of(first) != channel.user:
+            if not is_identity(identity):
+                return self._reject(first)
+            limit = self._make_room(first.get(_SOURCE))
+            if limit is not None:
+                return self._reject_at_limit(identity, first, limit)
+            channel = self._accept(identity, first)
+        if self._with_keys and credential_of(first) != channel.credential:
             return self._reject(first)
 
         channel.active = True
@@ -250,6 +297,7 @@ class Listener:
         self._monitor.catch_up()
         if is_open(descriptor, self.endpoint):
             self._owners[descriptor] = channel
+            self._rejected_at.pop(descriptor, None)
 
     def _reject(self, first: zmq.Frame) -> int:
         """Drop the message that starts with `first`, and end its connection."""
@@ -264,41 +312,75 @@ class Listener:
         self._connection_count.explain_end(descriptor)
         hang_up(descriptor, self.endpoint)
 
-    def _accept(self, identity: bytes, first: zmq.Frame) -> AcceptedChannel | None:
-        """Return a new channel for an identity, or None if it is not that of a Holon node."""
-        if not is_identity(identity):
-            return None
-        self._limit_channels()
-        user = user_of(first) if self._with_keys else None
+    def _accept(self, identity: bytes, first: zmq.Frame) -> AcceptedChannel:
+        """Return a new channel for an identity."""
+        credential = credential_of(first) if self._with_keys else None
+        user = None
+        if credential is not None:
+            user, _ = split_credential(credential)
         name = f"{user or 'a caller'} from {address_of(first)} at {self.endpoint}"
-        channel = AcceptedChannel(self, identity, name, user, self._transport_context.loop.time())
+        now = self._transport_context.loop.time()
+        channel = AcceptedChannel(self, identity, name, user, now, credential=credential)
         self._channels[identity] = channel
         return channel
 
-    def _limit_channels(self) -> None:
-        """Make room for a channel. One without a connection goes first, then the longest silent."""
-        if len(self._channels) >= self._settings.connections_max:
-            channels = self._channels.values()
-            longest_silent = min(
-                channels,
-                key=lambda channel: (
-                    self._is_connected(channel),
-                    channel.active,
-                    channel.active_at,
-                ),
+    def _make_room(self, descriptor: int) -> str | None:
+        """Make room for a newcomer's channel, or else return the limit that it would exceed."""
+        self._monitor.catch_up()
+        files_max = open_files_max()
+        # A connection gets the lowest free descriptor, so all below it are in use.
+        if descriptor >= files_max - _SPARE_FILES:
+            return (
+                f"too many connections for the node's limit of {files_max} open files (ulimit -n)"
             )
-            self._end(longest_silent, "there are too many other connections")
+        connections_max = self._settings.connections_max
+        if len(self._channels) < connections_max:
+            return None
+        channels = self._channels.values()
+        unconnected = [channel for channel in channels if not self.is_connected(channel)]
+        if not unconnected:
+            return (
+                f"too many connections (connections_max = {connections_max},"
+                " which follows links_max and the node's limit on open files)"
+            )
+        longest_silent = min(unconnected, key=lambda channel: (channel.active, channel.active_at))
+        self._end(longest_silent, "there are too many other connections")
+        return None
+
+    def _reject_at_limit(self, identity: bytes, first: zmq.Frame, limit: str) -> int:
+        """Drop a newcomer's message that starts with `first`, and reply with the reason."""
+        skip_rest(self._socket, first)
+        self._warn("connections", f"rejected a caller from {address_of(first)}: {limit}")
+        descriptor = first.get(_SOURCE)
+        if descriptor not in self._owners:
+            self._connection_count.explain_end(descriptor)
+            self._rejected_at.setdefault(descriptor, self._transport_context.loop.time())
+        if isinstance(self._receiver, RejectingReceiver):
+            reply = self._receiver.rejection(content(first), limit)
+            if reply:
+                self.send(identity, reply)
+        return len(first)
+
+    def _on_accepted(self, descriptor: int) -> None:
+        if self._connection_count.has_ended(descriptor):
+            # The descriptor is being reused, so its last connection is logged first.
+            self._log_ended()
+        self._rejected_at.pop(descriptor, None)
+        if not self._connection_count.opened(descriptor):
+            limit = f"connections_max = {self._settings.connections_max}"
+        elif len(self._connection_count) - len(self._owners) > self._newcomers_max:
+            limit = f"{self._newcomers_max} unfinished handshakes"
+        else:
+            return
+        # Unbinding is no way to reject peers: libzmq would also drop all accepted connections.
+        self._hang_up(descriptor)
+        self._warn(
+            "connections", f"disconnected a caller: there are too many connections ({limit})"
+        )
 
     def _on_event(self, event: SocketEvent) -> None:
         if event.kind == zmq.EVENT_ACCEPTED:
-            if self._connection_count.has_ended(event.value):
-                # The descriptor is being reused, so its last connection is logged first.
-                self._log_ended()
-            if not self._connection_count.opened(event.value):
-                # Unbinding is no way to reject peers: libzmq would also drop all accepted
-                # connections.
-                self._hang_up(event.value)
-                self._warn("connections", "disconnected a caller: there are too many connections")
+            self._on_accepted(event.value)
         elif event.kind == zmq.EVENT_DISCONNECTED:
             self._connection_count.closed(event.value)
             self._owners.pop(event.value, None)
@@ -385,57 +467,3 @@ def _socket(
         socket.curve_publickey = keys.public
         socket.zap_enforce_domain = True  # without a `Gatekeeper` no peer is accepted
     return socket
-
-
-def _wait_until_free(endpoint: TcpEndpoint) -> None:
-    """Block until a port can be bound again. libzmq releases it in a thread of its own, some time
-    after the socket was closed.
-    """
-    deadline = time.monotonic() + _RELEASE_S
-    family = socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET
-    while time.monotonic() < deadline:
-        try:
-            with socket.socket(family) as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                probe.bind((endpoint.host.replace(EVERYWHERE, ""), endpoint.port))
-        except OSError as error:
-            if error.errno == errno.EADDRINUSE:
-                time.sleep(0.0002)
-                continue
-        return
-
-
-def bind(socket: zmq.Socket[bytes], endpoint: Endpoint) -> str:
-    """Bind a socket. Returns the endpoint with the port that was chosen.
-
-    Raises `EndpointInUse`, `EndpointRefused` or `InvalidEndpoint`.
-    """
-    try:
-        if isinstance(endpoint, IpcEndpoint):
-            endpoint = absolute_endpoint(endpoint)
-            check_free(endpoint)
-            with private_umask():
-                socket.bind(str(endpoint))
-        else:
-            socket.ipv6 = isinstance(endpoint, TcpEndpoint) and ":" in endpoint.host
-            socket.bind(str(endpoint))
-    except zmq.ZMQError as error:
-        raise _error(endpoint, error) from error
-    if isinstance(endpoint, TcpEndpoint):
-        bound = socket.last_endpoint
-        assert isinstance(bound, bytes)
-        _, _, port = bound.rstrip(b"\0").rpartition(b":")
-        endpoint = TcpEndpoint(endpoint.host, int(port))
-    return str(endpoint)
-
-
-def _error(endpoint: Endpoint, error: zmq.ZMQError) -> Exception:
-    text = str(endpoint)
-    match error.errno:
-        case errno.EADDRINUSE:
-            return EndpointInUse(text)
-        case errno.EADDRNOTAVAIL | errno.ENODEV:
-            return InvalidEndpoint(text, "this machine has no such address or interface")
-        case errno.EACCES | errno.EPERM:
-            return EndpointRefused(text, "this user may not listen there")
-    return InvalidEndpoint(text, f"cannot listen there: {error.strerror}")

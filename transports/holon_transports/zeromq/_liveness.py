@@ -13,28 +13,31 @@ as ended.
 
 from __future__ import annotations
 
+import errno
 import functools
 import math
 import socket
 import struct
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 import zmq
 
 from holon_transports.endpoints import Endpoint, TcpEndpoint
+from holon_transports.zeromq.settings import ZmqSettings
 
 # Three fields of `struct tcp_info`: tcpi_state, tcpi_last_data_recv (ms) and tcpi_bytes_received.
 _TCP_INFO = struct.Struct("=B51xI72xQ")
 _ESTABLISHED = 1
+# The field tcpi_rcv_ooopack, which Linux has since 5.4, and the usual size of what it counts.
+_OUT_OF_ORDER = struct.Struct("=224xI")
+_SEGMENT_BYTES = 1_400
 
 
-def user_of(frame: zmq.Frame) -> str | None:
-    """Return the system name that belongs to the key of the frame's sender, or None without
-    keys.
-    """
+def credential_of(frame: zmq.Frame) -> str | None:
+    """Return the credential of the frame's sender (see `_zap`), or None without keys."""
     return _property(frame, "User-Id") or None
 
 
@@ -78,21 +81,25 @@ def duplicate(descriptor: int) -> Iterator[socket.socket | None]:
     """Yield the socket that has a descriptor, or None if there is none.
 
     The connection is used through a duplicate descriptor: the original belongs to libzmq, whose
-    thread may close it at any time.
+    thread may close it at any time. Only a process without a free descriptor uses the original.
     """
     try:
         copy = socket.dup(descriptor)
-    except OSError:
-        yield None
-        return
+    except OSError as error:
+        if error.errno != errno.EMFILE:
+            yield None
+            return
+        copy = None
+    connection = None
+    with suppress(OSError):  # The descriptor may not be a socket any more.
+        connection = socket.socket(fileno=descriptor if copy is None else copy)
     try:
-        connection = socket.socket(fileno=copy)
-    except OSError:  # not a socket
-        socket.close(copy)
-        yield None
-        return
-    with connection:
         yield connection
+    finally:
+        if connection is not None:
+            connection.detach()
+        if copy is not None:
+            socket.close(copy)
 
 
 def _is_at(connection: socket.socket, endpoint: str) -> bool:
@@ -115,7 +122,10 @@ def _property(frame: zmq.Frame, name: str) -> str:
 
 
 class Traffic(NamedTuple):
-    """The bytes that a connection has received, and the seconds since the last one."""
+    """The bytes that a connection has received, and the seconds since the last one.
+
+    Bytes that arrive while TCP waits for a lost segment are counted at once, and again later.
+    """
 
     received_bytes: int
     quiet_s: float
@@ -135,14 +145,22 @@ def traffic_of(descriptor: int) -> Traffic:
         return _ENDED if connection is None else _read(connection)
 
 
+def is_unresponsive(descriptor: int, settings: ZmqSettings) -> bool:
+    """Return whether a TCP connection is open, and has left a ping without a reply for too long."""
+    return settings.probe_s + settings.probe_patience_s < traffic_of(descriptor).quiet_s < math.inf
+
+
 def _read(connection: socket.socket) -> Traffic:
     if sys.platform != "linux":
         return _ENDED
     try:
-        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-        state, quiet_ms, received_bytes = _TCP_INFO.unpack(info)
+        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _OUT_OF_ORDER.size)
+        state, quiet_ms, received_bytes = _TCP_INFO.unpack_from(info)
     except (OSError, struct.error):
         return _ENDED
+    if len(info) == _OUT_OF_ORDER.size:
+        (early_segments,) = _OUT_OF_ORDER.unpack(info)
+        received_bytes += _SEGMENT_BYTES * early_segments
     return Traffic(received_bytes, quiet_ms / 1000) if state == _ESTABLISHED else _ENDED
 
 

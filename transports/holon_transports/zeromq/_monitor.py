@@ -14,6 +14,7 @@ _WATCHED = (
     zmq.EVENT_ACCEPTED
     | zmq.EVENT_CONNECTED
     | zmq.EVENT_DISCONNECTED
+    | zmq.EVENT_CONNECT_DELAYED
     | zmq.EVENT_CONNECT_RETRIED
     | zmq.EVENT_HANDSHAKE_SUCCEEDED
     | zmq.EVENT_HANDSHAKE_FAILED_AUTH
@@ -50,7 +51,11 @@ class Monitor:
         self._on_event = on_event
         address = f"inproc://monitor-{transport_context.number()}"
         socket.monitor(address, _WATCHED)
-        self._pair = transport_context.context.socket(zmq.PAIR)
+        try:
+            self._pair = transport_context.context.socket(zmq.PAIR)
+        except zmq.ZMQError:
+            socket.monitor(None, 0)
+            raise
         # The queue has no limit. With one, libzmq's thread would wait for capacity, and `close`
         # would wait for that thread. Events are a few bytes each, and only connections that come
         # and go cause any.
@@ -65,7 +70,7 @@ class Monitor:
 
     def catch_up(self) -> None:
         """Call `on_event` for all events that have happened so far."""
-        while self._take():
+        while not self._pair.closed and self._take():
             pass
         self._driver.sent()  # Receiving may have reset the descriptor, as a send does.
 
@@ -94,5 +99,10 @@ def refusal(event: SocketEvent, *, with_keys: bool) -> str | None:
     if event.kind != zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL:
         return None
     if with_keys:
-        return "the other side aborted the handshake: it has a different key, or uses none"
-    return "the other side aborted the handshake: it is not a Holon node, or it requires keys"
+        mismatch = "it has a different key, or uses none"
+    else:
+        mismatch = "it is not a Holon node, or it requires keys"
+    return (
+        f"the network or the other side aborted the handshake: perhaps {mismatch},"
+        " or has reached connections_max"
+    )

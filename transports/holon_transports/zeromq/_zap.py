@@ -1,4 +1,8 @@
-"""Decides which keys may connect: libzmq asks about every key (ZeroMQ RFC 27, ZAP)."""
+"""Decides which keys may connect: libzmq asks about every key (ZeroMQ RFC 27, ZAP).
+
+libzmq attaches the reply to each frame of the connection. That is the peer's *credential*: its
+system's name, a space, and its key. A system may have two keys, of which only one is revoked.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,12 @@ ZAP_DOMAIN = b"holon"
 _ENDPOINT = "inproc://zeromq.zap.01"
 _VERSION = b"1.0"
 _QUESTION_FRAMES = 9  # `Gatekeeper._take` names the frames of a request.
+
+
+def split_credential(credential: str) -> tuple[str, bytes]:
+    """Return the system name and the public key."""
+    user, _, key = credential.rpartition(" ")
+    return user, key.encode()
 
 
 class Gatekeeper:
@@ -35,15 +45,15 @@ class Gatekeeper:
             return 0
         if len(question) == _QUESTION_FRAMES:
             caller, empty, _version, number, _domain, address, _identity, kind, key = question
-            user = self._user(kind, key, address.decode("ascii", "replace"))
-            status, text = (b"200", b"OK") if user else (b"400", b"key not authorised")
-            reply = [caller, empty, _VERSION, number, status, text, user.encode(), b""]
+            credential = self._credential(kind, key, address.decode("ascii", "replace"))
+            status, text = (b"200", b"OK") if credential else (b"400", b"key not authorised")
+            reply = [caller, empty, _VERSION, number, status, text, credential.encode(), b""]
             self._socket.send_multipart(reply, zmq.NOBLOCK)
             self._driver.sent()
         return sum(map(len, question))
 
-    def _user(self, kind: bytes, key: bytes, address: str) -> str:
-        """Return the system name that belongs to a key, or "" if the key is not authorised."""
+    def _credential(self, kind: bytes, key: bytes, address: str) -> str:
+        """Return the credential for a key, or "" if the key is not authorised."""
         if kind != b"CURVE":
             return ""
         self._directory.refresh()
@@ -55,4 +65,5 @@ class Gatekeeper:
                 f"rejected a connection from {address}: no file in {self._directory.path} has its "
                 f"key {public.decode()}",
             )
-        return user or ""
+            return ""
+        return f"{user} {public.decode()}"

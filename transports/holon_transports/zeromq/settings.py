@@ -50,8 +50,8 @@ class ZmqSettings:
     reconnect_first_s: float = 0.05
     reconnect_max_s: float = 1.0
 
-    # A connection is pinged every `probe_s`, and ended if no whole frame arrives within
-    # `probe_patience_s` after a ping.
+    # A connection is pinged every `probe_s`, and ended if nothing arrives within
+    # `probe_patience_s` after a ping. For TCP on Linux any byte counts, and else a whole frame.
     probe_s: float = 5.0
     probe_patience_s: float = 10.0
 

@@ -4,15 +4,16 @@ The event loop watches the sockets (`_driver.py`); libzmq's own thread handles c
 reconnections and queues. A transport belongs to the process that created it: after a fork, the
 child must not use it and creates its own.
 
-A host name stands for its IPv4 address. libzmq's thread resolves it at every attempt to connect,
-and a slow name server delays the other connections of the transport meanwhile. Where that matters,
-and for IPv6, dial addresses.
+libzmq dials only numeric addresses: `_resolver.py` looks host names up.
 """
 
 from __future__ import annotations
 
 import asyncio
+import errno
 import random
+
+import zmq
 
 from holon_transports.endpoints import (
     EVERYWHERE,
@@ -22,13 +23,14 @@ from holon_transports.endpoints import (
     check_protected,
     parse_endpoint,
 )
-from holon_transports.errors import InvalidEndpoint, TransportClosed
+from holon_transports.errors import InvalidEndpoint, TransportClosed, TransportError
 from holon_transports.security import Curve
 from holon_transports.transport import Receiver
 from holon_transports.zeromq._context import TransportContext
 from holon_transports.zeromq._dialled import DialKeys, DialledChannel
 from holon_transports.zeromq._listener import Listener
 from holon_transports.zeromq._zap import Gatekeeper
+from holon_transports.zeromq.open_files import lack_of_files
 from holon_transports.zeromq.settings import ZmqSettings
 
 _BLOCKED_S = 5.0  # housekeeping that is later than this shows that the event loop was blocked
@@ -86,7 +88,13 @@ class ZmqTransport:
         if _is_wildcard(parsed):
             raise InvalidEndpoint(endpoint, "cannot connect to a wildcard: give a host and a port")
         dial_keys = self._authority.keys_for(endpoint, parsed, peer) if self._authority else None
-        channel = DialledChannel(transport_context, parsed, self._rng, self._forget, dial_keys)
+        try:
+            channel = DialledChannel(transport_context, parsed, self._rng, self._forget, dial_keys)
+        except zmq.ZMQError as error:
+            # libzmq has one error for a lack of descriptors and for its own limit on sockets.
+            is_full = error.errno == errno.EMFILE
+            reason = "this node has dialled too many peers (links_max)" if is_full else str(error)
+            raise TransportError(lack_of_files() or reason) from error
         self._dialled[channel] = None
         return channel
 
@@ -118,7 +126,7 @@ class ZmqTransport:
             raise InvalidEndpoint(text, "this transport carries tcp:// and ipc:// only")
         check_protected(text, endpoint, protected=bool(self._security or self._insecure))
         if isinstance(endpoint, TcpEndpoint) and endpoint.host == "localhost":
-            # libzmq binds to addresses only, and dials the first address of a name, IPv6 or not.
+            # This name needs no keys, so no name server may decide where it leads.
             return TcpEndpoint("127.0.0.1", endpoint.port, endpoint.peer)
         return endpoint
 
@@ -141,18 +149,22 @@ class ZmqTransport:
         if now - since < self._settings.housekeeping_s + _BLOCKED_S:
             for listener in self._listeners:
                 listener.run_housekeeping(now)
+            for channel in list(self._dialled):
+                channel.run_housekeeping()
         if self._authority is not None:
             self._apply_key_changes(self._authority.changes())
 
-    def _apply_key_changes(self, changes: dict[str, bytes | None]) -> None:
+    def _apply_key_changes(self, changes: dict[str, tuple[bytes, ...]]) -> None:
         """Disconnect peers whose key was removed, and use the new key of those whose key has
         changed.
         """
+        if not changes:
+            return
         for listener in self._listeners:
-            listener.disconnect_users(changes)
+            listener.apply_key_changes(changes)
         for channel in list(self._dialled):
             if channel.user in changes:
-                channel.use_key(changes[channel.user])
+                channel.use_keys(changes[channel.user])
 
 
 def _is_wildcard(endpoint: Endpoint) -> bool:
@@ -167,7 +179,7 @@ class Authority:
     def __init__(self, transport_context: TransportContext, security: Curve) -> None:
         self.keys = security.key_pair()
         self._directory = security.folder()
-        self._keys_by_name = dict(self._directory.names)
+        self._keys_by_name = self._current_keys()
         self._transport_context = transport_context
         self._gatekeeper = Gatekeeper(transport_context, self._directory)
 
@@ -182,19 +194,20 @@ class Authority:
                 text, "the peer's name is needed to select its key: add ?peer=NAME"
             )
         self._directory.refresh()
-        return DialKeys(name, self._directory.key_of(name), self.keys)
+        return DialKeys(name, self._directory.keys_of(name), self.keys)
 
-    def changes(self) -> dict[str, bytes | None]:
-        """Return the system names whose key has changed since the last call, with the new key or
-        None.
-        """
+    def changes(self) -> dict[str, tuple[bytes, ...]]:
+        """Return the system names whose keys have changed since the last call, with their keys."""
         self._directory.refresh()
         before = self._keys_by_name
-        self._keys_by_name = dict(self._directory.names)
+        self._keys_by_name = self._current_keys()
         for problem in self._directory.problems:
             self._transport_context.limited_log.warn("keys", str(problem))
         return {
-            name: self._keys_by_name.get(name)
+            name: self._keys_by_name.get(name, ())
             for name in sorted({*before, *self._keys_by_name})
             if before.get(name) != self._keys_by_name.get(name)
         }
+
+    def _current_keys(self) -> dict[str, tuple[bytes, ...]]:
+        return {name: self._directory.keys_of(name) for name in self._directory.names}
