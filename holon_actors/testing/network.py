@@ -302,6 +302,21 @@ class SimNetwork:
             channel.heard_ns = min(now_ns, other.busy_until_ns)
         return (now_ns - channel.heard_ns) / S
 
+    def _arriving_bytes(self, channel: SimChannel) -> int:
+        """Return the bytes of an unfinished send that have reached a channel from a live node."""
+        other = self._other_end(channel)
+        if other is None:
+            return 0
+        return self._route(other.node, channel.transport.node).arriving_bytes(channel.connection)
+
+    def _is_closed_by_peer(self, channel: SimChannel) -> bool:
+        """Return whether the node at the other end has crashed or exited, and no cut hides that."""
+        connection = channel.connection
+        other = connection.accepting if connection.dialled is channel else connection.dialled
+        if other is None or other.transport.alive:
+            return False
+        return self._route(other.transport.node, channel.transport.node).passable
+
     def _other_end(self, channel: SimChannel) -> SimTransport | None:
         """Return the transport at the other end of a channel's connection, unless that has
         ended.

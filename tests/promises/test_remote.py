@@ -7,6 +7,7 @@ never handled twice and never out of order.
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -96,7 +97,8 @@ async def over_a_bad_network(sim: Any) -> None:
     systems = systems_of(sim)
     lost = Lost(systems)
     bad = LinkProfile(loss=0.05, duplicate=0.2, reorder=0.3, late_s=0.2)
-    sim.network.set_links(bad if sim.draw("bad", 4) else LinkProfile())
+    profiles = (LinkProfile(), bad, bad, replace(bad, bandwidth=20_000))
+    sim.network.set_links(profiles[sim.draw("bad", 4)])
     world = await random_program(sim, systems=systems, drivers=3, settle_s=SETTLE_S)
     world.close()
     check_all(world.ledger, lost)

@@ -5,10 +5,14 @@ order, drops duplicates, and decides when to acknowledge. An acknowledgement has
 the number of the next packet that is expected, and `sack`, a bit field of the later packets that
 have arrived already (a *selective* acknowledgement).
 
-Packets are sent again by the rules of TCP: at once when the peer reports that later packets have
-arrived (RFC 5681, 6675, with a tolerance for reordering), else when a timer expires (RFC 6298). A
-packet keeps its number and its bytes when it is sent again, so that the receiver can drop the
-duplicate. A large packet gets more time, as resending it would delay all others.
+A packet is sent again when something that was sent after it has arrived first (as in RFC 8985). A
+timeout alone shows no loss, as the packet may be waiting in a slow connection. So the timer
+(RFC 6298) sends a *loss probe*, a tiny packet that follows the data. The peer's report on it shows
+what is missing. A packet keeps its number and its bytes when it is sent again, so that the receiver
+can drop a duplicate.
+
+Peers before release 0.7.0 know no loss probes. For them the timer resends the packet itself, and
+gives a large one more time.
 
 This module reads no clock: times are arguments.
 """
@@ -34,7 +38,9 @@ _ACK_BYTES = 512 * 1024
 # A packet counts as lost when a packet with a number this much larger has arrived.
 _REORDER = 3
 _BACKOFF_MAX = 16
-# Bytes per second of the slowest network on which a large packet is not resent while in transit.
+# A packet up to this size costs little more than a loss probe, so the timer resends it too.
+_TINY_BYTES = 256
+# Without loss probes, a large packet is expected to travel at this many bytes per second.
 _RATE_MIN = 1024 * 1024
 
 
@@ -138,6 +144,9 @@ class PendingPacket:
     frames: list[Buffer] | None = None  # as first sent
     sends: int = 0  # how often it was sent
     sent_at: float = 0.0  # when it was last sent
+    # The numbers of the first new packet and of the first loss probe after it was last sent.
+    next_number: int = 0
+    next_probe: int = 0
     arrived: bool = False  # the peer has the packet, but not all earlier ones
 
 
@@ -147,6 +156,7 @@ class SendWindow:
     __slots__ = (
         "_backoff",
         "_in_flight_bytes",
+        "_next_probe",
         "_rto_min_s",
         "_rttvar_s",
         "_settings",
@@ -160,6 +170,7 @@ class SendWindow:
         "own_bytes",
         "own_messages",
         "to_resend",
+        "uses_probes",
         "waiting",
     )
 
@@ -185,7 +196,9 @@ class SendWindow:
         # The packets below this number were in flight at the last timeout. They count as lost
         # together with the packet that timed out.
         self._timed_out_below = 0
-        self.due: float | None = None  # when the oldest packet is sent again
+        self.due: float | None = None  # when the oldest packet times out
+        self.uses_probes = False  # The peer knows loss probes.
+        self._next_probe = 1
 
     @property
     def idle(self) -> bool:
@@ -248,6 +261,8 @@ class SendWindow:
             self._in_flight_bytes += parcel.size
         parcel.sends += 1
         parcel.sent_at = now
+        parcel.next_number = self.next_number
+        parcel.next_probe = self._next_probe
         if self.due is None:
             self.due = now + self._rto_s()
 
@@ -303,7 +318,16 @@ class SendWindow:
         for parcel in self.in_flight:
             if parcel.number > highest - _REORDER or parcel.number - first > _SACK_BITS:
                 break
-            if not parcel.arrived and now - parcel.sent_at >= patience_s:
+            if parcel.arrived or now - parcel.sent_at < patience_s:
+                continue
+            is_last_copy_overtaken = highest >= parcel.next_number
+            if is_last_copy_overtaken or parcel.size <= _TINY_BYTES:
+                self._resend(parcel)
+
+    def probe_arrived(self, probe: int) -> None:
+        """Resend the packets that a loss probe has overtaken. Call `acknowledged` first."""
+        for parcel in self.in_flight:
+            if not parcel.arrived and parcel.next_probe <= probe:
                 self._resend(parcel)
 
     def newest(self) -> PendingPacket | None:
@@ -316,16 +340,22 @@ class SendWindow:
         first = self.in_flight[0].number if self.in_flight else self.next_number
         return parcel.sends > 0 and parcel.number < first
 
-    def tick(self, now: float) -> None:
-        """Send the oldest packet again if the timer has expired. The packets after it follow once
-        an acknowledgement shows that they were lost as well.
-        """
+    def tick(self, now: float) -> int | None:
+        """Handle a timeout, if one is due. Returns the number of a loss probe to send, or None."""
         if self.due is None or now < self.due or not self.in_flight:
-            return
+            return None
         self._backoff = min(self._backoff * 2, _BACKOFF_MAX)
-        self._resend(self.in_flight[0])
-        self._timed_out_below = self.next_number
         self.due = now + self._rto_s()
+        oldest = self.in_flight[0]
+        if not self.uses_probes:
+            # The later packets follow once an acknowledgement shows that they were lost as well.
+            self._resend(oldest)
+            self._timed_out_below = self.next_number
+            return None
+        if oldest.size <= _TINY_BYTES:
+            self._resend(oldest)
+        self._next_probe += 1
+        return self._next_probe - 1
 
     def _resend_older(self, until: int, now: float) -> None:
         """Resend the packets before `until`, but none that may still be in transit."""
@@ -362,6 +392,6 @@ class SendWindow:
         else:
             base_s = max(self._rto_min_s, self._srtt_s + 4 * self._rttvar_s)
         rto_s = min(base_s * self._backoff, max(heartbeat_s / 2, self._rto_min_s))
-        if self._in_flight_bytes > self._settings.packet_bytes:
+        if self._in_flight_bytes > self._settings.packet_bytes and not self.uses_probes:
             rto_s += self._transit_s(self.in_flight[0]) * self._backoff
         return rto_s

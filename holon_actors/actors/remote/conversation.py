@@ -17,13 +17,15 @@ session after another, and a *channel* is the transport's connection that a sess
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from holon_transports import Buffer, Channel, CodecError
 from holon_transports.codec import Decoder
+from holon_transports.transport import InspectedChannel
 
 from holon_actors.actors.errors import MailboxFull, NodeUnreachable
 from holon_actors.actors.kernel.address import Address
@@ -70,6 +72,7 @@ class Conversation:
     __slots__ = (
         "_last_ask",
         "_up_waiters",
+        "alarm_at",
         "askers",
         "asks",
         "assembly",
@@ -82,6 +85,7 @@ class Conversation:
         "dialling",
         "incoming_sends",
         "link",
+        "may_return",
         "node",
         "outbound",
         "over",
@@ -95,6 +99,7 @@ class Conversation:
         "tell",
         "was_up",
         "watches",
+        "whole_packets",
     )
 
     def __init__(self, node: Node, link: Link, session: Session) -> None:
@@ -110,6 +115,9 @@ class Conversation:
         self.was_up = False  # the handshake was completed
         self.over = False  # `end` has been called
         self.reason = ""  # why the conversation is over
+        self.may_return = False  # It is over, but nothing shows that the peer's process has exited.
+        self.alarm_at = math.inf  # when the node runs the session's timers next
+        self.whole_packets = 0  # how many have brought messages; all parts of a packet count once
         self.outbound = Outbound(node, session, self.wake, self._send_full_packet)
         self.tell = tell_of(self)
         limits = received_limits(node.limits)
@@ -417,6 +425,27 @@ class Conversation:
         """True if the peer has acknowledged everything."""
         return self.session.idle and not self.outbound.has_unsent
 
+    def received_bytes(self) -> int:
+        """See `InspectedChannel.received_bytes`."""
+        channel = _inspected(self.link.heard_by)
+        return 0 if channel is None else channel.received_bytes()
+
+    def connect_failure(self) -> str | None:
+        """See `InspectedChannel.connect_failure`."""
+        channel = _inspected(self.link.dialled)
+        return None if channel is None else channel.connect_failure()
+
+    def _has_peer_exited(self) -> bool:
+        """Return whether the peer has left, has closed its connection, or has a successor."""
+        peer = self.session.peer
+        if peer is None or self.session.orderly:
+            return True
+        successor = self.link.peer
+        if successor is not None:
+            return successor.incarnation != peer.incarnation
+        channel = _inspected(self.link.heard_by)
+        return channel is None or channel.is_closed_by_peer()
+
     def status(self) -> tuple[int, str]:
         """Return the number of unacknowledged messages and the state of the link, for error
         messages.
@@ -440,6 +469,7 @@ class Conversation:
         """
         self.over = True
         self.reason = reason
+        self.may_return = not self._has_peer_exited()
         lost = self.outbound.close()
         asks, self.asks = self.asks, {}
         for future, ref in asks.values():
@@ -461,3 +491,8 @@ class Conversation:
                 for message in messages:
                     self.system.dead_letter(message, sender, ref, dead_letter_reason)
         return sum(parcel.messages for parcel in lost)
+
+
+def _inspected(channel: Channel | None) -> InspectedChannel | None:
+    # `isinstance` with a protocol would take longer than the system call that follows.
+    return cast("InspectedChannel", channel) if hasattr(channel, "received_bytes") else None

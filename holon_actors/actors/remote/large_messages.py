@@ -154,7 +154,7 @@ class Assembly:
 
     _limits: Limits
     _frames: list[Buffer] = field(default_factory=list)
-    _size: int = 0
+    size: int = 0  # the bytes of an unfinished packet
     # The frame that is still being joined. A `BytesIO` grows in place, and needs no final copy.
     _unfinished: io.BytesIO | None = None
     _ending: int = COMPLETE  # the ending of the previous part
@@ -167,8 +167,8 @@ class Assembly:
         ends_within_frame = is_last and ending != COMPLETE
         if not pieces or ends_within_frame:
             raise RemoteProtocolError("an incomplete part of a message")
-        self._size += sum(map(len, pieces))
-        if self._size > limits.size_max or len(self._frames) > limits.buffers_max:
+        self.size += sum(map(len, pieces))
+        if self.size > limits.size_max or len(self._frames) > limits.buffers_max:
             raise RemoteProtocolError(
                 f"a message of more than {limits.size_max} bytes or {limits.buffers_max} buffers"
             )
@@ -183,7 +183,7 @@ class Assembly:
         if not is_last:
             return None
         frames, self._frames = self._frames, []
-        self._size = 0
+        self.size = 0
         return frames
 
     def _finish(self, piece: Buffer) -> None:
@@ -196,5 +196,5 @@ class Assembly:
     def clear(self) -> None:
         """Free an unfinished message, as its session is over."""
         self._frames = []
-        self._size = 0
+        self.size = 0
         self._unfinished = None

@@ -89,7 +89,7 @@ class LinkTable:
         self._links: dict[str, Link] = {}
 
     def __len__(self) -> int:
-        return len(self._links)
+        return len(set(self._links.values()))  # A link may be filed twice.
 
     def get(self, endpoint: str) -> Link | None:
         """Return the link for messages to an endpoint, or None."""

@@ -92,6 +92,16 @@ class LinkLog:
             logging.WARNING, "rejected links", "%s: rejected %s: %s", self._system, channel, reason
         )
 
+    def shared_endpoint(self, first: str, second: str, advertised: str) -> None:
+        """Log that two nodes advertise the same endpoint."""
+        text = (
+            "%s: the nodes at %s and %s both advertise %s, so replies reach only one of them:"
+            " give each its own address with advertise= or --advertise"
+        )
+        self._log(
+            logging.WARNING, "shared endpoints", text, self._system, first, second, advertised
+        )
+
     def unread(self, ref: ActorRef[Any], error: Exception) -> None:
         """Log that a message cannot be decoded here."""
         self._log(

@@ -30,8 +30,20 @@ INVITES: Final = "invites"  # the membership message `Invite`
 GROUPS: Final = "groups"  # the messages of `cluster/group_table`, version 1
 PLACEMENT: Final = "placement-1"  # PLACED
 MOVES: Final = "placement-moves-1"  # in PLACED: FINISH, CONTINUE, FINISHED and LOCAL_WORK
+# LOSS_PROBE and LOSS_REPORT; in Raft, a member reports a message that is still arriving.
+SLOW_LINKS: Final = "slow-links-1"
 # The capabilities that this release has.
-CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES, GROUPS, PLACEMENT, MOVES)
+CAPABILITIES: Final = (
+    SEND_AHEAD,
+    TRACES,
+    BAGGAGE,
+    PARTS,
+    INVITES,
+    GROUPS,
+    PLACEMENT,
+    MOVES,
+    SLOW_LINKS,
+)
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
 HELLO: Final = 1  # the sender's greeting; opens a session, repeated until a reply comes
@@ -42,6 +54,8 @@ ACK: Final = 5  # only the acknowledgement that every packet carries; also the h
 BYE: Final = 6  # an orderly end, with its reason
 GONE: Final = 7  # there is no session with this nonce here, or no longer
 DATAGRAM: Final = 8  # messages without numbers, which are never acknowledged
+LOSS_PROBE: Final = 9  # an ACK with a number of its own, which asks for a LOSS_REPORT
+LOSS_REPORT: Final = 10  # an ACK that repeats the number of the LOSS_PROBE that has just arrived
 
 _MAGIC = b"HLN"
 # The magic bytes, and then the fields of `Packet` from `kind` to `sack`.
@@ -51,7 +65,9 @@ HEAD_BYTES: Final = _HEAD.size
 _GREETING = struct.Struct(">HQI")
 _LENGTH = struct.Struct(">H")
 _TEXT_BYTES = 2_048
-_KINDS = frozenset((HELLO, WELCOME, REFUSE, DATA, ACK, BYE, GONE, DATAGRAM))
+_KINDS = frozenset(
+    (HELLO, WELCOME, REFUSE, DATA, ACK, BYE, GONE, DATAGRAM, LOSS_PROBE, LOSS_REPORT)
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -31,7 +31,7 @@ class LinkSettings:
       The receiver keeps packets that arrive early.
     - `window_bytes`: the same limit in bytes. One packet is always allowed.
     - `packet_bytes`: the size at which a packet is closed to further messages. A higher value means
-      fewer packets, but longer delays behind one. A packet of more than 16 times this size is sent
+      fewer packets, but longer delays behind one. A packet of more than 64 times this size is sent
       in parts of that size, 4 MiB at most.
     - `packet_buffers`: the maximum number of large buffers in one packet.
     - `names_max`: the number of addresses, per direction, that are abbreviated to integers on the
@@ -39,13 +39,13 @@ class LinkSettings:
     - `served_asks_max`: the maximum number of pending asks from one peer. Further asks are
       rejected.
     - `served_watches_max`: the maximum number of watches from one peer.
-    - `links_max`: the maximum number of peers.
+    - `links_max`: the maximum number of peers. The limit on open files may allow fewer.
     - `openings_max`: the maximum number of links that are being opened at one time.
 
     Holon's own tasks, results, calls and streams are counted apart from your messages, and are
     never dropped at a full buffer.
 
-    For TCP on Linux, any byte shows that a peer is alive, so a packet may take 30 seconds. For
+    For TCP on Linux, any byte shows that a peer is alive, so a packet may take ten minutes. For
     `ipc://` and on other systems, a whole frame must arrive every 1.1 heartbeats. There, a new link
     with keys does not wait for a busy node.
 

@@ -13,6 +13,7 @@ from holon_actors.actors import ActorSystem, MemberEvent
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import Change, NodeAddress
+from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.discovery.told_nodes import ToldNodes
 
 
@@ -42,8 +43,9 @@ class PeerDiscovery:
         await asyncio.Event().wait()
 
     def _members(self) -> list[NodeAddress]:
+        has_keys = self._system.security is not None
         return [
-            NodeAddress(member.address)
+            NodeAddress(with_peer(member.address, member.name) if has_keys else member.address)
             for member in self._system.cluster.members
             if member.address is not None and member.state in ("alive", "suspect")
         ]

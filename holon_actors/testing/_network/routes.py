@@ -17,9 +17,15 @@ from collections.abc import Callable
 from contextvars import Context
 from dataclasses import dataclass, field
 
+from holon_actors.testing._choices.chance import S
 from holon_actors.testing._loop.timing import Timing
 from holon_actors.testing._network.links import SimLink
-from holon_actors.testing._network.transport import SimChannel, SimPacket, SimTransport
+from holon_actors.testing._network.transport import (
+    SimChannel,
+    SimConnection,
+    SimPacket,
+    SimTransport,
+)
 
 Report = Callable[[str, str, str, str], None]
 
@@ -109,6 +115,18 @@ class Route:
         is_held = link.held_until_ns > self._timing.now_ns
         return not (is_held or link.profile.loss == 1 or self._blocked(link.from_, link.to))
 
+    def arriving_bytes(self, connection: SimConnection) -> int:
+        """Return how much of the next packet has arrived, if it belongs to `connection`."""
+        link = self.link
+        due_ns = link.due_ns
+        bandwidth = link.profile.bandwidth
+        if due_ns is None or bandwidth is None or not self.passable:
+            return 0
+        if link.next.connection is not connection:
+            return 0
+        missing_bytes = round(max(0, due_ns - self._timing.now_ns) * bandwidth / S)
+        return max(0, sum(map(len, link.next.frames)) - missing_bytes)
+
     def lose(self, reason: str, receiver: SimTransport | None = None) -> None:
         """Drop the packets on their way to `receiver`, or without `receiver` all packets."""
         lost = self.link.lose(lambda packet: receiver is None or self._receiver(packet) is receiver)
@@ -133,6 +151,7 @@ def _hand_over(transport: SimTransport, packet: SimPacket, now_ns: int) -> None:
     connection = packet.connection
     channel = transport.accepting(connection) if packet.from_dialler else connection.dialled
     channel.received_ns = now_ns
+    channel.delivered_bytes += sum(map(len, packet.frames))
     transport.receiver.received(channel, list(packet.frames))
 
 

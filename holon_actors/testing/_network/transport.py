@@ -31,7 +31,16 @@ class SimConnection:
 class SimChannel:
     """An end of a connection."""
 
-    __slots__ = ("closed", "connection", "heard_ns", "name", "received_ns", "transport", "user")
+    __slots__ = (
+        "closed",
+        "connection",
+        "delivered_bytes",
+        "heard_ns",
+        "name",
+        "received_ns",
+        "transport",
+        "user",
+    )
 
     def __init__(self, name: str, transport: SimTransport) -> None:
         self.name = name
@@ -40,6 +49,7 @@ class SimChannel:
         self.closed = False
         self.heard_ns = -math.inf  # when the other node was last found busy and reachable
         self.received_ns = math.inf  # when the last frames arrived; infinity before the first
+        self.delivered_bytes = 0
         self.connection: SimConnection
 
     def send(self, frames: Frames) -> bool:
@@ -49,6 +59,17 @@ class SimChannel:
 
     def quiet_s(self) -> float:
         return self.transport.network._quiet_s(self)
+
+    def received_bytes(self) -> int:
+        if self.is_closed_by_peer():
+            return 0
+        return self.delivered_bytes + self.transport.network._arriving_bytes(self)
+
+    def is_closed_by_peer(self) -> bool:
+        return self.transport.network._is_closed_by_peer(self)
+
+    def connect_failure(self) -> str | None:
+        return None
 
     def close(self) -> None:
         self.closed = True

@@ -127,7 +127,7 @@ def lose_patience(system: ActorSystem) -> None:
     for conversation in node.conversations():
         conversation.session._silence_s = 0.05
         conversation.session.wake_at = system.clock()
-    node.wake_by(system.clock())
+        node.set_alarm(conversation)
 
 
 def sizes(system: ActorSystem) -> dict[str, int]:

@@ -13,8 +13,9 @@ import pytest
 from holon_transports.keys import write_key_pair
 from holon_transports.security import Curve
 
-from holon_actors import ActorSystem, NodeUnreachable
-from tests.actors.kit import PATIENT
+from holon_actors import ActorSystem, LinkDown, NodeUnreachable
+from holon_actors.mesh import MeshNode, PeerDiscovery
+from tests.actors.kit import PATIENT, Heard
 from tests.actors.remote.kit import Account, Add, Total
 from tests.support.waiting import until
 
@@ -86,3 +87,54 @@ async def test_a_server_with_another_key_than_the_known_one_is_not_believed(
         with pytest.raises(NodeUnreachable) as unreachable:
             await ref.ask(Total(), timeout=30)
         assert unreachable.value.reason
+
+
+async def test_a_key_is_rotated_while_nodes_with_either_key_work(tmp_path: Path) -> None:
+    old, new = Site(tmp_path, "bank"), Site(tmp_path / "new", "bank")
+    shop = Site(tmp_path, "shop", old)
+    old.learn(shop)
+    new.learn(shop)
+    bind = "tcp://127.0.0.1:0"
+    async with (
+        shop.system(bind) as listener,
+        shop.system() as dialler,
+        old.system(bind) as old_bank,
+        new.system(bind) as new_bank,
+    ):
+        losses = [Heard(system, LinkDown) for system in (listener, dialler)]
+
+        async def call_both_ways(bank: ActorSystem) -> None:
+            assert await dialler.ref(bank.spawn(Account, 5).address).ask(Total()) == 5
+            assert await bank.ref(listener.spawn(Account, 6).address).ask(Total()) == 6
+
+        await call_both_ways(old_bank)
+        shutil.copy(new.files.public_path, shop.known / "bank.key_next")
+        await call_both_ways(new_bank)
+        await call_both_ways(old_bank)
+        assert not any(losses)
+
+        (shop.known / "bank.key_next").replace(shop.known / "bank.key")
+        await until(lambda: all(losses))
+        await call_both_ways(new_bank)
+        assert {down.node for heard in losses for down in heard} == {f"bank@{old_bank.endpoint}"}
+
+
+async def test_a_next_key_is_locked_out_with_the_key_file_of_its_name(tmp_path: Path) -> None:
+    bank = Site(tmp_path, "bank")
+    shop = Site(tmp_path, "shop", bank)
+    shutil.copy(shop.files.public_path, bank.known / "shop.key_next")
+    async with bank.system("tcp://127.0.0.1:0") as there, shop.system() as here:
+        with pytest.raises(NodeUnreachable, match="not authorised"):
+            await here.ref(there.spawn(Account).address).ask(Total())
+
+
+async def test_peer_discovery_finds_a_node_that_has_keys(tmp_path: Path) -> None:
+    shop = Site(tmp_path, "shop")
+    shop.learn(shop)
+    async with (
+        shop.system("tcp://127.0.0.1:0") as system,
+        MeshNode(
+            "shop", flows={"length": len}, system=system, discovery=PeerDiscovery(system)
+        ) as node,
+    ):
+        assert await node.call("length", "tea") == 3
