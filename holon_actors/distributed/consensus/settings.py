@@ -37,6 +37,7 @@ class RaftSettings:
       wait less for each other, but batches are smaller.
     - `attempt_s`: how long a client waits for one member before it tries another. A higher value
       gives slow members more time, but the client takes longer to give up on a dead one.
+      Time in which commands are crossing a slow link does not count.
     - `pause_s`: a client's backoff after it has tried all members and found no leader. A higher
       value reduces traffic while there is no leader, but the client finds the new leader later.
     - `apply_slice`: the number of commands that a member applies without yielding to the event

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 from itertools import combinations
 from typing import Any
@@ -196,6 +197,31 @@ async def hang_disks(sim: Simulation, group: SimGroup) -> None:
         disk.profile = working
 
 
+async def on_slow_links(sim: Simulation) -> None:
+    """Each large command holds up heartbeats for longer than an election timeout."""
+    settings = with_core(
+        SMALL, lease_reads=True, lease_drift=0.2, proposal_bytes_max=1 << 20, chunk_bytes=1 << 20
+    )
+    sim.network.set_links(replace(sim.network.profile, bandwidth=100_000))
+    group = SimGroup(sim, settings=settings)
+    history = History(sim)
+
+    async def write_large_values() -> None:
+        async with group.client("large") as client:
+            for _ in range(3):
+                with suppress(NoLeader, OutcomeUnknown):
+                    await client.propose(["put", "large", bytes(250_000)], timeout=10.0)
+
+    async with asyncio.timeout(600):
+        await asyncio.gather(
+            write_large_values(), *(work(sim, group, history, name, 15) for name in ("p", "q"))
+        )
+        await calm(sim, "abc")
+        await serves(sim, group, history)
+    verdict = check_linearizable(history.operations, Logs())
+    assert verdict, verdict.explanation
+
+
 async def calm(sim: Simulation, names: str) -> None:
     await sim.calm()
     for one, other in combinations(names, 2):
@@ -237,4 +263,15 @@ def test_a_history_is_linearizable_while_members_come_and_go(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)
     explore(
         changing, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0, check_determinism=SOAK > 0
+    )
+
+
+@pytest.mark.slow
+def test_a_history_is_linearizable_with_large_commands_on_slow_links() -> None:
+    explore(
+        on_slow_links,
+        seeds=2 * RUNS,
+        faults=FaultPlan.swarm(),
+        shrink_s=0.0,
+        check_determinism=SOAK > 0,
     )

@@ -27,6 +27,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.distributed.consensus.apply.outcomes import NOT_YET
+from holon_actors.distributed.consensus.client.slow_attempts import SlowAttempts
 from holon_actors.distributed.consensus.client.targets import Targets
 from holon_actors.distributed.consensus.core.reasons import ADVICE, NO_LEADER
 from holon_actors.distributed.consensus.errors import MemberStopped
@@ -40,6 +41,8 @@ if TYPE_CHECKING:
 # Every member would give the same rejection for these reasons. So the client stays with this
 # member: the next one may be dead, and trying it would only delay other calls.
 _SAME_EVERYWHERE = frozenset({NOT_YET, *ADVICE}) - {NO_LEADER}
+# Connecting times out just before its attempt does, because its error names the cause.
+_CONNECT_SHARE = 0.98
 
 
 class StoppedMembers:
@@ -150,6 +153,7 @@ class RequestSender:
         # The attempts that end when the leader changes, each with the member that it asks.
         self._asking: dict[asyncio.Timeout, str] = {}
         self._waiting: dict[asyncio.Timeout, ActorRef[Any]] = {}  # all attempts that can time out
+        self._slow_attempts = SlowAttempts(system, attempt_s)
         self.stopped = StoppedMembers(self._local)
         self._subscription = system.events.subscribe((LinkBusy, LinkDown), self._on_link)
         self.targets = targets
@@ -157,6 +161,7 @@ class RequestSender:
     def close(self) -> None:
         """Stop listening for lost links."""
         self._subscription.cancel()
+        self._slow_attempts.close()
 
     def _on_link(self, event: LinkBusy | LinkDown) -> None:
         if isinstance(event, LinkDown):
@@ -165,6 +170,7 @@ class RequestSender:
         # The others elect a new leader meanwhile, so a busy member is not waited for.
         for scope, ref in self._waiting.items():
             if self._system.is_busy(ref) and not scope.expired():
+                self._slow_attempts.discard(scope)
                 scope.reschedule(self._system.loop.time())
 
     def _down(self, event: LinkDown) -> None:
@@ -182,8 +188,10 @@ class RequestSender:
             return
         self.targets.learn(leader, {})
         now = self._system.loop.time()
+        # A local member learns of a new leader by itself, so its attempts need not end.
         for scope, name in self._asking.items():
             if name != leader and name not in self._local and not scope.expired():
+                self._slow_attempts.discard(scope)
                 scope.reschedule(now)
 
     async def ask(
@@ -235,9 +243,6 @@ class RequestSender:
         """
         # Get the reference first: during the wait, another reply may remove the member's address.
         ref = self._ref(name)
-        # A local member learns of a new leader by itself, so `moved` need not end this attempt.
-        if attempt_s is None and name in self._local:
-            return await self._asked(name, ref, request, self._attempt_s)
         if self._system.is_busy(ref):
             return NoReply(f"{name} is busy", maybe=False)
         sent = False
@@ -252,12 +257,14 @@ class RequestSender:
             async with asyncio.timeout(limit_s) as scope:
                 if attempt_s is None:
                     self._asking[scope] = name
+                    self._slow_attempts.add(scope, ref)
                 self._waiting[scope] = ref
                 try:
                     return await self._asked(name, ref, sending)
                 finally:
                     del self._waiting[scope]
                     self._asking.pop(scope, None)
+                    self._slow_attempts.discard(scope)
         except TimeoutError:
             return NoReply(f"{name} did not respond", maybe=sent)
 
@@ -269,7 +276,7 @@ class RequestSender:
         return self._system.ref(address)
 
     async def _asked(
-        self, name: str, ref: ActorRef[Any], request: Callable[[], Any], limit_s: float = math.inf
+        self, name: str, ref: ActorRef[Any], request: Callable[[], Any]
     ) -> requests.Answers | NoReply:
         """Connect to a member and send the request. Returns `NoReply` if that fails."""
         try:
@@ -281,7 +288,7 @@ class RequestSender:
         if asked is None:
             return NoReply("no caller is waiting any more", maybe=False)
         try:
-            reply = await ref.ask(asked, timeout=limit_s)
+            reply = await ref.ask(asked, timeout=math.inf)
         except asyncio.CancelledError:
             if isinstance(asked, requests.WaitingRead):
                 tell_always(ref, requests.Withdraw(asked.number), None)
@@ -318,5 +325,5 @@ class RequestSender:
         """Connect to a member unless the link is up. Without a link a request cannot arrive."""
         if name not in self._up:
             url = member_url(name, self.targets.addresses[name])
-            await self._system.connect(url, self._attempt_s)
+            await self._system.connect(url, _CONNECT_SHARE * self._attempt_s)
             self._up.add(name)

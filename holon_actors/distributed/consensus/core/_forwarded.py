@@ -64,6 +64,11 @@ class Forwarded:
         self.count -= 1
         return True
 
+    def renew(self, tick: int) -> None:
+        """Count the time of all requests from `tick`, as they or their replies are in transit."""
+        self._proposals = {number: (tick, size) for number, (_, size) in self._proposals.items()}
+        self._reads = dict.fromkeys(self._reads, tick)
+
     def expire(self, before: int, outbox: Outbox) -> None:
         """Reject requests forwarded before the tick `before`, as the replies must be lost."""
         for request in [number for number, (tick, _) in self._proposals.items() if tick < before]:

@@ -226,7 +226,7 @@ class Membership:
         timeout = settings.election_ticks * settings.catch_up_rounds_max
         if catch_up.ready:
             return False
-        is_stalled = ticks - catch_up.moved_at >= timeout
+        is_stalled = ticks - max(catch_up.moved_at, progress.receiving_at) >= timeout
         return is_stalled or catch_up.rounds > settings.catch_up_rounds_max
 
     def _end_round(self, catch_up: CatchUp, match: int) -> None:

@@ -22,6 +22,7 @@ from typing import Final
 
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 
+_NEVER: Final = -(1 << 62)
 _WINDOW_MAX: Final = 1 << 20
 _CHUNK_FIRST: Final = 64 << 10
 _CHUNK_LEAST: Final = 8 << 10
@@ -53,6 +54,7 @@ class Progress:
     probed_at: int = -1  # the tick of the last probe that a heartbeat reply has caused
     active: bool = True  # the member has replied since the last check of the quorum
     round: int = 0  # the last heartbeat round that the member has replied to
+    receiving_at: int = _NEVER  # the last tick at which a large message or chunk was reaching it
     known_commit: int = 0  # the highest commit index sent to the member
     inflight_bytes: int = 0
     # The last index and the bytes of each request.
@@ -69,6 +71,7 @@ class Progress:
     chunk_bytes: int = _CHUNK_FIRST  # the largest chunk, adapted to the time until replies come
     timed_end: int = 0  # the end of the chunk whose reply is being timed; 0: none is
     timed_at: int = 0  # the tick in which the timed chunk was sent
+    fastest_reply: int | None = None  # the fewest ticks that a timed chunk has taken
     idle_replies: int = 0  # replies in a row between which no command came
     idle_index: int = 0  # the leader's last index at the latest of these replies
     snapshot_reply_at: int = 0  # the tick of the last reply about the snapshot, or of its start
@@ -124,16 +127,21 @@ class Progress:
             self.timed_at = tick
 
     def adapt_chunk_bytes(self, tick: int, timeout: int, chunk_bytes_max: int) -> None:
-        """Adapt the size of chunks to the time until a reply: double it after at most one tick,
-        halve it after more than `timeout` ticks.
+        """Adapt the size of chunks to the time that they spend in queues, which is how much later
+        than the fastest one a reply comes. Double it after at most one tick. Halve it after more
+        than `timeout` ticks and a round trip, as half of the data then still fills the link.
         """
         if not 0 < self.timed_end <= self.offset:
             return
         reply_ticks = tick - self.timed_at
         self.timed_end = 0
-        if reply_ticks > timeout:
+        round_trip_ticks = self.fastest_reply or 0
+        if self.fastest_reply is None or reply_ticks < self.fastest_reply:
+            self.fastest_reply = reply_ticks
+        queued_ticks = reply_ticks - round_trip_ticks
+        if queued_ticks > timeout + round_trip_ticks:
             self.shrink_chunks()
-        elif reply_ticks <= 1:
+        elif queued_ticks <= 1:
             self.chunk_bytes = min(2 * self.chunk_bytes, chunk_bytes_max)
 
     def count_idle_reply(self, last_index: int) -> None:

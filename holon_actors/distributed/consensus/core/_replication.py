@@ -23,6 +23,7 @@ from holon_actors.distributed.consensus.core._progress import PROBE, REPLICATE, 
 from holon_actors.distributed.consensus.core._snapshots import SnapshotSender
 from holon_actors.distributed.consensus.core._state import CoreState
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind
+from holon_actors.distributed.consensus.core.inputs import InTransit
 from holon_actors.distributed.consensus.core.messages import (
     AppendReply,
     AppendRequest,
@@ -31,6 +32,8 @@ from holon_actors.distributed.consensus.core.messages import (
 )
 
 _COMMAND = EntryKind.COMMAND
+# A probe is repeated until it has a reply, so it carries entries only up to this size.
+_PROBE_BYTES = 4 << 10
 
 
 class Follower:
@@ -108,6 +111,23 @@ class Follower:
         state.log.commit_to(message.commit)
         if message.round:
             state.outbox.send(HeartbeatReply(state.node, message.sender, state.term, message.round))
+
+    def on_in_transit(self, event: InTransit) -> None:
+        """Wait for the messages that are held up on the link with the leader.
+
+        Bytes from the leader postpone an election, but they are no promise to stay out of one. So
+        the reply has no round, and can neither confirm a read nor extend a lease.
+        """
+        state = self._state
+        if event.member != state.term_leader:
+            return
+        state.moved_at = state.ticks
+        state.forwarded.renew(state.ticks)
+        if event.is_incoming:
+            # A pre-vote may have started while TCP was waiting to resend a lost segment.
+            state.become_follower(state.term, event.member)
+            state.elapsed = 0
+            state.outbox.send(HeartbeatReply(state.node, event.member, state.term, 0))
 
 
 class Replication:
@@ -214,11 +234,20 @@ class Replication:
     def _send_probe(self, name: str, progress: Progress) -> None:
         if progress.paused:
             return
-        if progress.next <= self._state.log.last_index:
+        if self._fit_into_probe(progress.next):
             self._send_entries(name, progress)
         else:
             self._send_request(name, progress, ())
             progress.paused = True
+
+    def _fit_into_probe(self, first: int) -> bool:
+        """Return True if the log has entries from `first` on, and they make a small request."""
+        log = self._state.log
+        settings = self._state.settings
+        if first > log.last_index:
+            return False
+        _, size = log.fit(first, settings.append_entries_max, settings.append_bytes_max)
+        return size <= _PROBE_BYTES
 
     def _send_entries(self, name: str, progress: Progress) -> None:
         log = self._state.log
@@ -297,6 +326,11 @@ class Replication:
         tick may have many rounds of reads, but causes at most one probe.
         """
         progress.active = True
+        if not message.round:
+            # The member is still receiving a large message, so nothing needs to be sent again.
+            progress.receiving_at = self._state.ticks
+            self._state.moved_at = self._state.ticks
+            return
         if message.round > progress.round:
             progress.round = message.round
         if progress.state is SNAPSHOT:

@@ -3,13 +3,12 @@
 The first chunk is sent alone, as the member may reply that it has much of the snapshot already.
 After that, several chunks may be in flight. Replies carry the member's offset, or report a gap.
 
-Snapshots share the link with heartbeats and commands, which wait behind the chunks. A leader whose
-heartbeats are late by an election timeout loses its leadership. So this module has a congestion
-control of its own, with two rules:
+Snapshots share the link with heartbeats and commands, which wait behind the chunks. So this module
+has a congestion control of its own, with two rules:
 
-- *Size.* Chunks grow while replies come within a tick, and shrink when replies take a quarter of an
-  election timeout.
-- *Number.* While commands come, one chunk is in flight at a time.
+- *Size.* Chunks grow while they hardly wait in queues, and shrink when they wait long.
+- *Number.* While commands come, one chunk is in flight at a time. That does not hold for a member
+  whose replies always take a tick or more, as its link would then be idle most of the time.
 
 Measured with 1 MiB chunks, one at a time while commands come: 99 of 100 commands take less than 3
 times as long as without a snapshot. With 4 MiB chunks they take 4 to 4.6 times as long (two cores,
@@ -182,11 +181,11 @@ class SnapshotSender:
 
     def retry(self, name: str, progress: Progress) -> None:
         """Send the snapshot again from the last confirmed offset if chunks must be lost: the member
-        is alive, and no chunk was sent for an election timeout.
+        is alive, and no chunk was sent or received for an election timeout.
         """
         ticks = self._state.ticks
         timeout = self._state.settings.election_ticks
-        if ticks - progress.chunk_sent_at < timeout:
+        if ticks - max(progress.chunk_sent_at, progress.receiving_at) < timeout:
             return
         given_up = ticks - progress.snapshot_reply_at >= 2 * timeout
         if given_up and progress.meta != self._state.log.snapshot:
@@ -200,6 +199,7 @@ class SnapshotSender:
         """Have chunks that may be lost sent again with the member's next heartbeat reply."""
         progress.rewind_snapshot(progress.offset)
         progress.chunk_sent_at = self._state.ticks - self._state.settings.election_ticks
+        progress.receiving_at = min(progress.receiving_at, progress.chunk_sent_at)
 
     def on_reply(self, progress: Progress, message: SnapshotReply) -> bool:
         """Continue at the member's offset. Returns True once the member has the whole snapshot."""
@@ -219,6 +219,8 @@ class SnapshotSender:
     def _on_offset(self, progress: Progress, message: SnapshotReply) -> None:
         settings = self._state.settings
         has_advanced = progress.acknowledge_snapshot(message.offset)
+        if has_advanced:
+            progress.receiving_at = self._state.ticks
         progress.adapt_chunk_bytes(
             self._state.ticks, settings.election_ticks // 4, settings.chunk_bytes
         )
@@ -246,6 +248,8 @@ class SnapshotSender:
         have grown to the full size, at most two are in flight, as heartbeats would wait too.
         """
         settings = self._state.settings
+        if progress.fastest_reply:
+            return settings.chunks_inflight_max
         progress.count_idle_reply(self._state.log.last_index)
         if progress.chunk_bytes < settings.chunk_bytes:
             progress.idle_replies = min(progress.idle_replies, 1)

@@ -51,11 +51,13 @@ class CoreState:
         "leader_state",
         "leadership_changed",
         "log",
+        "moved_at",
         "node",
         "outbox",
         "role",
         "settings",
         "term",
+        "term_leader",
         "ticks",
         "timeout",
         "transfer",
@@ -77,6 +79,8 @@ class CoreState:
         assert self.term >= self.log.last_term
         self.role = FOLLOWER
         self.leader: str | None = None
+        # The other member that has led in this term. Unlike `leader`, it outlasts a pre-vote.
+        self.term_leader: str | None = None
         self.leader_state: LeaderState | None = None
         self.votes: dict[str, bool] = {}  # the votes that this candidate has received
         self.forwarded = Forwarded()
@@ -88,6 +92,8 @@ class CoreState:
         # The tick of the leader's last message. A member that starts assumes that one has just
         # come.
         self.leader_heard_at = 0
+        # The last tick at which data was crossing a link, or this member has committed as leader.
+        self.moved_at = -settings.election_ticks
         self.elapsed = 0  # ticks since the leader's last message, or the last quorum check
         self.restart_timer()
 
@@ -186,12 +192,14 @@ class CoreState:
         """Note a message from the leader of this term, and follow the leader."""
         self.elapsed = 0
         self.leader_heard_at = self.ticks
+        self.term_leader = leader
         if self.leader != leader:
             self.become_follower(self.term, leader)
 
     def _start_term(self, term: int) -> None:
         assert term > self.term
         self.term = term
+        self.term_leader = None
         self.vote = None
         self.journal.changed = self.leadership_changed = True
         self.outbox.forget()

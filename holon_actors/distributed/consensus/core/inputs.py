@@ -130,6 +130,16 @@ class Unreachable:
     member: str
 
 
+@value
+class InTransit:
+    """Data is crossing the link with a member, and other messages wait behind it. With
+    `is_incoming`, more bytes from that member have arrived since the last tick.
+    """
+
+    member: str
+    is_incoming: bool
+
+
 Event: TypeAlias = (
     Tick
     | Propose
@@ -144,5 +154,6 @@ Event: TypeAlias = (
     | SnapshotReceived
     | SnapshotRejected
     | Unreachable
+    | InTransit
     | Message
 )

@@ -95,7 +95,7 @@ class Heartbeat:
 @value
 class HeartbeatReply:
     """Confirms that the sender followed the leader when the round arrived. With round 0 the reply
-    only carries the term.
+    confirms nothing: it only carries the term, and shows that the sender is alive.
     """
 
     sender: str

@@ -43,6 +43,7 @@ from holon_actors.distributed.consensus.core.inputs import (
     ConfigurationChange,
     EntriesApplied,
     Event,
+    InTransit,
     Lull,
     Propose,
     Read,
@@ -216,6 +217,7 @@ class Raft:
             SnapshotReceived: self._receiver.on_received,
             SnapshotRejected: self._receiver.on_rejected,
             Unreachable: self._on_unreachable,
+            InTransit: self._on_in_transit,
         }
 
     def _handlers_of_messages(self) -> dict[type, Callable[[Any], None]]:
@@ -265,9 +267,20 @@ class Raft:
         return self._state.disk_hangs
 
     @property
+    def is_replicating(self) -> bool:
+        """True if data has moved within an election timeout, so that waiting calls are not lost."""
+        state = self._state
+        return state.ticks - state.moved_at < state.settings.election_ticks
+
+    @property
     def term(self) -> int:
         """The current term."""
         return self._state.term
+
+    @property
+    def term_leader(self) -> str | None:
+        """The other member that has led in the current term, even if it has fallen silent since."""
+        return self._state.term_leader
 
     def status(self) -> CoreStatus:
         """Return the current status of this member."""
@@ -384,6 +397,14 @@ class Raft:
         if leader_state is not None and event.member in leader_state.progress:
             self._replication.on_unreachable(leader_state.progress[event.member])
 
+    def _on_in_transit(self, event: InTransit) -> None:
+        state = self._state
+        if state.leader_state is None:
+            self._follower.on_in_transit(event)
+        elif event.is_incoming and event.member in state.leader_state.progress:
+            state.leader_state.progress[event.member].active = True
+            state.moved_at = state.ticks
+
     # --- leading ---
 
     def _lead(self) -> None:
@@ -392,6 +413,7 @@ class Raft:
         self._replication.start(leader_state)
 
     def _on_commit(self, leader_state: LeaderState, previous_commit: int) -> None:
+        self._state.moved_at = self._state.ticks
         self._reads.on_commit(leader_state)
         self._membership.advance(leader_state)
 

@@ -62,7 +62,7 @@ class CoreSettings:
       shrink automatically so that they do not delay heartbeats.
     - `chunks_inflight_max`: the number of snapshot chunks that may be in flight to one member. A
       higher value is faster on high-latency links, and takes more memory for each member that
-      receives a snapshot. While commands are arriving, the leader sends only one chunk at a time.
+      receives a snapshot. While commands are arriving, a nearby member gets one chunk at a time.
     - `trailing_entries`: the number of entries that stay in the log after a snapshot, so that a
       slightly lagging member needs no snapshot. A higher value takes more memory and disk space.
     - `trailing_bytes_max`: the same limit in bytes, which matters if your commands are large.

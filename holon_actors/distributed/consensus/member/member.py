@@ -133,6 +133,7 @@ class RaftMember(Actor):
             SnapshotPart: self._on_peer,
             requests.TakeSnapshot: self._on_take_snapshot,
             requests.Describe: self._on_describe,
+            requests.IsReplicating: self._on_is_replicating,
             requests.Withdraw: self._on_withdraw,
             Synced: self._on_synced,
             NotSynced: self._on_failed,
@@ -423,6 +424,8 @@ class RaftMember(Actor):
             self._request_handler.flush()
         elif mark is _Mark.TICK:
             self._peer_transport.tick()
+            for in_transit in self._peer_transport.transit_watch.tick():
+                self._step(in_transit)
             self._request_handler.tick()
             self._disk_watch.tick()
             self._reads.expire(self.system.clock())
@@ -450,6 +453,11 @@ class RaftMember(Actor):
     def _on_describe(self, request: requests.Describe, sender: ActorRef[Any] | None) -> None:
         waiting = len(self._calls) + len(self._reads)
         self.reply(self._member_state.status(self.system.clock(), waiting))
+
+    def _on_is_replicating(
+        self, request: requests.IsReplicating, sender: ActorRef[Any] | None
+    ) -> None:
+        self.reply(self._core.is_replicating)
 
     def _on_withdraw(self, request: requests.Withdraw, sender: ActorRef[Any] | None) -> None:
         if requests.objection_to(request) is None:

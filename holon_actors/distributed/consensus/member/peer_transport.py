@@ -36,6 +36,7 @@ from holon_actors.distributed.consensus.member.lost_log import LostLog
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.peers import Peers
 from holon_actors.distributed.consensus.member.rejoin_check import RejoinCheck
+from holon_actors.distributed.consensus.member.transit_watch import TransitWatch
 from holon_actors.distributed.consensus.wire.peer_messages import (
     Blobs,
     Greeted,
@@ -81,6 +82,7 @@ class PeerTransport:
         "_routes",
         "_system",
         "_ticks",
+        "transit_watch",
     )
 
     def __init__(
@@ -99,6 +101,7 @@ class PeerTransport:
         self._routes: dict[str, DatagramRoute] = {}
         self._peers = Peers(system, member_state.group, member_state.node)
         self._peers.configure(member_state.configuration)
+        self.transit_watch = TransitWatch(member_state, self._peers)
         self._rejections = Rejections(member_state, log, system.clock)
         self._identity = GroupIdentity(member_state, self._peers, self._rejections, me)
         self._handshake = Handshake(member_state, self._peers, self._rejections, me)
@@ -208,6 +211,7 @@ class PeerTransport:
         if not identity.group_id:
             identity.learn(group_id, received.to)
         if self._handshake.is_accepted(received.sender, sender) or type(received) in _REPLIES:
+            self.transit_watch.silences.pop(received.sender, None)
             return received
         node = self._member_state.node
         if received.to != node or received.sender == node:

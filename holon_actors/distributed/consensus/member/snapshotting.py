@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -87,6 +88,8 @@ class Snapshotting:
     busy: bool = False  # a snapshot is being taken
     restoring: SnapshotMeta | None = None
     _restores: asyncio.Lock = field(default_factory=asyncio.Lock)
+    # The chunks that are being read, in the order in which the core wants them sent.
+    _fetching: deque[tuple[ChunkToSend, asyncio.Future[bytes]]] = field(default_factory=deque)
 
     def take(self) -> None:
         """Start taking a snapshot of the current state. The member later gets `Taken` or
@@ -154,7 +157,8 @@ class Snapshotting:
         except FileMissing:
             return
         fetched = reader.fetch(chunk.offset, chunk.size)
-        fetched.add_done_callback(partial(self._fetched, node, chunk))
+        self._fetching.append((chunk, fetched))
+        fetched.add_done_callback(partial(self._fetched, node))
 
     def store(self, chunk: ChunkToStore) -> None:
         """Write a chunk to its place in the file. The member later gets `ChunkStored` or, after the
@@ -178,11 +182,19 @@ class Snapshotting:
 
     # Chunks are many, so they are handled by callbacks instead of tasks.
 
-    def _fetched(self, node: str, chunk: ChunkToSend, data: asyncio.Future[bytes]) -> None:
-        if not self._has_failed(data):
-            self._notify(
-                SnapshotChunk(node, chunk.to, chunk.term, chunk.meta, chunk.offset, data.result())
-            )
+    def _fetched(self, node: str, _finished: asyncio.Future[bytes]) -> None:
+        """Pass chunks on in order. Reads finish in any order, and a gap would look like a loss."""
+        while self._fetching:
+            chunk, data = self._fetching[0]
+            if not data.done():
+                return
+            self._fetching.popleft()
+            if not self._has_failed(data):
+                self._notify(
+                    SnapshotChunk(
+                        node, chunk.to, chunk.term, chunk.meta, chunk.offset, data.result()
+                    )
+                )
 
     def _on_freed(self, stored: ChunkStored, receiving: object, work: asyncio.Future[None]) -> None:
         """Report a stored chunk once there is room for more writes, unless the snapshot was

@@ -93,6 +93,13 @@ class Describe(Request[Any]):
     """Asks for the `RaftStatus` of the member."""
 
 
+@message(name="holon.raft.IsReplicating")
+class IsReplicating(Request[bool]):
+    """Asks whether the member's calls are slow because data is moving between the members. Only a
+    node with the capability `SLOW_LINKS` knows this request.
+    """
+
+
 @message(name="holon.raft.ChangeMembers")
 class ChangeMembers(Request[Answers]):
     """Changes the members of the group; see `ConfigurationChange` in `core/inputs.py`. `add`

@@ -198,7 +198,7 @@ def test_chunks_grow_with_answers_that_come_at_once_and_shrink_with_late_ones() 
     progress = Progress(1)
     progress.become_snapshot(META)
     sizes = [progress.chunk_bytes]
-    for offset, took in enumerate((1, 1, 1, 2, 3), 1):
+    for offset, took in enumerate((0, 1, 1, 2, 3), 1):
         progress.sent_chunk(1, tick=10 * offset)
         progress.acknowledge_snapshot(offset)
         progress.adapt_chunk_bytes(10 * offset + took, timeout=2, chunk_bytes_max=4 * sizes[0])

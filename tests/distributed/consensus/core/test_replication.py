@@ -294,9 +294,10 @@ def test_a_probe_without_entries_finds_out_as_well() -> None:
 
 def test_an_empty_probe_is_not_sent_twice() -> None:
     cluster = led()
+    cluster.tick("a")
     cluster.do("a", Unreachable("b"))
     cluster.do("a", ack(1, sender="c"))
-    cluster.do("a", HeartbeatReply("b", "a", 1, 0))
+    cluster.do("a", HeartbeatReply("b", "a", 1, 1))
     assert len(sent(cluster)) == 1
     cluster.propose("a", b"x", settle=False)
     assert len(sent(cluster)) == 1

@@ -433,7 +433,7 @@ def sent_over_a_line(cluster: Cluster, bytes_a_tick: int, ticks: int) -> list[in
 @pytest.mark.parametrize(
     ("megabits_a_second", "size", "largest"),
     [
-        (10, 1 << 20, 128 << 10),
+        (10, 2 << 20, 256 << 10),
         (50, 4 << 20, 512 << 10),
         (100, (20 if SOAK else 8) << 20, 1 << 20),
         (8_000, (20 if SOAK else 8) << 20, 1 << 20),

@@ -25,6 +25,7 @@ _GOOD = (
     requests.WaitingRead(1.5, b"", 1),
     requests.Withdraw(1),
     requests.Describe(),
+    requests.IsReplicating(),
     requests.ChangeMembers({"d": "tcp://127.0.0.1:1"}, {}, ["c"], [], ["a"]),
     requests.HandOver("b"),
     requests.TakeSnapshot(),
