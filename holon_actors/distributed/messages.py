@@ -68,6 +68,15 @@ class WorkerReady:
     code: list[FlowFacts] | None = None  # This includes flows whose labels the worker lacks.
     ahead: int = 0  # how many batches may wait for each slot; 0 means one
     attachable: bool = False  # The worker's system has the actor `/system/admin`.
+    # The assignments that the worker has kept through a lost link. The reply is `BatchesResumed`.
+    resumable: list[int] | None = None
+
+
+@plain_message(name="holon.work.BatchesResumed")
+class BatchesResumed:
+    """The coordinator takes the results of these assignments again. The others are cancelled."""
+
+    leases: list[int]
 
 
 @plain_message(name="holon.work.WorkerLeaving")
@@ -118,6 +127,7 @@ class RunBatch:
     priority: int = 0
     job: str | None = None  # the id of the job
     no_input: bool = False  # see `OpenJob`
+    is_resumable: bool = False  # The batch keeps running for a while if the link is lost.
 
 
 @plain_message(name="holon.work.RecallBatch")

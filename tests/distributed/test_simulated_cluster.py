@@ -8,6 +8,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import aclosing, suppress
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -67,6 +68,12 @@ async def uneven(data: list[int]) -> list[int]:
     return data
 
 
+@flow
+async def reverse(data: bytes) -> bytes:
+    await asyncio.sleep(2)
+    return data[::-1]
+
+
 calls: Counter[int] = Counter()
 paid: Counter[int] = Counter()
 
@@ -93,7 +100,7 @@ erratic_once = flow(erratic, name="erratic_once", idempotent=False)
 
 def worker_of(system: ActorSystem) -> Worker:
     return Worker(
-        flows=[double, total, pay, uneven, erratic, erratic_once],
+        flows=[double, total, pay, uneven, erratic, erratic_once, reverse],
         max_concurrency=2,
         engine=Engine(max_concurrency=2, system=system),
         name=system.name,
@@ -225,6 +232,23 @@ async def losing_coordinators(sim: Simulation) -> None:
     await eventually(lambda: cluster.check("a") and cluster.check("b"), within=30)
 
 
+async def on_slow_links(sim: Simulation) -> None:
+    """Each value takes two seconds on each link, which is longer than all heartbeats allow."""
+    sim.network.set_links(replace(sim.network.profile, bandwidth=100_000))
+    Cluster(sim)
+    values = [bytes([number]) + bytes(200_000) for number in range(4)]
+    async with CoordinatorClient(URLS, system=sim.node("client")) as client:
+
+        async def map_large_values() -> None:
+            results = [result async for result in client.map(reverse, values)]
+            assert results == [value[::-1] for value in values]
+
+        async def submit_a_large_value() -> None:
+            assert await (await client.submit(reverse, values[1])) == values[1][::-1]
+
+        await within_reason(sim, map_large_values(), submit_a_large_value(), use(client))
+
+
 async def restarting(sim: Simulation) -> None:
     calls.clear()
     cluster = Cluster(sim)
@@ -311,10 +335,11 @@ def test_results_that_stay_at_their_workers_are_there_once_too(
     )
 
 
-@pytest.mark.matrix
+@pytest.mark.matrix("losing_workers", "on_slow_links")
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "scenario", [losing_workers, losing_coordinators, restarting, paying, giving_back]
+    "scenario",
+    [losing_workers, losing_coordinators, restarting, paying, giving_back, on_slow_links],
 )
 def test_each_result_is_there_once_whatever_fails(scenario: Any) -> None:
     explore(scenario, seeds=RUNS, faults=FAULTS, shrink_s=0.0, check_determinism=SOAK > 0)

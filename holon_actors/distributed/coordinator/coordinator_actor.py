@@ -11,11 +11,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, DeferredReply, Terminated
 from holon_actors.actors.remote.flow_control import tell_always
+from holon_actors.actors.remote.session_view import SessionView
 from holon_actors.distributed import messages
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.distributed.kept import KeptSent, ReadKept
@@ -91,6 +92,8 @@ class CoordinatorActor(Actor):
         self._epoch = 0
         self._runner: JobRunner | None = None
         self._workers: dict[ActorRef[Any], messages.WorkerReady] = {}
+        # The session in which each worker is watched. A worker in this system has None.
+        self._sessions: dict[ActorRef[Any], SessionView | None] = {}
         self._clients: dict[ActorRef[Any], None] = {}
         # The addresses of the workers that are being dialled, each with the reason of the failure.
         self.unreachable: dict[str, str] = {}
@@ -202,9 +205,7 @@ class CoordinatorActor(Actor):
 
     def _on_worker(self, message: Any, sender: ActorRef[Any]) -> None:
         if isinstance(message, messages.WorkerReady):
-            if sender not in self._workers:
-                self.watch(sender)
-            self._workers[sender] = message
+            self._note_worker(message, sender)
         elif isinstance(message, messages.WorkerLeaving):
             self._workers.pop(sender, None)
         runner = self._runner
@@ -225,6 +226,14 @@ class CoordinatorActor(Actor):
                 runner.on_crashed(message)
             case _:
                 self._on_worker_change(runner, message, sender)
+
+    def _note_worker(self, ready: messages.WorkerReady, worker: ActorRef[Any]) -> None:
+        if worker not in self._workers:
+            self.watch(worker)
+            self._sessions[worker] = SessionView.of(worker)
+        self._workers[worker] = replace(ready, resumable=None)
+        if ready.resumable and self._runner is None:
+            self._send(worker, messages.BatchesResumed([]))
 
     @staticmethod
     def _on_worker_change(runner: JobRunner, message: Any, sender: ActorRef[Any]) -> None:
@@ -253,9 +262,16 @@ class CoordinatorActor(Actor):
     def _on_end(self, ref: ActorRef[Any]) -> None:
         self._workers.pop(ref, None)
         self._clients.pop(ref, None)
-        if self._runner is not None:
+        session = self._sessions.pop(ref, None)
+        if self._runner is None:
+            return
+        if session is None:
             self._runner.lose_worker(ref)
-            self._runner.lose_client(ref)
+        else:
+            self._runner.lose_worker(
+                ref, has_stalled=session.has_stalled, may_have_blocked=session.may_have_blocked
+            )
+        self._runner.lose_client(ref)
 
     def _lead(self, epoch: int | None) -> None:
         """Start to lead in `epoch` with a new `JobRunner`, or step down if `epoch` is None."""

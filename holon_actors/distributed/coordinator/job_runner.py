@@ -55,6 +55,7 @@ from holon_actors.distributed.scheduling import (
     SchedulingSettings,
     Span,
 )
+from holon_actors.distributed.scheduling.absences import RETURN_S, Absence
 from holon_actors.jobs import JobError, JobNotFound, JobTimeout
 from holon_actors.serving import OutcomeUnknown, ServerDraining
 from holon_actors.util.retry_log import LOGGER, RetryLog, retry_text
@@ -119,15 +120,40 @@ class JobRunner:
     # --- workers ---
 
     def add_worker(self, ref: Ref, ready: messages.WorkerReady) -> None:
-        """Send tasks to a worker. One that is known has changed."""
+        """Send tasks to a worker. One that is known has changed, or has returned."""
         self._workers.add(ref, ready)
+        name = self._workers.names[ref]
+        kept = ready.resumable or []
+        for lost in self._scheduler.take_back_loss(name, ref, set(kept)):
+            self._on_lost(lost)
+        if not kept:
+            return
+        assignments = self._scheduler.workers[name].assignments
+        resumed = [number for number in kept if number in assignments]
+        self._tell(ref, messages.BatchesResumed(resumed))
+        for number in resumed:
+            tasks = assignments[number].job
+            job = self.jobs[tasks.plan.id]
+            assert job.times is not None  # A batch of the job was sent.
+            job.times.retries = tasks.retried
+            text = f"worker {name} has returned, and continues its tasks"
+            job.add_log(name, [LogLine(self._wall(), "INFO", LOGGER, text)])
 
-    def lose_worker(self, ref: Ref) -> None:
-        """Give the tasks of a worker to others."""
+    def lose_worker(
+        self, ref: Ref, *, has_stalled: bool = False, may_have_blocked: bool = False
+    ) -> None:
+        """Give the tasks of a worker to others. See `Absence` for the options."""
         name = self._workers.remove(ref)
         if name is not None:
             assignments = list(self._scheduler.workers[name].assignments.values())
-            self._recover(assignments, self._scheduler.lose_worker(name), f"worker {name} was lost")
+            absence = Absence(
+                identity=ref,
+                lost_at=self._clock(),
+                has_stalled=has_stalled,
+                may_have_blocked=may_have_blocked,
+            )
+            lost = self._scheduler.lose_worker(name, absence)
+            self._recover(assignments, lost, f"worker {name} was lost")
             self.kept.lose_worker(name)
 
     def drain_worker(self, ref: Ref) -> None:
@@ -181,7 +207,10 @@ class JobRunner:
         tasks = f"task {first}" if count == 1 else f"{count} tasks from task {first}"
         subject = f"{tasks} of flow {opened.flow!r} (job {opened.id!r})"
         deaths, _ = assignment.job.deaths.at(first)
-        text = retry_text(subject, deaths, self._attempts_max, cause, 0.0)
+        if deaths < self._attempts_max:
+            text = retry_text(subject, deaths, self._attempts_max, cause, 0.0)
+        else:
+            text = f"{subject}: {cause}; waiting up to {RETURN_S:g} s for a lost worker to return"
         job.add_log(assignment.worker.name, [LogLine(self._wall(), "WARNING", LOGGER, text)])
         self._retry_log.write(opened.flow, self._clock(), lambda: text)
 
@@ -495,6 +524,9 @@ class JobRunner:
             self._fail(job, done.error, done.stop, done.worker or assignment.worker.name)
         elif assignment.is_copied or assignment.is_copy:
             self._workers.cancel(scheduler.superfluous(job.opened.id))
+        if assignment.is_resumed and done.took_s is not None:
+            # Results that arrived just as the worker was lost were dropped, so their tasks rerun.
+            scheduler.on_rejected(done.lease)
         if job.failure is not None:
             self._check_done(job)
 
@@ -631,6 +663,7 @@ class JobRunner:
         """
         now = self._clock()
         self._forget_ended()
+        self._expire_absences(now)
         for ref, name in self._workers.names.items():
             self._scheduler.set_busy(name, busy=self._is_busy(ref))
         for assignment in self._scheduler.recall(now):
@@ -650,6 +683,13 @@ class JobRunner:
             return
         for job in self._watch.starved(now, self._workers.max_wait_s):
             self._fail(job, described(self._workers.no_workers(job.needs)), None, "")
+
+    def _expire_absences(self, now: float) -> None:
+        for job_id, poison in self._scheduler.expire_absences(now).items():
+            for lost in poison:
+                self._on_lost(lost)
+            if job_id in self.jobs:
+                self._check_done(self.jobs[job_id])
 
     def _end_deadlock(self, job: RunningJob) -> None:
         text = job_watch.deadlock_text(job.opened.flow)

@@ -229,4 +229,5 @@ class RunningJob:
             priority=opened.priority,
             job=opened.id,
             no_input=opened.no_input,
+            is_resumable=assignment.is_resumable,
         )

@@ -7,7 +7,7 @@ call may also have a *fixed cost*, see `call_times`.
 
 If a worker dies, nobody knows which of its tasks has killed it, so a *death* is counted for each.
 A task that is one death short of the limit is a *suspect*, and runs alone. At the limit it is
-*poison*, and fails its job.
+*poison*, and fails its job. It is only *undecided* while one of those workers may still return.
 
 An *assignment* is a batch while one worker has it, and a *slot* of a worker runs one batch at a
 time. A *copy* is a second assignment for the tasks of a slow one. The *reader* is the client that
@@ -72,7 +72,7 @@ class JobPlan:
 class JobTasks:
     """The tasks of a job.
 
-    Invariant: a task before `end` waits, is suspect, is assigned or is done. Only a
+    Invariant: a task before `end` waits, is suspect, is undecided, is assigned or is done. Only a
     copy is assigned twice.
     """
 
@@ -92,6 +92,7 @@ class JobTasks:
         "retried",
         "suspects",
         "task_bytes",
+        "undecided",
         "waiting",
         "width",
         "work",
@@ -105,6 +106,7 @@ class JobTasks:
         self.piece = 1  # In a partition, the input of this many tasks arrives in one message.
         self.waiting = Spans.of(0, plan.count) if plan.count else Spans()
         self.suspects = Spans()
+        self.undecided: tuple[tuple[Span, str], ...] = ()  # each with the worker that was lost last
         self.done = Spans()
         self.end = ENDLESS  # Tasks from this number on are not needed.
         self.held_from: int | None = None  # Tasks from this number on wait for the job's reader.
@@ -120,7 +122,7 @@ class JobTasks:
     @property
     def has_tasks(self) -> bool:
         """Whether any tasks wait or run."""
-        return bool(self.waiting.count or self.suspects.count or self.assignments)
+        return bool(self.waiting.count or self.suspects.count or self.assignments or self.undecided)
 
     @property
     def is_held(self) -> bool:
@@ -249,6 +251,13 @@ class JobTasks:
             self.retried += end - first
             self.deaths.note(first, end)
 
+    def take_back_death(self, start: int, stop: int, threshold: int) -> None:
+        """Undo `note_death`, as the worker has returned. Suspects become ordinary tasks again."""
+        for first, end in self.done.missing(start, stop):
+            self.deaths.take_back(first, end)
+            for span in self.suspects.remove(first, end):
+                self.put_back(*span, threshold)
+
 
 class Deaths:
     """For each task, the number of workers that died while they had it."""
@@ -271,6 +280,12 @@ class Deaths:
             spans = already_there
         if spans:
             self._above = (*self._above, Spans(spans))
+
+    def take_back(self, start: int, stop: int) -> None:
+        """Count one death less for each of these tasks."""
+        for span, deaths in self.parts(start, stop):
+            if deaths:
+                self._above[deaths - 1].remove(*span)
 
     def at(self, task: int) -> tuple[int, int]:
         """Return the deaths of a task, and the next task that may have another number of them."""

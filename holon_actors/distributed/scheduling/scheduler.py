@@ -12,7 +12,7 @@ dropped.
 - A *work* (`FlowWork`) is the queue of the jobs that wait for the same workers, with one *line* for
   each *rank* (priority and depth of nesting). Its *whole* has all workers that can run those jobs.
 - A *suspect* is a task that was at so many dying workers that it runs alone. If that worker dies
-  too, the task is *poison*, and is not retried.
+  too, the task is *poison*, and is not retried. While a lost worker may return, it is *undecided*.
 - A *reader* is the client that gets a job's results. If it falls behind, all its jobs are *paused*,
   or the later tasks of one job are *held*.
 - To *recall* an assignment is to ask the worker to give it back unstarted.
@@ -20,11 +20,12 @@ dropped.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import count, islice
 from math import ceil
 
+from holon_actors.distributed.scheduling.absences import Absence, Absences
 from holon_actors.distributed.scheduling.flow_work import FlowWork
 from holon_actors.distributed.scheduling.job_tasks import JobPlan, JobTasks
 from holon_actors.distributed.scheduling.placement import Placement
@@ -99,6 +100,8 @@ class Scheduler:
         self._suspicious: dict[str, JobTasks] = {}  # the jobs that have suspects, by id
         # These workers get no more tasks, so that they become free to run a suspect alone.
         self._reserved: list[WorkerLoad] = []
+        self._absences = Absences()
+        self._undecided: dict[str, JobTasks] = {}  # the jobs that have undecided tasks, by id
 
     # --- workers ---
 
@@ -149,15 +152,24 @@ class Scheduler:
         worker.extra = waiting - blocked
         worker.update()
 
-    def lose_worker(self, name: str) -> list[Lost]:
-        """Give the tasks of a dead worker to others. Returns those that nobody gets."""
+    def lose_worker(self, name: str, absence: Absence | None = None) -> list[Lost]:
+        """Give the tasks of a lost worker to others. Returns those that nobody gets.
+
+        With `absence`, the loss is remembered for `take_back_loss`.
+        """
         worker = self.workers.pop(name, None)
         if worker is None:
             return []
         worker.draining = True  # This takes it out of all pools.
         self._reconsider(worker)
+        assignments = list(worker.assignments.values())
+        if absence is not None:
+            absence.assignments = [
+                assignment for assignment in assignments if assignment.may_repeat
+            ]
+            self._absences.add(absence)
         lost = []
-        for assignment in list(worker.assignments.values()):
+        for assignment in assignments:
             self._end(assignment)
             lost += self._recover(assignment)
         return lost
@@ -182,10 +194,86 @@ class Scheduler:
                 lost.append(Lost(job.plan.id, span, worker, is_poison=False))
                 continue
             job.note_death(*span)
-            poison = job.put_back(*span, self._settings.poison_threshold)
-            lost += [Lost(job.plan.id, tasks, worker, is_poison=True) for tasks in poison]
+            lost += self._retry(job, span, worker)
         self._queue(job)
         return lost
+
+    def _retry(self, job: JobTasks, span: Span, worker: str) -> list[Lost]:
+        """Let tasks wait again that were lost with `worker`. Returns those that are poison."""
+        lost = []
+        for tasks in job.put_back(*span, self._settings.poison_threshold):
+            if self._absences.may_take_back(job, tasks):
+                job.undecided += ((tasks, worker),)
+                self._undecided[job.plan.id] = job
+            else:
+                lost.append(Lost(job.plan.id, tasks, worker, is_poison=True))
+        return lost
+
+    def _decide(self, job: JobTasks) -> list[Lost]:
+        """Judge the undecided tasks of a job again. Returns those that are poison."""
+        self._undecided.pop(job.plan.id, None)
+        undecided, job.undecided = job.undecided, ()
+        lost = []
+        for span, worker in undecided:
+            lost += self._retry(job, span, worker)
+        self._queue(job)
+        return lost
+
+    def expire_absences(self, now: float) -> dict[str, list[Lost]]:
+        """Stop waiting for workers that have been lost for too long. Returns the jobs that had
+        undecided tasks, each with those that are poison now.
+        """
+        self._absences.expire(now)
+        return {job_id: self._decide(job) for job_id, job in list(self._undecided.items())}
+
+    def take_back_loss(self, name: str, identity: Hashable, kept: Collection[int]) -> list[Lost]:
+        """Undo `lose_worker` for a worker that was added again, and has `kept` some assignments.
+
+        Those that are still needed become assignments again. Returns the undecided tasks that are
+        poison even without this loss.
+        """
+        absence = self._absences.take(identity)
+        if absence is None:
+            return []
+        assignments = [
+            assignment
+            for assignment in absence.assignments
+            if self.jobs.get(assignment.job.plan.id) is assignment.job
+        ]
+        resumed = [
+            assignment
+            for assignment in assignments
+            if assignment.is_resumable and assignment.number in kept
+        ]
+        forgiven = resumed if absence.may_have_blocked else assignments
+        for assignment in forgiven:
+            for span in assignment.left:
+                assignment.job.take_back_death(*span, self._settings.poison_threshold)
+        lost = []
+        for assignment in assignments:
+            lost += self._decide(assignment.job)
+        for assignment in resumed:
+            self._resume(assignment, self.workers[name])
+        return lost
+
+    def _resume(self, assignment: Assignment, worker: WorkerLoad) -> None:
+        """Let an assignment continue. Where others have its tasks too, the first result counts."""
+        job = assignment.job
+        assignment.left.remove(job.end, ENDLESS)
+        if _is_all_done(assignment):
+            return
+        unassigned_before = job.waiting.count + job.suspects.count
+        for span in assignment.left:
+            job.waiting.remove(*span)
+            job.suspects.remove(*span)
+            for other in job.assignments.values():
+                other.is_copy |= bool(other.left.common(*span))
+        not_retried = unassigned_before - job.waiting.count - job.suspects.count
+        job.retried = max(0, job.retried - not_retried)
+        assignment.is_copied |= not_retried < assignment.left.count
+        assignment.is_resumed = True
+        assignment.worker = worker
+        self._begin(assignment)
 
     # --- jobs ---
 
@@ -275,6 +363,7 @@ class Scheduler:
         if job is None:
             return []
         job.work.whole.jobs -= 1
+        self._undecided.pop(job_id, None)
         self._suspicious.pop(job_id, None)
         if job.waiting.count or job.suspects.count:
             # The job may stay in its line. Without tasks, `assign` passes over it.
@@ -371,17 +460,23 @@ class Scheduler:
         assignment = Assignment(
             next(self._numbers), job, worker, span, slots, weight, now, may_repeat
         )
-        self.assignments[assignment.number] = assignment
-        job.assignments[assignment.number] = assignment
+        assignment.is_alone = alone
         job.code = whole.codes[worker.name]
-        whole.load += weight
+        self._begin(assignment)
+        return assignment
+
+    def _begin(self, assignment: Assignment) -> None:
+        """Add an assignment and its share of the worker's load."""
+        self.assignments[assignment.number] = assignment
+        assignment.job.assignments[assignment.number] = assignment
+        assignment.job.work.whole.load += assignment.weight
+        worker = assignment.worker
         worker.assignments[assignment.number] = assignment
-        worker.used += slots
-        worker.load += weight
-        if alone:
+        worker.used += assignment.slots
+        worker.load += assignment.weight
+        if assignment.is_alone:
             worker.alone.add(assignment.number)
         worker.update()
-        return assignment
 
     def _end(self, assignment: Assignment) -> None:
         """Remove an assignment and its share of the worker's load. Its tasks are not requeued."""

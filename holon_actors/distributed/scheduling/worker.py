@@ -51,14 +51,21 @@ class Assignment:
     weight: int
     started: float
     may_repeat: bool  # its tasks may run twice
+    is_alone: bool = False  # Nothing else may run beside it.
     is_copy: bool = False  # Another worker has the same tasks, and has taken too long.
     # This assignment has taken too long, so another worker was given the same tasks.
     is_copied: bool = False
     is_recalled: bool = False  # The worker was asked to give the batch back.
+    is_resumed: bool = False  # Its worker was lost, and has returned with it.
     left: Spans = field(init=False)  # the tasks that have no result yet
 
     def __post_init__(self) -> None:
         self.left = Spans.of(*self.span)
+
+    @property
+    def is_resumable(self) -> bool:
+        """Whether it may go on at a lost worker, and so overlap with a run at another."""
+        return self.may_repeat and self.job.plan.hash_key is None
 
 
 def weight_of(expected_s: float | None, least: int) -> int:

@@ -67,6 +67,7 @@ class BatchRunner:
         that the codec rejects are pickled.
         """
         self.nesting = Nesting(message.depth, message.priority)
+        self.is_resumable = message.is_resumable
         self._served = served
         self._stop = message.stop  # the end of the tasks that were not given back
         self._server = server

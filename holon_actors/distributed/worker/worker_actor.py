@@ -6,23 +6,28 @@ behind slow ones, and slots that are blocked or free.
 
 A *batch* is a range of a job's tasks, which its coordinator identifies by an *assignment* number. A
 *slot* runs one batch at a time. Each new leader among the coordinators has a higher *epoch*. A
-*kept* result is a large one that stays here until a client reads it.
+*kept* result is a large one that stays here until a client reads it. An *outage* is a time without
+a link to a coordinator that may return, see `outages.py`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
+
+from holon_transports import CodecError
 
 from holon_actors.actors import Actor, ActorRef, Terminated
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.actors.remote.remote_ref import sends_copies
+from holon_actors.actors.remote.session_view import SessionView
 from holon_actors.distributed.kept import DropKept, KeptResults, KeptSent, SendKept
 from holon_actors.distributed.messages import (
     BatchDone,
+    BatchesResumed,
     BatchRefused,
     CancelBatch,
     Enlist,
@@ -34,8 +39,10 @@ from holon_actors.distributed.messages import (
 from holon_actors.distributed.packed import owned, size_of
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import DescribeJobs, NotLeading
+from holon_actors.distributed.scheduling.absences import RETURN_S
 from holon_actors.distributed.worker.batch_runner import BatchReply, BatchRunner
 from holon_actors.distributed.worker.offers import Offers
+from holon_actors.distributed.worker.outages import BatchMessage, Outage, is_last
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
 from holon_actors.errors import HolonError
 from holon_actors.serving import FlowNotServed, FlowServer
@@ -111,6 +118,13 @@ class _Logged:
     """A task has logged a line."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Overdue:
+    """A timer message: the coordinator has had its time to return."""
+
+    outage: Outage
+
+
 class WorkerActor(Actor):
     """Runs batches, several at a time.
 
@@ -138,6 +152,11 @@ class WorkerActor(Actor):
         self._slots: dict[ActorRef[Any], SlotsChanged] = {}
         # The batches that run, by their coordinator and the number of their assignment.
         self._running: dict[tuple[ActorRef[Any], int], BatchRunner] = {}
+        # The session in which each coordinator of another node is watched.
+        self._sessions: dict[ActorRef[Any], SessionView] = {}
+        self._outages: dict[ActorRef[Any], Outage] = {}
+        # The messages that came up between the end of a session and its `Terminated`.
+        self._unsent: dict[ActorRef[Any], list[BatchMessage]] = {}
         self._leaving = False
         self._will_look = False
         self._has_sent_logs = False  # Log lines were sent since the last look.
@@ -160,6 +179,10 @@ class WorkerActor(Actor):
                 self._cancel((sender, assignment))
             case RecallBatch(lease=assignment) if sender is not None:
                 self._recall((sender, assignment))
+            case BatchesResumed(leases=assignments) if sender is not None:
+                self._resume(sender, assignments)
+            case _Overdue(outage=outage):
+                self._give_up(outage)
             case _Look():
                 self._look()
             case _Logged():
@@ -192,10 +215,7 @@ class WorkerActor(Actor):
             case ListPeers():
                 self.reply(list(self._epochs))
             case Terminated(ref=ref):
-                self._epochs.pop(ref, None)
-                self._slots.pop(ref, None)
-                self._admission.discard(ref)
-                self._cancel_batches_of(ref)
+                self._lose(ref)
             case _:
                 self.unhandled(message)
 
@@ -212,11 +232,13 @@ class WorkerActor(Actor):
         """Cancel what is left."""
         self._capture.uninstall()
         self._admission.clear()
+        self._give_up_all()
         for key in list(self._running):
             self._cancel(key)
 
     def _leave(self) -> None:
         self._leaving = True
+        self._give_up_all()  # A worker that leaves does not offer itself again.
         for coordinator in self._epochs:
             self._send(coordinator, WorkerLeaving())
 
@@ -227,15 +249,31 @@ class WorkerActor(Actor):
         ready = self._offers.ready()
         if self.system.lookup("/system/admin") is not None:
             ready = replace(ready, attachable=True)
-        self._send(coordinator, ready)
+        resumable = []
+        for outage in self._outages_of(self._sessions.get(coordinator)):
+            resumable += outage.assignments()
+        self._send(coordinator, replace(ready, resumable=resumable or None))
 
     def _send(self, coordinator: ActorRef[Any], message: Any) -> None:
-        tell_always(coordinator, message, self._own_ref)
+        session = self._sessions.get(coordinator)
+        if session is not None and session.is_over and isinstance(message, BatchMessage):
+            # `Terminated` is on its way. In a new session the coordinator would drop the message.
+            self._unsent.setdefault(coordinator, []).append(message)
+        else:
+            tell_always(coordinator, message, self._own_ref)
 
     def _know(self, coordinator: ActorRef[Any]) -> None:
-        if coordinator not in self._epochs:
-            self._epochs[coordinator] = 0
-            self.watch(coordinator)
+        if coordinator in self._epochs:
+            return
+        self._epochs[coordinator] = 0
+        self.watch(coordinator)
+        session = SessionView.of(coordinator)
+        if session is None:
+            return
+        linked = {known.incarnation for known in self._sessions.values()}
+        if session.incarnation not in linked and not self._outages_of(session):
+            self._give_up_all()  # A new process has replaced the coordinators that were lost.
+        self._sessions[coordinator] = session
 
     def _obey(self, epoch: int, coordinator: ActorRef[Any]) -> bool:
         """Record a coordinator's epoch, and return whether no linked coordinator has a higher one.
@@ -248,17 +286,91 @@ class WorkerActor(Actor):
         if epoch > self._epochs[coordinator]:
             # A coordinator that has just started to lead knows nothing about the slots.
             self._slots.pop(coordinator, None)
+            for outage in self._outages.values():
+                if outage.epoch < epoch:
+                    outage.keep_only(())
         if epoch > max(self._epochs.values()):
             for key in list(self._running):
                 self._cancel(key)
         self._epochs[coordinator] = max(epoch, self._epochs[coordinator])
         return epoch == max(self._epochs.values())
 
-    def _cancel_batches_of(self, gone: ActorRef[Any]) -> None:
-        """Cancel the batches of a coordinator that is gone."""
-        for coordinator, assignment in list(self._running):
-            if coordinator == gone:
+    def _lose(self, coordinator: ActorRef[Any]) -> None:
+        """Forget a coordinator, and cancel its batches unless they can wait for its return."""
+        self._start_outage(coordinator)
+        self._sessions.pop(coordinator, None)
+        self._unsent.pop(coordinator, None)
+        self._epochs.pop(coordinator, None)
+        self._slots.pop(coordinator, None)
+        self._admission.discard(coordinator)
+        for sender, assignment in list(self._running):
+            if sender == coordinator:
                 self._cancel((coordinator, assignment))
+
+    def _start_outage(self, coordinator: ActorRef[Any]) -> None:
+        """If the link to a coordinator has stalled, move its resumable batches to an outage."""
+        session = self._sessions.get(coordinator)
+        if session is None or not session.has_stalled or self._leaving:
+            return
+        outage = self._outages.get(coordinator)
+        if outage is None or not outage.assignments():
+            outage = Outage(coordinator, session.incarnation, self._epochs[coordinator])
+            self._outages[coordinator] = outage
+            self.schedule(RETURN_S, _Overdue(outage))
+        unconfirmed = session.unconfirmed(self._own_ref, coordinator)
+        outage.held += [message for message in unconfirmed if isinstance(message, BatchMessage)]
+        outage.held += self._unsent.get(coordinator, [])
+        for (sender, assignment), runner in list(self._running.items()):
+            if sender == coordinator and runner.is_resumable:
+                del self._running[sender, assignment]
+                # A batch that still waits for a slot loses nothing by starting elsewhere.
+                if not runner.withdraw():
+                    outage.runners[assignment] = runner
+
+    def _outages_of(self, session: SessionView | None) -> list[Outage]:
+        """Return the outages of the process at the other end of a session."""
+        if session is None:
+            return []
+        outages = self._outages.values()
+        return [outage for outage in outages if outage.incarnation == session.incarnation]
+
+    def _resume(self, coordinator: ActorRef[Any], assignments: list[int]) -> None:
+        """End an outage, and continue the batches that the coordinator still needs."""
+        outage = self._outages.get(coordinator)
+        continued: list[int] = []
+        if outage is not None:
+            is_leader = self._obey(outage.epoch, coordinator)
+            self._outages.pop(coordinator, None)
+            outage.keep_only(set(assignments) if is_leader else ())
+            continued = outage.assignments()
+            self._continue(outage)
+        for assignment in assignments:
+            if assignment not in continued and (coordinator, assignment) not in self._running:
+                self._send(coordinator, BatchRefused(assignment, "the worker has given it up"))
+
+    def _continue(self, outage: Outage) -> None:
+        coordinator = outage.coordinator
+        for assignment, runner in outage.runners.items():
+            self._running[coordinator, assignment] = runner
+        for message in outage.held:
+            try:
+                self._send(coordinator, message)
+            except CodecError as error:  # The batch runs again, and then fails with this error.
+                self._cancel((coordinator, message.lease))
+                self._send(coordinator, BatchRefused(message.lease, str(error)))
+        outage.runners.clear()
+        outage.held.clear()
+        self._slots.setdefault(coordinator, _AS_ASSIGNED)
+        self._look_later()
+
+    def _give_up(self, outage: Outage) -> None:
+        outage.keep_only(())
+        if self._outages.get(outage.coordinator) is outage:
+            del self._outages[outage.coordinator]
+
+    def _give_up_all(self) -> None:
+        for outage in list(self._outages.values()):
+            self._give_up(outage)
 
     def _cancel(self, key: tuple[ActorRef[Any], int]) -> None:
         runner = self._running.pop(key, None)
@@ -309,9 +421,10 @@ class WorkerActor(Actor):
     ) -> None:
         """Send a runner's reply to its coordinator, and forget the batch after its last reply."""
         runner = self._running.get(key)
-        if runner is None:
-            return  # The batch was cancelled.
         coordinator, _ = key
+        if runner is None:
+            self._hold(coordinator, keep_above, reply)
+            return
         if not isinstance(reply, BatchDone):
             logged = runner.logged(live=False)
             if logged is not None:
@@ -320,8 +433,19 @@ class WorkerActor(Actor):
             reply = self._keep_large(reply, keep_above)
         # If the reply is too large, this raises, and the runner sends that error instead.
         self._send(coordinator, reply)
-        if not isinstance(reply, BatchDone) or reply.took_s is not None:
+        if is_last(reply):
             del self._running[key]
+
+    def _hold(self, coordinator: ActorRef[Any], keep_above: int | None, reply: BatchReply) -> None:
+        """Keep a reply until the end of an outage."""
+        outage = self._outages.get(coordinator)
+        if outage is None or reply.lease not in outage.runners:
+            return  # The batch was cancelled.
+        if isinstance(reply, BatchDone) and keep_above is not None:
+            reply = self._keep_large(reply, keep_above)
+        outage.held.append(reply)
+        if is_last(reply):
+            del outage.runners[reply.lease]
 
     def _on_logged(self) -> None:
         """Have the new lines sent. Called in any thread, also after the end of this actor."""
