@@ -88,6 +88,9 @@ _WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([\d.]+):\d+")
 IDLE_S = 75.0
 # The rest of a rejected request is read for this long, so that its sender gets to read why.
 LINGER_S = 2.0
+# A server that stops waits this long for a last request on the connections that clients keep open.
+_LAST_REQUEST_S = 0.35
+_CONNECTIONS_CHECK_S = 0.005
 SEND_S = 3.0  # the time for responses that are still being sent once all flows have ended
 
 _log = logging.getLogger("holon_actors.access")
@@ -674,8 +677,27 @@ class HttpServer(FlowServing):
         async with self._changing:
             try:
                 await self.drain()
+                await self._release_connections()
             finally:
                 await self._close()
+
+    async def _release_connections(self) -> None:
+        """Stop listening, and give the open connections a moment for one more request.
+
+        A client cannot retry a request that was on its way as the connection closed. It can retry
+        after the 503 that the request gets here, which also ends its connection.
+        """
+        runner = self._runner
+        if runner is None or runner.server is None:
+            return
+        for site in runner.sites:
+            await site.stop()
+        deadline = _loop_time() + _LAST_REQUEST_S
+        while _loop_time() < deadline:
+            # The pause comes first, as a connection that was just accepted is not listed yet.
+            await asyncio.sleep(_CONNECTIONS_CHECK_S)
+            if not runner.server.connections:
+                return
 
     async def _close(self) -> None:
         self._is_leaving = True
