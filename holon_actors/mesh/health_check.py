@@ -25,6 +25,10 @@ _THREADS_MAX = 16  # A sync check cannot be cancelled, so each call that hangs k
 _logger = logging.getLogger("holon_actors")
 
 
+class _Exited(Exception):
+    """Stands for the `SystemExit` of a check's thread, which would stop the event loop."""
+
+
 class HealthCheck:
     """Runs `function` from `start` until `stop`, and calls `on_change` when `failure` changes."""
 
@@ -67,6 +71,8 @@ class HealthCheck:
             self._record(f"the health check has not returned within {TIMEOUT_S:g} s")
         elif call.cancelled():
             self._record("the health check raised CancelledError")
+        elif isinstance(call.exception(), _Exited):
+            self._record("the health check raised SystemExit")
         elif (error := call.exception()) is not None:
             self._record(f"the health check raised {type(error).__name__}", error)
         else:
@@ -92,6 +98,8 @@ class HealthCheck:
                 outcome.set_result(context.run(self._function))
             except Exception as error:  # noqa: BLE001  # `_check` reports it.
                 outcome.set_exception(for_future(error))
+            except SystemExit:
+                outcome.set_exception(_Exited())
 
         # A thread of an executor would keep the process from exiting while the check hangs.
         thread = threading.Thread(target=call, name="holon-health-check", daemon=True)

@@ -90,6 +90,13 @@ async def test_a_sync_check_that_hangs_blocks_neither_the_node_nor_later_checks(
         thread.join()
 
 
+async def test_a_sync_check_that_exits_is_not_reported_as_hanging():
+    async with node_named("a", bind="inproc://a", health_check=sys.exit) as node:
+        assert "raised SystemExit" in node.why_not_ready
+    for thread in node._health._threads:
+        thread.join()
+
+
 def test_a_check_must_be_a_function():
     with pytest.raises(ConfigError, match="health_check"):
         MeshNode("shop", port=0, health_check=True)
