@@ -4,6 +4,7 @@ deleting the namespaces deletes it all.
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -102,10 +103,21 @@ class Network:
         """This host is neither cut off nor deaf any more."""
         _run(*self.command(name), "nft", "flush", "ruleset")
 
+    def limit(self, name: str, mbit: float) -> None:
+        """Limit the rate of this host's link, in both directions."""
+        bucket = ("root", "tbf", "rate", f"{mbit}mbit", "burst", "16kb", "latency", "200ms")
+        for host, device in ((name, "eth0"), (HUB, f"port{NAMES.index(name) + 1}")):
+            _run(*self.command(host), "tc", "qdisc", "replace", "dev", device, *bucket)
+
+    def received_bytes(self, name: str) -> int:
+        """How much has reached this host, with the headers of TCP."""
+        (link,) = json.loads(_run("ip", "-n", self.host(name), "-s", "-j", "link", "show", "eth0"))
+        return link["stats64"]["rx"]["bytes"]
+
     def close(self) -> None:
         while self._made:
             _run("ip", "netns", "del", self._made.pop())
 
 
-def _run(*command: str, stdin: str = "") -> None:
-    subprocess.run(command, input=stdin, text=True, check=True, capture_output=True)
+def _run(*command: str, stdin: str = "") -> str:
+    return subprocess.run(command, input=stdin, text=True, check=True, capture_output=True).stdout
