@@ -8,10 +8,13 @@ together, so a task that runs again after a crash counts only once.
 from __future__ import annotations
 
 import logging
+import os
 import random
+import threading
 import time
 from collections.abc import Callable
 from typing import Any, NamedTuple
+from weakref import WeakValueDictionary
 
 from celery import maybe_signature, states
 from celery.exceptions import ChordError
@@ -22,7 +25,12 @@ from holon_actors.integrations.celery.task_store import CHORD, TaskStore
 
 # The values of a chord that never finishes are deleted after this time.
 _KEEP_S = 90 * 86_400.0
-_BACKOFF_MAX_S = 0.01
+_FIRST_BACKOFF_S = 0.01
+_BACKOFF_MAX_S = 1.0
+
+# The tasks of one process count one after the other, since only one of their writes could succeed.
+# A key has the chord's name and the process id, because a fork may copy a lock that is held.
+_counting_locks: WeakValueDictionary[tuple[str, int], threading.RLock] = WeakValueDictionary()
 
 _log = logging.getLogger("holon_actors.celery")
 
@@ -78,7 +86,8 @@ class Chord:
 
     def finish_task(self, request: Any, state: str, result: Any) -> None:
         """Count a task. If it is the last one, publish the callback or fail it."""
-        counts, is_repeated = self._count(request, state, result)
+        with _counting_locks.setdefault((self._name, os.getpid()), threading.RLock()):
+            counts, is_repeated = self._count(request, state, result)
         is_complete = counts.size is not None and counts.finished == counts.size + counts.added
         if not is_complete or counts.last_task_id != str(request.id):
             return
@@ -100,6 +109,7 @@ class Chord:
         """Return the counts with this task, and whether they have had it before."""
         task_id = str(request.id)
         payload = self._backend.encode([self._backend.encode_result(result, state)])
+        backoff_s = _FIRST_BACKOFF_S
         while True:
             entry, member = self._values.get_with_member(self._name, task_id)
             counts = _Counts(*entry.data or ())
@@ -109,8 +119,9 @@ class Chord:
             part = _Part(request.group_index or 0, counts.finished, task_id, state, payload)
             if self._values.replace(entry, counts, _KEEP_S, (member, part)):
                 return counts, False
-            # Another task was first. Without a delay, all others would collide again.
-            time.sleep(random.uniform(0, _BACKOFF_MAX_S))  # noqa: S311
+            # Another process was first. Without a delay, all others would collide again.
+            time.sleep(random.uniform(0, backoff_s))  # noqa: S311
+            backoff_s = min(2 * backoff_s, _BACKOFF_MAX_S)
 
     def _results_of(self, parts: list[_Part], counts: _Counts) -> list[Any]:
         """Return the argument of the callback. Raises `ChordError` if a task has failed."""
