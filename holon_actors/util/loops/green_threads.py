@@ -6,6 +6,8 @@ continue in a forked process.
 
 `gunicorn --preload` patches after the imports. So write `queue.SimpleQueue()`: an imported name
 would stay the class that blocks all greenlets.
+
+Under eventlet, only the running loops are kept apart.
 """
 
 from __future__ import annotations
@@ -60,9 +62,12 @@ def halt_if_forked(pid: int) -> None:
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
     """Return an event loop for a new thread, which no other thread sees as running."""
+    eventlet_patcher = sys.modules.get("eventlet.patcher")
+    if eventlet_patcher is not None and eventlet_patcher.is_monkey_patched("thread"):
+        _keep_running_loops_apart(sys.modules["eventlet.hubs"].get_hub().greenlet)
     if not threads_are_green():
         return asyncio.new_event_loop()
-    _keep_running_loops_apart()
+    _keep_running_loops_apart(sys.modules["gevent"].get_hub())
     pid = os.getpid()
 
     class Selector(selectors.DefaultSelector):  # gevent's, by now
@@ -76,13 +81,12 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     return asyncio.SelectorEventLoop(Selector())
 
 
-def _keep_running_loops_apart() -> None:
+def _keep_running_loops_apart(hub: Any) -> None:
     """Hide a greenlet's running loop while it waits. Otherwise no second loop could start, and
     Django would reject the queries of all other greenlets.
 
-    Only switches to and from gevent's hub count: SQLAlchemy's greenlets need their parent's loop.
+    Only switches to and from the hub count: SQLAlchemy's greenlets need their parent's loop.
     """
-    hub = sys.modules["gevent"].get_hub()
     greenlet = sys.modules["greenlet"]
     if hub in _traced_hubs:
         return
