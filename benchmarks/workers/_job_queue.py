@@ -1,5 +1,6 @@
 """A job queue under measurement: an empty database, a client in this process, and workers."""
 
+import fcntl
 import os
 import struct
 import subprocess
@@ -9,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from importlib import import_module
 from pathlib import Path
+from typing import Any
 
 from benchmarks.workers import queue_apps
 from benchmarks.workers._server_process import ServerFailed, running
@@ -42,6 +44,30 @@ class JobQueue:
             self.client.submit(number)
         self.wait_finished(WARM_UP_JOBS)
         os.truncate(self._starts, 0)
+
+    @contextmanager
+    def holding_warm_processes(self, processes: int) -> Iterator[None]:
+        """Start Celery's worker, let each process store results, and keep all busy in the block."""
+        self.start_workers(processes)
+        for _ in range(WARM_UP_JOBS):
+            with self._holding(processes, has_result=True) as results:
+                pass
+            for result in results:
+                result.get()
+                result.forget()
+        with self._holding(processes, has_result=False):
+            yield
+
+    @contextmanager
+    def _holding(self, processes: int, *, has_result: bool) -> Iterator[list[Any]]:
+        with self._starts.open() as gate:
+            fcntl.flock(gate, fcntl.LOCK_EX)
+            results = [
+                self.client.submit_hold(gate.name, has_result=has_result) for _ in range(processes)
+            ]
+            self.wait_started(processes)
+            os.truncate(self._starts, 0)
+            yield results
 
     def wait_started(self, jobs: int) -> None:
         """Wait until so many jobs have started. This does not query the database."""

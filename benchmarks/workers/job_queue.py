@@ -114,6 +114,10 @@ def _fill_backlog(queue: JobQueue, jobs: int) -> None:
         _in_batches(queue.client.submit_many, jobs)
     else:
         _one_by_one(queue.client.submit, jobs)
+    _vacuum(queue)
+
+
+def _vacuum(queue: JobQueue) -> None:
     if "postgres" in options():
         import psycopg
 
@@ -133,16 +137,30 @@ def drain_slow_tasks(queue: JobQueue, jobs: int) -> float:
     return _drain_rate(TASK_PROCESSES, queue, jobs)
 
 
-def drain_tasks_with_hooks(queue: JobQueue, jobs: int) -> float:
-    """As `drain`, with Celery tasks that store their start and have a hook."""
-    _one_by_one(queue.client.submit_with_hooks, jobs)
-    return _drain_rate(TASK_PROCESSES, queue, jobs)
+def drain_warm(submit_method: str, queue: JobQueue, jobs: int) -> float:
+    """Celery's tasks per second, from the release of the warm processes until all have finished."""
+    with queue.holding_warm_processes(TASK_PROCESSES):
+        _one_by_one(getattr(queue.client, submit_method), jobs)
+        _vacuum(queue)
+        released = monotonic()
+    queue.wait_finished(jobs)
+    seconds = monotonic() - released
+    return len(queue.start_times()) / seconds
+
+
+def drain_warm_cpu(queue: JobQueue, jobs: int) -> float:
+    """The CPU seconds of Celery's warm worker and the database for each task."""
+    with queue.holding_warm_processes(TASK_PROCESSES):
+        _fill_backlog(queue, jobs)
+        before = cpu_s_below(psutil.Process())
+    queue.wait_finished(jobs)
+    return _cpu_s_since(before) / jobs
 
 
 def chord_delay(queue: JobQueue, chords: int) -> float:
     """The median seconds from the last task of a chord to the start of its callback."""
-    queue.start_workers(TASK_PROCESSES)
-    queue.client.submit(0)
+    with queue.holding_warm_processes(TASK_PROCESSES):
+        queue.client.submit(0)
     queue.wait_finished(1)
     return float(median(queue.client.chord_delay_s() for _ in range(chords)))
 
@@ -154,10 +172,10 @@ def _drain_rate(workers: int, queue: JobQueue, jobs: int) -> float:
     return jobs / (finished - min(queue.start_times().values()))
 
 
-def drain_cpu(queue: JobQueue, jobs: int, workers: int = 1) -> float:
+def drain_cpu(queue: JobQueue, jobs: int) -> float:
     """The CPU seconds of the workers and the database for each job, after the first start."""
     _fill_backlog(queue, jobs)
-    queue.start_workers(workers)
+    queue.start_workers(1)
     queue.wait_started(1)
     before = cpu_s_below(psutil.Process())
     jobs_left = max(jobs - queue.count_started(), 1)
@@ -240,10 +258,10 @@ WORKS = {
     "slots-thread-slow": _on_queue(drain_slow_tasks),
     "slots-process-slow": _on_queue(drain_slow_tasks),
     "celery-submit": _on_queue(submits),
-    "celery-drain": _on_queue(partial(drain, TASK_PROCESSES)),
-    "celery-drain-cpu": _on_queue(partial(drain_cpu, workers=TASK_PROCESSES)),
-    "celery-drain-slow": _on_queue(drain_slow_tasks),
-    "celery-drain-hooks": _on_queue(drain_tasks_with_hooks),
+    "celery-drain": _on_queue(partial(drain_warm, "submit")),
+    "celery-drain-cpu": _on_queue(drain_warm_cpu),
+    "celery-drain-slow": _on_queue(partial(drain_warm, "submit_slow")),
+    "celery-drain-hooks": _on_queue(partial(drain_warm, "submit_with_hooks")),
     "celery-chord": _on_queue(chord_delay),
 }
 

@@ -21,6 +21,7 @@ ON_POSTGRES = (
     "queue-new-process",
     "queue-notify",
     "celery-chord",
+    "celery-drain",
 )
 
 

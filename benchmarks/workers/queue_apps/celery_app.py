@@ -1,8 +1,11 @@
 """Celery, with Valkey as its broker and result backend."""
 
+import fcntl
 import gc
 import sys
 import time
+from pathlib import Path
+from typing import Any
 
 from celery import Celery, chord
 
@@ -20,6 +23,13 @@ def _run_slowly(number: int) -> int:
     return number
 
 
+def _hold(gate: str) -> None:
+    """Keep a process busy until the file `gate` is unlocked."""
+    job.run_json(0)
+    with Path(gate).open() as file:
+        fcntl.flock(file, fcntl.LOCK_SH)
+
+
 def _now() -> float:
     return time.monotonic()
 
@@ -34,6 +44,7 @@ def _on_success(*_: object) -> None:
 
 run_with_hooks = app.task(job.run_json, name="hooks", track_started=True, on_success=_on_success)
 run_slowly = app.task(_run_slowly)
+hold = app.task(_hold)
 now = app.task(_now)
 seconds_since_last = app.task(_seconds_since_last)
 
@@ -61,6 +72,9 @@ class Client:
 
     def submit_with_hooks(self, number: int) -> None:
         run_with_hooks.delay(job.json_of(number))
+
+    def submit_hold(self, gate: str, *, has_result: bool) -> Any:
+        return hold.apply_async([gate], ignore_result=not has_result)
 
     def chord_delay_s(self) -> float:
         """Run a chord, and return the time from its last task to its callback."""
