@@ -40,8 +40,8 @@ class Consumer(Protocol):
 
 
 class ClaimedJob:
-    """Any thread may call `start`, `restart`, `finish` and `release`. They return at once, and have
-    no effect after the job has left this consumer.
+    """Any thread may call `start`, `restart`, `finish`, `release` and `abandon`. They return at
+    once, and have no effect after the job has left this consumer.
     """
 
     def __init__(self, consumer: Consumer, rows: JobRows) -> None:
@@ -105,6 +105,10 @@ class ClaimedJob:
         """Put the job back into its queue: at its old position, unless it `goes_last`."""
         self._consumer.change(self, partial(self._release, goes_last=goes_last))
 
+    def abandon(self) -> None:
+        """Release the job as a crash would, because it may have run without a report."""
+        self._consumer.change(self, self._abandon)
+
     def _start(self, step: Flow[Any, Any], step_input: Any) -> None:
         now = self._connection.now()
         self.head.started_at = self.head.started_at or now
@@ -139,6 +143,10 @@ class ClaimedJob:
         if goes_last:
             self.head.created_at = self._connection.now()
         self._rows.enqueue(self._connection.now())
+
+    def _abandon(self) -> None:
+        self._release(goes_last=False)
+        self.head.has_crashed = True
 
     def _discard_records(self) -> None:
         self._unrecorded_step = None

@@ -42,9 +42,10 @@ from holon_actors.durable.connection import (
     Subscription,
 )
 from holon_actors.durable.consumer.claimed_job import ClaimedJob
+from holon_actors.durable.consumer.prefetch import Prefetch
 from holon_actors.durable.consumer.queue_reader import QueueReader
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Head, Peers, keys, staged_rows, topics
+from holon_actors.durable.rows import Head, JobRows, Peers, keys, staged_rows, topics
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Range, Row, Store
 
@@ -64,6 +65,10 @@ class Program(Protocol):
     @property
     def room(self) -> int:
         """The number of further jobs that it would take."""
+
+    @property
+    def free_slots(self) -> int:
+        """The number of further jobs that it would start at once."""
 
     @property
     def needs_jobs(self) -> bool:
@@ -106,6 +111,7 @@ class JobConsumer:
         self._owned: dict[str, ClaimedJob] = {}
         self._names = _DeclaredNames()
         self._queues = QueueReader({})
+        self._prefetch = Prefetch()
         self._polling = PeriodicTask("poller", self._poll)
         self._retention = PeriodicTask("retention", self._delete_expired)
         self._staging = PeriodicTask("staged-calls", self._apply_staged_calls)
@@ -223,8 +229,8 @@ class JobConsumer:
         self._call_soon(self._polling.trigger)
 
     def poll_soon(self) -> None:
-        """Poll for jobs, unless the store is known to have none."""
-        if self._has_backlog and not self._polling.is_due:
+        """Poll if the program needs jobs, unless the store is known to have none."""
+        if self._has_backlog and not self._polling.is_due and self._needs_jobs:
             self._call_soon(self._polling.trigger)
 
     def change(self, job: ClaimedJob, change: Callable[[], None]) -> None:
@@ -274,8 +280,14 @@ class JobConsumer:
     def _is_upkeep_due(self) -> bool:
         return self.connection.local_time() - self._upkeep_at >= _BUSY_POLL_S
 
+    @property
+    def _needs_jobs(self) -> bool:
+        if self._prefetch.is_waiting and not self._program.free_slots:
+            return False
+        return self._program.needs_jobs
+
     def _on_notification(self) -> None:
-        if self._program.needs_jobs or self._is_upkeep_due:
+        if self._needs_jobs or self._is_upkeep_due:
             self._polling.trigger()
         else:
             self._has_backlog = True
@@ -307,7 +319,7 @@ class JobConsumer:
         has_left_jobs = not room or await self._claim_among(queues, queue_rows, limit)
         self._has_backlog |= has_left_jobs
         if self._has_backlog and self._room():
-            return 0.0 if self._program.needs_jobs else min(delay_s, _BUSY_POLL_S)
+            return 0.0 if self._needs_jobs else min(delay_s, _BUSY_POLL_S)
         return min(delay_s, POLL_S) if self._owned else delay_s
 
     def _room(self) -> int:
@@ -334,7 +346,7 @@ class JobConsumer:
         if round(self._spread) > 1:
             # Other consumers read the same jobs, so each picks some of a priority by chance.
             ready.sort(key=lambda rows: (-rows.head.priority, self.connection.rng.random()))
-        jobs = [ClaimedJob(self, rows) for rows in ready[: self._room()]]
+        jobs = [ClaimedJob(self, rows) for rows in self._share_of(ready)]
         self._owned.update((job.head.id, job) for job in jobs)
         # The claims share their commit with the changes that wait.
         self.connection.loop.call_soon(self._write_changes)
@@ -346,6 +358,14 @@ class JobConsumer:
         if claimed:
             self._program.take(claimed)
         return len(job_ids) == limit or len(jobs) < len(ready)
+
+    def _share_of(self, ready: list[JobRows]) -> list[JobRows]:
+        """Return the first of these jobs, as many as this consumer should claim now."""
+        wanted = ready[: self._room()]
+        has_peers = len(self._fleet.holders) > 1
+        at_once = self._program.free_slots if has_peers else len(wanted)
+        ready_times = [rows.head.ready_at or 0.0 for rows in wanted]
+        return wanted[: self._prefetch.count_to_claim(ready_times, at_once, self.connection.now())]
 
     async def _claim(self, job: ClaimedJob) -> None:
         try:

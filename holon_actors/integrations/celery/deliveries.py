@@ -1,7 +1,8 @@
 """The bootstep that feeds Celery's own worker with the jobs of its queues.
 
 A `JobConsumer` claims the jobs on the store's event loop, as many as the worker's prefetch limit
-allows. Each becomes a `Delivery`, which reaches the worker's thread through its connection.
+and its `Slots` allow. Each becomes a `Delivery`, which reaches the worker's thread through its
+connection.
 
 The consumer starts after the pool has forked, and stops after the pool's last task. A process that
 is forked later has none of its threads, and opens its own connections.
@@ -18,7 +19,7 @@ from functools import partial
 from typing import Any
 
 from celery import bootsteps, signals, states
-from celery.concurrency import prefork
+from celery.concurrency import prefork, solo
 from celery.worker.state import revoked
 
 from holon_actors.durable.client import JobStore, read_values
@@ -28,11 +29,13 @@ from holon_actors.flows.durations import seconds_of
 from holon_actors.integrations.celery.application import LEASE_S
 from holon_actors.integrations.celery.broadcasts import Outbox
 from holon_actors.integrations.celery.delivery import Delivery
+from holon_actors.integrations.celery.forking import pause_during_forks
 from holon_actors.integrations.celery.inbox import Action
 from holon_actors.integrations.celery.job_history import Position, position_after
 from holon_actors.integrations.celery.messages import FORMAT, TaskFailed, TaskMessage, flow_name
 from holon_actors.integrations.celery.recovery import recover
 from holon_actors.integrations.celery.requests import text_of
+from holon_actors.integrations.celery.slots import Slots
 from holon_actors.integrations.celery.task_store import REVOKED, STATE, TaskStore
 
 _CHECK_S = 0.5  # Messages that wait in the worker are checked at this interval.
@@ -68,6 +71,13 @@ class Deliveries(bootsteps.StartStopStep):
         self._by_tag: dict[str, Delivery] = {}
         self._unstarted: set[Delivery] = set()
         self._unacknowledged: set[Delivery] = set()
+        self._are_queues_outdated = False
+        blocks_when_full = isinstance(worker.pool, solo.TaskPool) or worker.pool.is_green
+        self._slots: Slots[Delivery] = Slots(blocks_when_full=blocks_when_full)
+        # Celery 5.5 does not have this setting.
+        self._is_prefetch_disabled = bool(self.app.conf.get("worker_disable_prefetch"))
+        if self._is_prefetch_disabled:
+            logging.getLogger("celery.worker.consumer.tasks").addFilter(_is_true_of_holon)
 
     # --- the worker's life cycle ---
 
@@ -85,17 +95,21 @@ class Deliveries(bootsteps.StartStopStep):
             signals.worker_shutting_down.connect(self._on_shutting_down, dispatch_uid=id(self))
         self.channel.deliveries = self
         self._is_consuming = True
-        self.note_queues()
+        self._slots.is_blocked = False
+        self._serve_queues()
 
     async def _open(self, jobs: JobStore) -> None:
         self._consumer = JobConsumer(
             jobs.connection.store, self, self._lease_s, self._retention_s, self._failed_retention_s
         )
+        if self.has_processes:
+            pause_during_forks(self._consumer.connection.loop)
         self._outbox = Outbox(self._consumer.connection)
         self._store.outboxes[os.getpid()] = self._outbox
         self._consumer.start(needs_keeper=not self.has_processes)
         self._consumer.repeat(self._outbox.send_next)
         self._consumer.repeat(self._check_unstarted)
+        self._consumer.repeat(self._check_blocked)
 
     def stop(self, worker: Any) -> None:
         """Take no further task, and release those that have not started."""
@@ -110,6 +124,10 @@ class Deliveries(bootsteps.StartStopStep):
     def shutdown(self, worker: Any) -> None:
         """Write the last changes, and release the lease."""
         self.stop(worker)
+        # The pool forgets a task that it has just sent to a process, which still runs it. The next
+        # worker therefore has to look for a result first.
+        for delivery in self._unstarted.copy():
+            delivery.job.abandon()
         if self._is_open:
             self._is_open = False
             self._store.workers -= 1
@@ -127,16 +145,26 @@ class Deliveries(bootsteps.StartStopStep):
 
     def note_queues(self) -> None:
         """Claim the tasks of the queues from which the channel now consumes."""
+        queues = set(self.channel.task_queues.values())
+        if not queues:
+            self._serve_queues()
+        elif not self._are_queues_outdated:
+            # Celery adds or cancels its queues one by one, and only the final set matters.
+            self._are_queues_outdated = True
+            self.call_in_worker(self._serve_queues)
+        for delivery in self._unstarted.copy():
+            if delivery.message.queue not in queues:
+                delivery.drop()
+
+    def _serve_queues(self) -> None:
         queues = list(self.channel.task_queues.values())
         order = self.app.conf.broker_transport_options.get("queue_order_strategy")
         if order == "sorted":
             queues.sort()
         tasks = list(self.worker.strategies)
         groups = {queue: [flow_name(task, queue) for task in tasks] for queue in queues}
+        self._are_queues_outdated = False
         self._consumer.serve(groups, takes_turns=order not in ("priority", "sorted"))
-        for delivery in self._unstarted.copy():
-            if delivery.message.queue not in groups:
-                delivery.drop()
 
     def settle(self, tag: str, *, is_rejected: bool, requeue: bool = False) -> None:
         """Note that Celery has acknowledged or rejected a message."""
@@ -162,15 +190,36 @@ class Deliveries(bootsteps.StartStopStep):
         return int(self.channel.qos.prefetch_count or sys.maxsize)
 
     @property
+    def _pool_size(self) -> int:
+        autoscaler = getattr(self.worker.controller, "autoscaler", None)
+        if autoscaler is not None:
+            return int(autoscaler.max_concurrency)
+        if self.has_processes:
+            return getattr(self.worker.pool, "num_processes", 0)  # A stopped pool has none.
+        return int(self.worker.pool.limit or 1)
+
+    @property
+    def free_slots(self) -> int:
+        """The number of further tasks that the pool would start at once."""
+        return self._slots.free_among(self._pool_size)
+
+    @property
     def room(self) -> int:
         """The number of further tasks that the worker takes."""
-        if not self._is_consuming:
+        if not self._is_consuming or self._are_queues_outdated or self._slots.is_blocked:
             return 0
-        return max(self._prefetch_limit - len(self._unacknowledged), 0)
+        room = max(self._prefetch_limit - len(self._unacknowledged), 0)
+        if self._is_prefetch_disabled or not self._slots.is_prefetch_useful:
+            return min(room, self.free_slots)
+        return room
 
     @property
     def needs_jobs(self) -> bool:
-        """True once half of the prefetched tasks have started, so that claims come in batches."""
+        """True for a free slot, and once half of the prefetched tasks have started, so that claims
+        come in batches.
+        """
+        if self.free_slots:
+            return self.room > 0
         return self.room >= max(len(self._unstarted), 1)
 
     def take(self, jobs: Sequence[ClaimedJob]) -> None:
@@ -184,6 +233,7 @@ class Deliveries(bootsteps.StartStopStep):
                 _log.error("the job %r is rejected: %s", job.head.id, text_of(error))
                 job.finish(TaskFailed(text_of(error)))
         for delivery in positions:
+            self._slots.note_claim(delivery, delivery.claimed_at)
             self._by_tag[delivery.tag] = delivery
             self._unstarted.add(delivery)
             self._unacknowledged.add(delivery)
@@ -201,10 +251,33 @@ class Deliveries(bootsteps.StartStopStep):
         actions = []
         for delivery, position in positions.items():
             if self._is_consuming and delivery.message.queue in self.channel.task_queues.values():
-                actions.append(_first_action(delivery, position, stored))
+                first_action = _first_action(delivery, position, stored)
+                actions.append(partial(self._receive, delivery, first_action))
             else:
                 delivery.drop()
         self.channel.inbox.put(actions)
+
+    def _receive(self, delivery: Delivery, first_action: Action) -> None:
+        if delivery.phase == "over":
+            return
+        self._slots.note_receipt(delivery, time.monotonic())
+        first_action()
+        if not delivery.needs_slot:
+            self._slots.free(delivery, time.monotonic())
+            self._consumer.poll_soon()
+
+    async def _check_blocked(self) -> float:
+        """Give back the tasks that wait for a blocked worker, and take none until it continues."""
+        unreceived = self._slots.check_blocked(time.monotonic())
+        for delivery in unreceived:
+            delivery.drop()
+        if unreceived:
+            self.call_in_worker(self._note_unblocked)
+        return _CHECK_S
+
+    def _note_unblocked(self) -> None:
+        self._slots.is_blocked = False
+        self._consumer.poll_soon()
 
     async def _check_unstarted(self) -> float:
         """Drop the waiting messages if they must not start, or else look for their revocations.
@@ -242,17 +315,25 @@ class Deliveries(bootsteps.StartStopStep):
         self.channel.inbox.put([action], is_urgent=True)
 
     def note_start(self, delivery: Delivery, *, is_acknowledged: bool) -> None:
-        """Note that a task no longer waits."""
+        """Note that the pool has started a task."""
+        self._slots.note_receipt(delivery, time.monotonic())
         self._unstarted.discard(delivery)
         if is_acknowledged:
             self._unacknowledged.discard(delivery)
-        if self.needs_jobs:
-            self._consumer.poll_soon()
+        self._consumer.poll_soon()
 
     def remove(self, delivery: Delivery) -> None:
         """Forget a delivery that is over."""
         self._by_tag.pop(delivery.tag, None)
-        self.note_start(delivery, is_acknowledged=True)
+        self._unstarted.discard(delivery)
+        self._unacknowledged.discard(delivery)
+        self._slots.free(delivery, time.monotonic())
+        self._consumer.poll_soon()
+
+
+def _is_true_of_holon(record: logging.LogRecord) -> bool:
+    """Return False for Celery's warning that it ignores a setting which `Deliveries` applies."""
+    return "transport: holon. Ignoring disable_prefetch" not in record.getMessage()
 
 
 def _position_of(job: ClaimedJob) -> Position:

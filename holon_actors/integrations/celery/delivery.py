@@ -6,6 +6,10 @@ follows the documented methods of the task's `Request`, which the worker's pool 
 
 Celery cannot take a prefetched message back. To *drop* one is therefore to release its job, and to
 stop its request just before it would start.
+
+A cold shutdown *cancels* the running requests, also those whose end Celery has not read yet. So the
+job of such a request is released only when the pool reports that it has killed the task, or when
+the worker exits.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from celery import Task, states
 from celery.exceptions import TaskRevokedError, Terminated, TimeLimitExceeded, WorkerLostError
-from celery.worker.state import task_ready
+from celery.worker.state import reserved_requests, task_ready
 from kombu.utils import json
 from kombu.utils.imports import symbol_by_name
 
@@ -44,6 +48,8 @@ if TYPE_CHECKING:
 # pool, or a task's own `Strategy` has it.
 Phase = Literal["prefetched", "committed", "running", "over"]
 Method = Callable[..., Any]
+
+_KILLS = (Terminated, WorkerLostError, SystemExit)
 
 _log = logging.getLogger("holon_actors.celery")
 
@@ -72,7 +78,13 @@ class Delivery:
         self._request: Any = None
         self._eta: str | None = None
         self._is_requeued = False
+        self._is_cancelled = False
         job.on_lost = self._on_lost
+
+    @property
+    def needs_slot(self) -> bool:
+        """False if the task is over, or waits for its rate limit or in its own `Strategy`."""
+        return self.phase != "over" and self._request in reserved_requests
 
     def deliver(self) -> None:
         """Hand the message to Celery."""
@@ -213,26 +225,37 @@ class Delivery:
         raise TaskRevokedError(self.message.id)
 
     def _execute_using_pool(self, method: Method, *args: Any, **options: Any) -> Any:
-        if not self._advance("committed" if self._deliveries.has_processes else "prefetched"):
-            self._stop_request(is_in_pool=False)
-        return method(*args, **options)
+        has_processes = self._deliveries.has_processes
+        try:
+            if not self._advance("committed" if has_processes else "prefetched"):
+                self._stop_request(is_in_pool=False)
+            return method(*args, **options)
+        except TaskRevokedError:
+            semaphore = self._deliveries.worker.controller.semaphore
+            if semaphore is None or not has_processes:
+                raise
+            # Celery would start the next request in this stack, which some hundreds overflow.
+            self._deliveries.call_in_worker(semaphore.release)
+            return None
 
     def _on_accepted(self, method: Method, *args: Any, **options: Any) -> Any:
         with self._lock:
             is_first_start = self.phase != "running"
             may_start = self._advance("running")
-        if may_start and is_first_start:
-            self.job.start(_attempt_step, Attempt(self.message, 1, 0))
-            self._deliveries.note_start(self, is_acknowledged=not self._task.acks_late)
-        elif not may_start and not self._deliveries.has_processes:
+            if may_start and is_first_start:
+                self.job.start(_attempt_step, Attempt(self.message, 1, 0))
+                self._deliveries.note_start(self, is_acknowledged=not self._task.acks_late)
+        if not may_start and not self._deliveries.has_processes:
             # Such a pool calls this method in the task's own thread.
             self._stop_request(is_in_pool=True)
         return method(*args, **options)
 
-    def _on_success(self, method: Method, *args: Any, **options: Any) -> Any:
+    def _on_success(self, method: Method, report: Any, **options: Any) -> Any:
+        if self._is_cancelled and _reports_kill(report):
+            self.release()
         # For a task that has raised an error, Celery's method calls `on_failure`.
         try:
-            returned = method(*args, **options)
+            returned = method(report, **options)
         except BaseException as error:
             self.finish(TaskFailed(requests.text_of(error)))
             raise
@@ -243,6 +266,10 @@ class Delivery:
         error = requests.error_in(exc_info)
         state = states.REVOKED if isinstance(error, Terminated) else requests.state_after(error)
         try:
+            if self._is_cancelled and isinstance(error, _KILLS):
+                self.release()
+            elif self._is_cancelled and state is None:
+                requests.restore_failure(self._request, exc_info)
             if isinstance(error, WorkerLostError):
                 outcome = requests.outcome_before_crash(self._request, self.message)
                 state = None if outcome is None else outcome.state
@@ -265,9 +292,18 @@ class Delivery:
         return method(requeue=requeue)
 
     def _cancel(self, method: Method, *args: Any, **options: Any) -> None:
-        """A cold shutdown kills the task, and stores no final state."""
+        self._is_cancelled = True
         method(*args, **options)
-        self.release()
+
+
+def _reports_kill(report: Any) -> bool:
+    """Return whether a pool calls `on_success` for a task that it has killed."""
+    if not isinstance(report, tuple):
+        return isinstance(requests.error_in(report), _KILLS)
+    has_failed, returned, runtime_s = report
+    if has_failed:
+        return isinstance(requests.error_in(returned), _KILLS)
+    return runtime_s is None  # The pools gevent and eventlet report a kill like this.
 
 
 _WRAPPERS: dict[str, Method] = {

@@ -83,6 +83,14 @@ def revoke(request: Any, *, is_terminated: bool) -> Outcome:
     return Outcome(states.REVOKED)
 
 
+def restore_failure(request: Any, info: Any) -> None:
+    """Store a task's error again, if a cancellation has replaced it with the state RETRY."""
+    backend = request.task.backend
+    if not request.task.acks_late and backend.get_state(request.id) == states.RETRY:
+        context = _context_of(request)
+        backend.store_result(request.id, error_in(info), states.FAILURE, info.traceback, context)
+
+
 def redelivered(message: TaskMessage) -> TaskMessage:
     """Return a message as a broker delivers it for the second time."""
     envelope = json.loads(message.envelope)

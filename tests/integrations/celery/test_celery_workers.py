@@ -40,9 +40,11 @@ def test_a_shutdown_finishes_the_running_task_and_releases_the_others(shop, tmp_
     running = shop.task("wait_for", "go").delay()
     wait_until(lambda: shop.jobs.describe(running.id).steps)
     prefetched = shop.task("note", "prefetched").delay()
-    shop.wait_for_job(prefetched.id, "running")
+    if pool != "solo":  # That pool keeps no task while it is busy.
+        shop.wait_for_job(prefetched.id, "running")
 
     worker.terminate()
+    wait_until(lambda: "Warm shutdown" in shop.log.read_text())
     shop.wait_for_job(prefetched.id, "queued")
     (tmp_path / "go").touch()
     assert worker.wait(WAIT_S) == 0
@@ -192,3 +194,42 @@ def test_a_worker_that_has_lost_its_lease_drops_its_prefetched_tasks(shop, tmp_p
     assert shop.task("echo", 1).delay().get(WAIT_S) == 1
     assert shop.notes("prefetched") == ["prefetched"]
     assert len(shop.notes("waiting")) == 1
+
+
+def test_a_new_process_inherits_no_lock_of_the_thread_of_the_store(shop):
+    shop.start_celery_worker("--without-mingle")
+    shop.start_hanging()
+    shop.app.control.broadcast("grow_while_the_codec_is_locked")
+    shop.task("publish_note", "from the new process").delay()
+    wait_until(lambda: shop.notes("from the new process"))
+
+
+@pytest.mark.full
+def test_a_worker_continues_after_it_has_dropped_hundreds_of_tasks(shop, tmp_path):
+    shop.start_celery_worker("-Q", "celery,bulk", "-l", "info", worker_prefetch_multiplier=1_000)
+    shop.task("wait_for", "go").delay()
+    wait_until(lambda: shop.notes("waiting"))
+    for _ in range(600):
+        shop.task("note", "dropped").apply_async(queue="bulk")
+    wait_until(lambda: shop.log.read_text().count("] received") == 601)
+    shop.app.control.cancel_consumer("bulk")
+    wait_until(lambda: shop.jobs.count(status="queued") == 600)
+    (tmp_path / "go").touch()
+    assert shop.task("echo", 1).delay().get(WAIT_S) == 1
+    assert not shop.notes("dropped")
+
+
+@pytest.mark.full
+def test_without_prefetch_the_autoscaler_still_grows_the_pool(shop):
+    shop.start_celery_worker("--autoscale", "2,1", worker_disable_prefetch=True)
+    for _ in range(3):
+        shop.task("wait_for", "go").delay()
+    wait_until(lambda: len(shop.notes("waiting")) == 2)
+    assert shop.jobs.count(status="queued") == 1
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("pool", ["gevent", "eventlet"])
+def test_a_green_task_does_not_see_the_event_loop_of_the_store(shop, pool):
+    shop.start_celery_worker("--pool", pool)
+    assert shop.task("run_event_loop").delay().get(WAIT_S) == "has run"

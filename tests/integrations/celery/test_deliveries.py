@@ -5,11 +5,14 @@ from contextlib import ExitStack, closing
 
 import pytest
 from celery import _state, chord, exceptions
+from celery.app.task import Context
 from kombu import Queue
 from kombu.common import Broadcast
 
 from holon_actors.durable.claiming import OwnLease
-from holon_actors.durable.consumer import JobConsumer
+from holon_actors.durable.client import ExpiringValues
+from holon_actors.durable.consumer import JobConsumer, prefetch
+from holon_actors.integrations.celery import slots
 from holon_actors.integrations.celery.task_store import DISCARDED, REVOKED, TaskStore
 from holon_actors.storage.store import Range
 from tests.integrations.celery.kit import WAIT_S, jobs_of, wait_until
@@ -60,6 +63,7 @@ def app(app_with, ran, monkeypatch, tmp_path):
 @pytest.fixture
 def new_worker(app, monkeypatch):
     monkeypatch.setattr(OwnLease, "can_have_keeper", False)  # The keeper is a process.
+    monkeypatch.setattr(slots, "_BLOCKED_AFTER_S", 3_600)  # The test's thread has other work too.
     with ExitStack() as stack:
         yield lambda **options: stack.enter_context(closing(SteppedWorker(app, **options)))
 
@@ -114,6 +118,102 @@ def test_a_worker_takes_only_known_and_due_tasks_up_to_its_prefetch_limit(app, n
     worker = new_worker(prefetch=2)
     worker.receive_until(lambda: len(worker.received) == 2)
     assert {job.id for job in jobs_of(app).jobs(status="running")} == set(due[:2])
+
+
+def test_without_prefetch_a_worker_takes_a_task_only_for_a_free_slot(app, new_worker, caplog):
+    app.conf.worker_disable_prefetch = True
+    app.send_task("note")
+    second = app.send_task("note")
+    worker = new_worker()
+    request = worker.start_without_finishing()
+    assert worker.deliveries.room == 0
+    assert jobs_of(app).describe(second.id).info.status == "queued"
+    request.on_success((False, "1", 0.1))
+    assert worker.run().id == second.id
+    assert "Ignoring" not in caplog.text
+
+
+def test_a_task_that_waits_for_its_rate_limit_takes_no_slot(app, new_worker, ran):
+    app.conf.worker_disable_prefetch = True
+    app.tasks["late"].rate_limit = "1/h"
+    app.send_task("late", ["first"])
+    app.send_task("late", ["held back"])
+    app.send_task("note", ["unlimited"])
+    worker = new_worker()
+    worker.run()
+    worker.run()
+    assert ran == ["first", "unlimited"]
+
+
+def test_a_blocked_worker_gives_tasks_back_until_it_continues(app, new_worker, ran, monkeypatch):
+    monkeypatch.setattr(slots, "_BLOCKED_AFTER_S", 0.01)
+    worker = new_worker()
+    worker.receive_until(lambda: worker.deliveries.room)
+    result = app.send_task("note", [1])
+    wait_until(lambda: not worker.deliveries.room)
+    wait_until(lambda: jobs_of(app).describe(result.id).info.status == "queued")
+    worker.run()
+    assert ran == [1]
+
+
+def test_a_busy_worker_leaves_a_new_task_to_a_free_slot(app, new_worker, monkeypatch):
+    monkeypatch.setattr(prefetch, "_LEFT_TO_OTHERS_S", 3_600)
+    app.send_task("note")
+    busy = new_worker()
+    busy.start_without_finishing()
+    idle = new_worker()
+    wait_until(lambda: len(busy.deliveries._consumer._fleet.holders) == 2)
+    result = app.send_task("note")
+    busy.receive_until(lambda: busy.deliveries._consumer._prefetch.is_waiting)
+    assert idle.run().id == result.id
+
+
+def test_the_names_of_many_queues_are_built_once(app, new_worker, monkeypatch):
+    app.conf.task_queues = [Queue(f"tenant {number}") for number in range(20)]
+    queue_counts = []
+    serve = JobConsumer.serve
+
+    def count_and_serve(self, groups, **options):
+        queue_counts.append(len(groups))
+        serve(self, groups, **options)
+
+    monkeypatch.setattr(JobConsumer, "serve", count_and_serve)
+    app.send_task("note", queue="tenant 19")
+    worker = new_worker()
+    worker.run()
+    worker.close()
+    assert sum(queue_counts) == 20
+
+
+def test_the_tasks_of_a_process_count_for_their_chord_without_collisions(app, monkeypatch):
+    writes = []
+    replace = ExpiringValues.replace
+
+    def note_and_replace(*args):
+        written = replace(*args)
+        writes.append(written is not None)
+        return written
+
+    def finish(number):
+        request = Context(id=f"task {number}", group="group", group_index=number)
+        app.backend.on_chord_part_return(request, "SUCCESS", number)
+
+    monkeypatch.setattr(ExpiringValues, "replace", note_and_replace)
+    with ThreadPoolExecutor(10) as threads:
+        list(threads.map(finish, range(10)))
+    assert writes == [True] * 10
+
+
+def test_a_result_stands_that_the_pool_has_not_reported_at_a_shutdown(app, new_worker, ran):
+    result = app.send_task("note")
+    stopping = new_worker()
+    stopping.next_request()
+    (delivery,) = stopping.deliveries._unstarted
+    delivery.phase = "committed"
+    app.backend.mark_as_done(result.id, 1)
+    stopping.close()
+    new_worker().wait_for_job(result.id, "done")
+    assert not ran
 
 
 def test_a_retry_goes_behind_the_waiting_tasks(app, new_worker, ran):

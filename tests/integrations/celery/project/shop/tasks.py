@@ -1,5 +1,6 @@
 """The shop's tasks. They note what happens in the file SHOP_NOTES."""
 
+import asyncio
 import decimal
 import os
 import sys
@@ -12,8 +13,11 @@ from pathlib import Path
 from celery import Task, signals
 from celery.exceptions import Reject, SoftTimeLimitExceeded
 from celery.utils.log import get_task_logger
+from celery.worker.control import control_command
+from holon_transports.codec.stored import REGISTRY_LOCK
 
 from holon_actors import flow
+from holon_actors.integrations.celery.task_store import TaskStore
 from shop.celery import app
 
 if Path(os.environ["SHOP_NOTES"]).with_name("broken").exists():
@@ -185,7 +189,55 @@ def wait_for(file_name):
     note(f"waiting for {file_name}")
     while not Path(os.environ["SHOP_NOTES"]).with_name(file_name).exists():
         time.sleep(0.02)
+    note(f"returned after {file_name}")
     return os.getpid()
+
+
+@app.task
+def fail_after(file_name):
+    wait_for(file_name)
+    raise ValueError("no stock")
+
+
+@signals.worker_init.connect
+def count_soft_shutdown_from_the_end_of_the_task(**_):
+    def sleep(seconds):
+        while not can_never_finish and "returned" not in Path(os.environ["SHOP_NOTES"]).read_text():
+            time.sleep(0.02)
+        time.sleep(seconds)
+
+    can_never_finish = "solo" in sys.argv  # The signal's handler has interrupted the task.
+    if app.conf.worker_soft_shutdown_timeout:
+        sys.modules["celery.worker.worker"].sleep = sleep
+
+
+@app.task
+def run_event_loop():
+    return asyncio.run(asyncio.sleep(0, "has run"))
+
+
+@app.task
+def publish_note(text):
+    note.delay(text)
+
+
+@control_command()
+def grow_while_the_codec_is_locked(state):
+    is_locked = threading.Event()
+    has_grown = threading.Event()
+
+    def hold_lock():
+        with REGISTRY_LOCK:
+            is_locked.set()
+            has_grown.wait(1)
+
+    async def hold_lock_soon(jobs):
+        jobs.connection.loop.call_later(0.01, hold_lock)
+
+    TaskStore.of(app).call(hold_lock_soon)
+    is_locked.wait()
+    state.consumer.pool.grow(1)
+    has_grown.set()
 
 
 @signals.worker_process_init.connect
