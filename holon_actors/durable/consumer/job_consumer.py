@@ -361,11 +361,12 @@ class JobConsumer:
 
     def _share_of(self, ready: list[JobRows]) -> list[JobRows]:
         """Return the first of these jobs, as many as this consumer should claim now."""
-        wanted = ready[: self._room()]
+        candidates = ready[: self._room()]
         has_peers = len(self._fleet.holders) > 1
-        at_once = self._program.free_slots if has_peers else len(wanted)
-        ready_times = [rows.head.ready_at or 0.0 for rows in wanted]
-        return wanted[: self._prefetch.count_to_claim(ready_times, at_once, self.connection.now())]
+        at_once = self._program.free_slots if has_peers else len(candidates)
+        ready_times = [rows.head.ready_at or 0.0 for rows in candidates]
+        count = self._prefetch.count_to_claim(ready_times, at_once, self.connection.now())
+        return candidates[:count]
 
     async def _claim(self, job: ClaimedJob) -> None:
         try:
