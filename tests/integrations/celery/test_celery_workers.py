@@ -200,7 +200,7 @@ def test_a_new_process_inherits_no_lock_of_the_thread_of_the_store(shop):
     shop.start_celery_worker("--without-mingle")
     shop.start_hanging()
     shop.app.control.broadcast("grow_while_the_codec_is_locked")
-    shop.task("publish_note", "from the new process").delay()
+    shop.task("note_with_the_codec_locked", "from the new process").delay()
     wait_until(lambda: shop.notes("from the new process"))
 
 

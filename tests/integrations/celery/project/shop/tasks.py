@@ -217,8 +217,9 @@ def run_event_loop():
 
 
 @app.task
-def publish_note(text):
-    note.delay(text)
+def note_with_the_codec_locked(text):
+    with REGISTRY_LOCK:
+        note(text)
 
 
 @control_command()
