@@ -85,6 +85,10 @@ class BlockedAsk:
         """Return True if the ask has ended."""
         return self._ended
 
+    def only_caller_waits(self) -> bool:
+        """Return whether the ask is open, and has no callback that needs the event loop."""
+        return not self._ended and self._callbacks is None
+
     def set_result(self, value: Any) -> None:
         self._end(value, None)
 

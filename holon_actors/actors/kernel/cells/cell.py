@@ -85,6 +85,7 @@ async def wait_for_space(cell: Cell, sender: object) -> None:
         else:
             senders.insert(0, slot_is_free)
         newcomer = False
+        cell._free_if_idle()  # The actor's thread may have emptied the mailbox just now.
         if caller is not None:
             caller._awaited = cell
         try:
@@ -194,7 +195,7 @@ class Cell(CellBase):
         """Raise the error of an ask that could never get its reply."""
         if self._state in ENDED:
             raise self._ended_error()
-        if self._flags & BUSY and self._awaits_itself(sender):
+        if self._flags & BUSY and self._awaits_itself(sender) and self.is_busy:
             raise AskDeadlock(self.address, type(message).__name__)
         if self._flags & WAITING:
             note_request(self, sender)
@@ -224,7 +225,7 @@ class Cell(CellBase):
 
     def _check_deadlock(self, message: Any) -> None:
         """For an actor that asks itself, raise `AskDeadlock` if its handler is running."""
-        if self._flags & BUSY:
+        if self.is_busy:
             raise AskDeadlock(self.address, type(message).__name__)
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
@@ -572,6 +573,9 @@ class Cell(CellBase):
     def _cancel_task(self) -> None:
         """Cancel the task that the actor is BUSY with."""
         self._task.cancel()
+
+    def _free_if_idle(self) -> None:
+        """Clear BUSY if the actor's thread only waits for its next message."""
 
     def _reject_vain_requests(self) -> None:
         """Fail the calls that this actor's thread or process would wait for forever.

@@ -32,6 +32,7 @@ def hold(cell: Cell) -> None:
     """Keep the actor from starting another message. Its current handler continues."""
     for affected in {cell, *mailboxes_of(cell)}:
         affected._flags |= HELD
+        affected._free_if_idle()
 
 
 def let_go(cell: Cell) -> None:

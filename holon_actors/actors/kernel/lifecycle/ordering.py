@@ -67,6 +67,7 @@ class OrderedRestart:
         """
         may_pause = True
         for cell in reversed(self._cells):
+            cell._free_if_idle()
             order = cell._order
             if order.restart is not None:  # The backoff of the earlier restart still applies.
                 self._start_at = max(self._start_at, order.restart._start_at)

@@ -105,7 +105,9 @@ def due(cell: Cell, step: Callable[[], None] | None = None) -> None:
     if step is not None:
         cell._lifecycle.steps += (step,)
     cell._flags |= CONTROL
-    if not cell._flags & BUSY:
+    if cell._flags & BUSY:
+        cell._free_if_idle()
+    else:
         cell._schedule()
 
 
@@ -293,6 +295,7 @@ def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
     if parent._lifecycle.phase is not Phase.ACTIVE:
         return  # The parent is restarting anyway.
     parent._lifecycle.escalated_children += (cell,)
+    parent._free_if_idle()
     if parent._flags & BUSY:
         due(parent, partial(_fail_for, parent, cell, error))
         enforce_limit(parent)
@@ -538,6 +541,7 @@ def kill(cell: Cell) -> None:
     """
     if cell._state is State.STOPPED:
         return
+    cell._free_if_idle()
     enforce_limit(cell)
     if cell.is_alive:
         cell._reason = KILLED
