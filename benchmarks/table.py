@@ -50,6 +50,11 @@ def _simulated(name: str, title: str, size: int) -> Work:
     )
 
 
+def _threads(size: int) -> tuple[Entrant, ...]:
+    """Actors in threads. Neither side is pinned to one core, as both have the same handovers."""
+    return _ours(size, "holon_threads"), _peer("Pykka", "pykka_threads", size)
+
+
 # Two processes: our own two links, the limit, and who does the same.
 def _remote(size: int, raw: int = 0, xoscar: int = 0, ray: int = 0) -> tuple[Entrant, ...]:
     entrants = [
@@ -120,6 +125,20 @@ WORKS: tuple[Work, ...] = (
             _peer("future + call_soon", "plain", 200_000),
         ),
         targets=(Relative(factor=1.7, peers=PYTHON_PEERS),),
+    ),
+    Work(
+        name="thread-ask",
+        title="thread actor, blocking ask",
+        unit=THOUSANDS_PER_S,
+        entrants=_threads(30_000),
+        targets=(Relative(factor=1, peers=("Pykka",)),),
+    ),
+    Work(
+        name="thread-ping-pong",
+        title="thread actors, ping-pong",
+        unit=THOUSANDS_PER_S,
+        entrants=_threads(50_000),
+        targets=(Relative(factor=0.9, peers=("Pykka",)),),
     ),
     Work(
         name="ask-actor",
@@ -257,6 +276,13 @@ WORKS: tuple[Work, ...] = (
         ),
     ),
     Work(
+        name="remote-ask-order",
+        title="remote ask with an order",
+        unit=THOUSANDS_PER_S,
+        entrants=_remote(1_000, xoscar=1_000),
+        targets=(Relative(factor=0.95, peers=("xoscar",)),),
+    ),
+    Work(
         name="remote-ask-64",
         title="remote ask, 64 in flight",
         unit=THOUSANDS_PER_S,
@@ -276,6 +302,13 @@ WORKS: tuple[Work, ...] = (
         unit=GIGABYTES_PER_S,
         entrants=_remote(1_000, raw=3_000, xoscar=300),
         targets=(Relative(factor=0.6, peers=("raw pyzmq",)),),
+    ),
+    Work(
+        name="process-ask",
+        title="process actor, sequential ask",
+        unit=THOUSANDS_PER_S,
+        entrants=(_ours(4_000, "holon_process"), _peer("xoscar", "xoscar_remote", 4_000)),
+        targets=(Relative(factor=1, peers=("xoscar",)),),
     ),
     Work(
         name="process-actor",

@@ -1,13 +1,13 @@
-"""Actors in processes of their own: from `spawn` to the first answer, median seconds.
+"""Actors in processes of their own: the time from `spawn` to the first reply, and the rate of asks.
 
-The system has had one such actor before, so what starts the processes is up; with the option
-`first` each is the first of its system.
+For the first reply, the system has had one such actor before, so what starts the processes is up.
+With the option `first`, each actor is the first of its system.
 """
 
 import statistics
 from time import perf_counter
 
-from benchmarks.workers._serve import on_loop, options, serve
+from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
 from holon_actors import Actor, ActorSystem
 
 
@@ -41,5 +41,18 @@ async def _of_a_new_system() -> float:
         return await _first_answer(system)
 
 
+async def ask(count: int) -> float:
+    """Sequential asks with 100 bytes per second."""
+    async with ActorSystem("bench") as system:
+        actor = system.spawn(Echo, dispatcher="process")
+        body = bytes(100)
+        for _ in range(warm_up_size(count)):
+            await actor.ask(body, timeout=30.0)
+        started = perf_counter()
+        for _ in range(count):
+            await actor.ask(body)
+        return count / (perf_counter() - started)
+
+
 if __name__ == "__main__":
-    serve({"process-actor": on_loop(first_answers)})
+    serve({"process-actor": on_loop(first_answers), "process-ask": on_loop(ask)})

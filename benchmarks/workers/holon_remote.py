@@ -19,6 +19,7 @@ from typing import Any
 
 import numpy as np
 
+from benchmarks.workers._orders import Order, new_order
 from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
 from holon_actors import Actor, ActorRef, ActorSystem, Request, message
 
@@ -47,6 +48,13 @@ class Echo(Request[bytes]):
     """A question that is answered by what it brings."""
 
     body: bytes
+
+
+@message(name="bench.EchoOrder")
+class EchoOrder(Request[Order]):
+    """A request whose reply is its order."""
+
+    order: Order
 
 
 @message(name="bench.Start")
@@ -100,6 +108,8 @@ class Peer(Actor):
     def receive(self, message: Any, sender: Any) -> Any:
         if isinstance(message, Echo):
             return message.body
+        if isinstance(message, EchoOrder):
+            return message.order
         if message.how in ("send", "singly"):
             return self._send_each(message, Load(bytes(100)))
         if message.how == "array":
@@ -196,6 +206,17 @@ async def ask(count: int) -> float:
     return await _ask(count, 1)
 
 
+async def ask_order(count: int) -> float:
+    """Sequential asks per second, with an order as the request and as the reply."""
+    async with _pair() as (_, _, peer):
+        for number in range(warm_up_size(count)):
+            await peer.ask(EchoOrder(new_order(number)))
+        started = perf_counter()
+        for number in range(count):
+            await peer.ask(EchoOrder(new_order(number)))
+        return count / (perf_counter() - started)
+
+
 async def ask_64(count: int) -> float:
     """Questions answered per second, 64 at a time."""
     return await _ask(count, 64)
@@ -235,6 +256,7 @@ if __name__ == "__main__":
                 "remote-tell": on_loop(tell),
                 "remote-send": on_loop(send),
                 "remote-ask": on_loop(ask),
+                "remote-ask-order": on_loop(ask_order),
                 "remote-ask-64": on_loop(ask_64),
                 "remote-ask-1000": on_loop(ask_1000),
                 "remote-array": on_loop(array),

@@ -124,4 +124,14 @@ def memory(count: int) -> float:
 
 
 if __name__ == "__main__":
-    serve({"tell": tell, "ping-pong": ping_pong, "ask": ask, "spawn": spawn, "memory": memory})
+    serve(
+        {
+            "tell": tell,
+            "ping-pong": ping_pong,
+            "ask": ask,
+            "spawn": spawn,
+            "memory": memory,
+            "thread-ask": ask,
+            "thread-ping-pong": ping_pong,
+        }
+    )

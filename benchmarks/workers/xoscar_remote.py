@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 import xoscar
 
+from benchmarks.workers._orders import new_order
 from benchmarks.workers._serve import on_loop, serve, warm_up_size
 
 ARRAY_BYTES = 1024 * 1024
@@ -99,6 +100,17 @@ async def ask(count: int) -> float:
     return await _ask(count, 1)
 
 
+async def ask_order(count: int) -> float:
+    """Sequential asks per second, with an order as the request and as the reply."""
+    async with _pair() as (_, _, peer):
+        for number in range(warm_up_size(count)):
+            await peer.echo(new_order(number))
+        started = perf_counter()
+        for number in range(count):
+            await peer.echo(new_order(number))
+        return count / (perf_counter() - started)
+
+
 async def ask_64(count: int) -> float:
     """Questions answered per second, 64 at a time."""
     return await _ask(count, 64)
@@ -131,6 +143,8 @@ if __name__ == "__main__":
         {
             "remote-tell": on_loop(tell),
             "remote-ask": on_loop(ask),
+            "remote-ask-order": on_loop(ask_order),
+            "process-ask": on_loop(ask),
             "remote-ask-64": on_loop(ask_64),
             "remote-ask-1000": on_loop(ask_1000),
             "remote-array": on_loop(array),
