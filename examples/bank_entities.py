@@ -5,26 +5,10 @@ import sys
 import tempfile
 from dataclasses import dataclass
 
-from holon_actors import ActorSystem, Rejected, Request, message
+from holon_actors import ActorSystem, Rejected, handler
 from holon_actors.durable import DurableEngine, Entity
 
 NAMES = ["ada", "bob", "cyd", "dee", "eve", "fay"]
-
-
-@message(name="bank.Deposit")
-class Deposit(Request[int]):
-    cents: int
-
-
-@message(name="bank.Pay")
-class Pay(Request[int]):
-    to: str
-    cents: int
-
-
-@message(name="bank.GetBalance")
-class GetBalance(Request[int]):
-    pass
 
 
 @dataclass
@@ -32,18 +16,29 @@ class Funds:
     cents: int = 0
 
 
+def check_amount(cents: int) -> None:
+    if cents <= 0:
+        raise Rejected("the amount must be positive")
+
+
 class Account(Entity[Funds]):
-    def receive(self, message: Deposit | Pay | GetBalance, sender: object) -> int:
-        match message:
-            case Deposit(cents) | Pay(cents=cents) if cents <= 0:
-                raise Rejected("the amount must be positive")
-            case Deposit(cents):
-                self.state.cents += cents
-            case Pay(cents=cents) if cents > self.state.cents:
-                raise Rejected(f"{self.key} has only {self.state.cents} cents")
-            case Pay(to, cents):
-                self.state.cents -= cents
-                self.send(Account.ref(to), Deposit(cents))  # in the same commit as the line above
+    @handler
+    def deposit(self, cents: int) -> int:
+        check_amount(cents)
+        self.state.cents += cents
+        return self.state.cents
+
+    @handler
+    def pay(self, to: str, cents: int) -> int:
+        check_amount(cents)
+        if cents > self.state.cents:
+            raise Rejected(f"{self.key} has only {self.state.cents} cents")
+        self.state.cents -= cents
+        self.send(Account.ref(to), Account.deposit(cents))  # in the same commit as the line above
+        return self.state.cents
+
+    @handler
+    def balance(self) -> int:
         return self.state.cents
 
 
@@ -70,9 +65,9 @@ async def main(store: str) -> None:
     first, second = await asyncio.gather(start_host(store), start_host(store))
     async with DurableEngine(store) as client:
         ada, *others = (client.ref(Account, name) for name in NAMES)
-        await ada.ask(Deposit(1_000))
+        await ada.ask(Account.deposit(1_000))
         for number in range(20):
-            payments = [asyncio.create_task(ada.ask(Pay(each.key, 5))) for each in others]
+            payments = [asyncio.create_task(ada.ask(Account.pay(payee.key, 5))) for payee in others]
             if number == 10:
                 await payments[0]
                 first.kill()
@@ -80,7 +75,7 @@ async def main(store: str) -> None:
             await asyncio.gather(*payments)  # there is no retry here: an ask follows its entity
         balances: dict[str, int] = {}
         while sum(balances.values()) < 1_000:  # the last deposits may still be in flight
-            balances = {each.key: await each.ask(GetBalance()) for each in (ada, *others)}
+            balances = {ref.key: await ref.ask(Account.balance()) for ref in (ada, *others)}
         print(balances)
     await asyncio.gather(first.wait(), second.communicate(b""))
 

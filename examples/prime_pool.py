@@ -15,6 +15,7 @@ from asyncio.subprocess import DEVNULL, Process
 from collections import Counter
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -28,23 +29,15 @@ from holon_actors import (
     PerNode,
     PoolRef,
     Remote,
-    message,
+    Request,
+    handler,
     remotable,
 )
 
 RANGES = 4_000
 
 
-@message
-class Count:
-    start: int
-    stop: int
-
-
-EMPTY_RANGE = Count(2, 2)
-
-
-@message
+@dataclass
 class Counted:
     primes: int
     host: str
@@ -58,25 +51,29 @@ class Sieve(Actor):
         candidates = range(2, math.isqrt(limit) + 1)
         self.factors = [n for n in candidates if all(n % d for d in range(2, math.isqrt(n) + 1))]
 
-    def receive(self, message: Count, sender: object) -> Counted:
-        start = max(message.start, 2)
-        is_prime = bytearray([1]) * (message.stop - start)
+    @handler
+    def count(self, start: int, stop: int) -> Counted:
+        start = max(start, 2)
+        is_prime = bytearray([1]) * (stop - start)
         for factor in self.factors:
             first = max(factor * factor - start, -start % factor)
             is_prime[first::factor] = bytes(len(range(first, len(is_prime), factor)))
         return Counted(is_prime.count(1), self.system.name)
 
 
+EMPTY_RANGE = Sieve.count(2, 2)
+
+
 class Tally:
     """Asks the pool, and adds up its replies."""
 
-    def __init__(self, pool: PoolRef[Count]) -> None:
+    def __init__(self, pool: PoolRef[Request[Counted]]) -> None:
         self.pool = pool
         self.primes = 0
         self.retries = 0
         self.ranges: Counter[str] = Counter()  # by host
 
-    async def count(self, numbers: Count) -> None:
+    async def count(self, numbers: Request[Counted]) -> None:
         while True:
             try:
                 counted = await self.pool.ask(numbers, timeout=600)
@@ -118,7 +115,7 @@ async def main(limit: int, keys: Path) -> None:
     for name in ("main", "first", "second"):
         write_key_pair(keys, name)
     security = Curve(key=keys / "main.key_secret", authorized=keys)
-    ranges = [Count(limit * n // RANGES, limit * (n + 1) // RANGES) for n in range(RANGES)]
+    ranges = [Sieve.count(limit * n // RANGES, limit * (n + 1) // RANGES) for n in range(RANGES)]
     async with (
         AsyncExitStack() as hosts,
         ActorSystem("main", bind="tcp://127.0.0.1:0", security=security) as system,
@@ -129,7 +126,7 @@ async def main(limit: int, keys: Path) -> None:
         pool = system.spawn_pool(Sieve, limit, size=PerNode(2), dispatcher=on_hosts)
         tally = Tally(pool)
 
-        def submit(batch: list[Count]) -> None:
+        def submit(batch: list[Request[Counted]]) -> None:
             for numbers in batch:
                 asks.create_task(tally.count(numbers))
 

@@ -326,9 +326,10 @@ READERS = {
         "flows/signatures/contract.py",
         "typed_values/hints.py",
     },
-    "isasyncgenfunction": {"flows/signatures/callables.py"},
+    "isasyncgenfunction": {"flows/signatures/callables.py", "actors/kernel/handlers.py"},
     "isgeneratorfunction": {
         "flows/signatures/callables.py",
+        "actors/kernel/handlers.py",
         "distributed/consensus/apply/applier.py",
     },
     "check_of": {

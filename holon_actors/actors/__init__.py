@@ -63,6 +63,7 @@ if TYPE_CHECKING:
         Subscription,
     )
     from holon_actors.actors.kernel.groups import GroupJoined, GroupLeft, Groups
+    from holon_actors.actors.kernel.handlers import handler
     from holon_actors.actors.kernel.mailbox import Bounded, Mailbox, Priority, Unbounded
     from holon_actors.actors.kernel.message import Request, message, register_message
     from holon_actors.actors.kernel.pools import PerNode, PoolRef
@@ -181,6 +182,7 @@ __all__ = [
     "Unbounded",
     "UnknownMember",
     "UnpicklableActor",
+    "handler",
     "message",
     "register_error",
     "register_message",

@@ -149,6 +149,7 @@ MAIN_NAMES = {
     "ActorSystem": ("actors", "Spawn actors, and connect to other nodes."),
     "ActorRef": ("actors", "Send messages to an actor with `tell` and `ask`."),
     "message": ("actors", "Define a message that can be sent to other nodes."),
+    "handler": ("actors", "Make a method of an actor or an entity a message."),
     "Request": ("actors", "Declare the type of a message's reply."),
     "Supervisor": ("actors", "Restart child actors that fail."),
     "HttpServer": ("http", "Serve flows over HTTP."),

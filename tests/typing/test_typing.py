@@ -11,7 +11,8 @@ import pytest
 from tests.support.type_check import type_check
 
 SAMPLES = [
-    Path(__file__).with_name(f"samples_of_{part}.py") for part in ("actors", "flows", "entities")
+    Path(__file__).with_name(f"samples_of_{part}.py")
+    for part in ("actors", "flows", "entities", "handlers")
 ]
 Line = tuple[str, int]
 

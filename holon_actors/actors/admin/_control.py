@@ -20,6 +20,7 @@ from holon_actors.actors.errors import ActorStopped, AskTimeout, MailboxFull
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.inspection.backlog import doing
 from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.pools import PoolRef
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -38,12 +39,21 @@ async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) 
     # module of the user's class.
     actor_module = getattr(cell, "_module", cell.actor_class.__module__)
     try:
-        message = message_from(request.text, system.ref, near=actor_module)
+        message = message_from(request.text, system.ref, near=actor_module, target=_receiver(cell))
         if request.ask:
             return Asked(plain(await cell.ask(message, request.timeout_s)))
         return await _send(cell, message, request.timeout_s)
     except Exception as error:  # noqa: BLE001  # The actor's error is the reply.
         return refusal(error)
+
+
+def _receiver(cell: Cell) -> type:
+    """Return the user's class that gets a cell's messages, also behind a pool or a proxy."""
+    if isinstance(cell, PoolRef):
+        cell = next(iter(cell.child_cells), cell)
+    of_process = getattr(cell, "user_class", None)
+    of_remote_child = getattr(cell, "hosted_class", None)
+    return of_process or of_remote_child or cell.actor_class
 
 
 async def _send(cell: Cell, message: Any, timeout_s: float) -> Asked | Refused:

@@ -15,6 +15,7 @@ from typing import Any, get_origin
 from holon_transports.codec.registry import REGISTRY, Registry
 
 from holon_actors.actors.admin.errors import MessageRejected
+from holon_actors.actors.kernel.handlers import routes_of
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.typed_values.hints import resolved_hints
 from holon_actors.typed_values.json_fitting import from_json
@@ -26,11 +27,19 @@ _LISTED_MAX = 5
 ToRef = Callable[[str], ActorRef[Any]]
 
 
-def message_from(text: str, to_ref: ToRef, *, near: str = "", registry: Registry = REGISTRY) -> Any:
+def message_from(
+    text: str,
+    to_ref: ToRef,
+    *,
+    near: str = "",
+    target: type | None = None,
+    registry: Registry = REGISTRY,
+) -> Any:
     """Return the message that JSON text describes.
 
-    If several classes have the given short name, the class in the module `near` is used. Raises
-    `MessageRejected` if the text describes no message.
+    The `@handler` methods of the class `target` are tried first. If several other classes have the
+    given short name, the class in the module `near` is used. Raises `MessageRejected` if the text
+    describes no message.
     """
     if len(text) > _TEXT_MAX:
         raise MessageRejected(f"the message is longer than {_TEXT_MAX} characters")
@@ -44,7 +53,17 @@ def message_from(text: str, to_ref: ToRef, *, near: str = "", registry: Registry
     kind = value.pop("type")
     if not isinstance(kind, str):
         raise MessageRejected(f'"type" must be the name of a message class, not {kind!r}')
-    return _make(_class_of(kind, near, registry), value, to_ref)
+    return _make(_handled_class(kind, target) or _class_of(kind, near, registry), value, to_ref)
+
+
+def _handled_class(name: str, target: type | None) -> type | None:
+    """Return the message class for "method" or "Class.method", if `target` has that handler."""
+    if target is None:
+        return None
+    owner, _, method = name.rpartition(".")
+    if owner and not any(base.__name__ == owner for base in target.__mro__):
+        return None
+    return next((cls for cls, route in routes_of(target).items() if route.name == method), None)
 
 
 def _class_of(name: str, near: str, registry: Registry) -> type:

@@ -26,6 +26,12 @@ from holon_actors.actors.errors import AlreadyReplied, MailboxFull, MessageUnhan
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.cells import behaviours
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
+from holon_actors.actors.kernel.handlers import (
+    Route,
+    awaiting_handlers,
+    find_route,
+    install_handlers,
+)
 from holon_actors.actors.kernel.inspection.backlog import watch_depth
 from holon_actors.actors.kernel.inspection.log import instance_advice
 from holon_actors.actors.kernel.lifecycle import spawning, transitions
@@ -210,6 +216,7 @@ class Actor:
     # True for a `Supervisor`, whose children start in order.
     _orders_children: ClassVar[bool] = False
     _shutdown_s: ClassVar[float | None] = None  # The `shutdown=` of the class statement.
+    _holon_routes: ClassVar[dict[type, Route]] = {}  # The `@handler` methods, by message class.
 
     def __init_subclass__(cls, *, shutdown: float | None = None, **kwargs: Any) -> None:
         super().__init_subclass__(**kwargs)
@@ -218,6 +225,7 @@ class Actor:
             cls._shutdown_s = shutdown
         cls._has_started_hook = cls.started is not Actor.started
         cls._has_stopped_hook = cls.stopped is not Actor.stopped
+        install_handlers(cls, Actor)
 
     # --- to override ---
 
@@ -229,8 +237,16 @@ class Actor:
         here too: `ChildFailed`, `ReceiveTimeout` and `PipeFailed` ahead of messages, `Terminated`
         after those that came before it. An exception is raised in the caller of an ask, and the
         parent's supervision decides what happens to this actor.
+
+        The default calls the message's `@handler` method, or else `unhandled`.
         """
-        self.unhandled(message)
+        route = self._holon_routes.get(type(message))
+        if route is None:
+            route, message = find_route(self._holon_routes, message)
+        if route is None:
+            self.unhandled(message)
+            return None
+        return route.call(self, message, sender)
 
     def started(self) -> Any:
         """Called before the first message. May be `async`, and may spawn, watch and schedule."""
@@ -429,6 +445,8 @@ class Actor:
         """Handle messages with `handler(message, sender)`, from the next message on. `unbecome`
         returns to the current handler.
         """
+        if self._holon_routes:
+            handler = awaiting_handlers(handler)
         behaviours.become(self._cell, handler)
 
     def unbecome(self) -> None:
@@ -518,6 +536,7 @@ class Actor:
             return
         self._cell._attended = True  # Have each turn end with a call of `ReceiveTimer.touch`.
         rare.receive_timeout = ReceiveTimer(self._cell, timeout_s)
+        self._cell._free_if_idle()
 
     def pipe_to_self(self, awaitable: Awaitable[Any]) -> None:
         """Run an awaitable concurrently with the handlers, and send the result to this actor. An

@@ -156,11 +156,12 @@ class Supervisor(Actor):
     def started(self) -> None:
         self.system._from_loop(self._start_children)
 
-    def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
+    def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         if not isinstance(message, Terminated):
-            self.unhandled(message)
-        elif message.ref in self._running:
+            return Actor.receive(self, message, sender)
+        if message.ref in self._running:
             self.system._from_loop(self._ended, message.ref, message.reason)
+        return None
 
     def _start_children(self) -> None:
         try:

@@ -160,7 +160,16 @@ class ProcessProxy(Actor):
 class ProcessCell(ProxyCell):
     """The cell of an actor that lives in a process of its own."""
 
-    __slots__ = ("_kind", "_module", "_shutdown_s", "_starts", "_variables", "child", "spawn_spec")
+    __slots__ = (
+        "_kind",
+        "_module",
+        "_shutdown_s",
+        "_starts",
+        "_variables",
+        "child",
+        "spawn_spec",
+        "user_class",
+    )
 
     def __init__(
         self,
@@ -179,6 +188,7 @@ class ProcessCell(ProxyCell):
         # The first constructor call sees the context variables of the caller of `spawn`.
         self._variables = packed_variables(copy_context())
         self.child: ActorProcess | None = None  # The actor's latest process.
+        self.user_class = cls
         self._kind = cls.__name__  # The name of the user's class.
         self._module = cls.__module__
         self._shutdown_s = cls._shutdown_s

@@ -8,17 +8,19 @@ returned; see `owner/turns.py`.
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from datetime import datetime
 from typing import Any, ClassVar, Generic, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import MessageUnhandled, NotInHandler, Request, message
+from holon_actors.actors.kernel.handlers import Route, find_route, install_handlers
 from holon_actors.durable.client import check_id
 from holon_actors.durable.connection import current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.refs import ASK_TIMEOUT_S, EntityRef, bound_ref
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.resources import needs_of
 from holon_actors.typed_values.setting_checks import check_integer, require
 
 S = TypeVar("S")
@@ -90,6 +92,9 @@ class Entity(Generic[S]):
     _state_class: ClassVar[Any] = None
     # The effects of the running turn, or None between turns.
     _effects: Effects | None = None
+    _holon_routes: ClassVar[dict[type, Route]] = {}  # The `@handler` methods, by message class.
+    # Returns the resources of the method with a name. The host sets it if there are routes.
+    _holon_resources: Callable[[str], dict[str, Any]] | None = None
 
     def __init_subclass__(
         cls,
@@ -111,6 +116,7 @@ class Entity(Generic[S]):
             origin = get_origin(base)
             if isinstance(origin, type) and issubclass(origin, Entity):
                 cls._state_class = _state_of(origin, get_args(base))
+        install_handlers(cls, Entity, needs_of)
 
     @classmethod
     def ref(cls, key: str) -> EntityRef:
@@ -135,8 +141,14 @@ class Entity(Generic[S]):
         A context variable that you set lasts until the turn returns. A turn sees none from its
         caller, an earlier turn or `started`. A task that outlives its turn gets `NotInHandler` from
         methods such as `send`.
+
+        The default calls the message's `@handler` method, or else raises `MessageUnhandled`.
         """
-        raise MessageUnhandled(self.ref(self.key)._name, type(message).__name__)
+        route, message = find_route(self._holon_routes, message)
+        if route is None:
+            raise MessageUnhandled(self.ref(self.key)._name, type(message).__name__)
+        resources = {} if self._holon_resources is None else self._holon_resources(route.name)
+        return route.call(self, message, sender, **resources)
 
     def started(self) -> Any:
         """Called before the first turn of this instance. May be `async`, and may have parameters

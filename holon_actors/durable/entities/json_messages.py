@@ -31,7 +31,7 @@ class JsonMessage:
         from holon_actors.actors.admin._json_message import message_from  # noqa: PLC0415  # slow
 
         entity_module = entity_class.__module__ if entity_class else ""
-        return message_from(self.text, _no_ref, near=entity_module)
+        return message_from(self.text, _no_ref, near=entity_module, target=entity_class)
 
 
 def _no_ref(address: str) -> Any:

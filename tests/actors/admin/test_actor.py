@@ -7,7 +7,7 @@ import logging
 
 import pytest
 
-from holon_actors import Bounded
+from holon_actors import Actor, Bounded, handler
 from holon_actors.actors.admin import (
     AskActor,
     Asked,
@@ -137,6 +137,29 @@ async def test_the_last_failure_is_remembered_with_the_actor(bank, admin):
     assert (await admin.ask(GetSystemEvents(after=events[0].number))).events[
         0
     ].kind == "ActorRestarted"
+
+
+class Doubler(Actor):
+    @handler
+    def apply(self, number: int) -> int:
+        return 2 * number
+
+
+class Squarer(Actor):
+    @handler(name="tests.admin.Square")
+    def apply(self, number: int) -> int:
+        return number**2
+
+
+@pytest.mark.parametrize("dispatcher", ["loop", pytest.param("process", marks=pytest.mark.system)])
+async def test_a_method_is_looked_up_in_the_class_of_the_target(bank, admin, dispatcher):
+    bank.spawn(Doubler, name="one", dispatcher=dispatcher)
+    bank.spawn_pool(Squarer, size=1, name="pool", dispatcher=dispatcher)
+    cases = [("one", "apply", 10), ("pool", "apply", 25), ("pool", "Squarer.apply", 25)]
+    for actor, name, result in cases:
+        text = f'{{"type": "{name}", "number": 5}}'
+        request = Deliver(f"/user/{actor}", text, ask=True, timeout_s=60.0)
+        assert await admin.ask(request) == Asked(result)
 
 
 async def test_a_told_message_is_of_its_class_and_an_answer_is_plain(bank, admin):
@@ -292,7 +315,7 @@ async def test_a_short_name_of_a_message_is_that_of_the_module_of_a_process_acto
 ):
     asked = []
 
-    def note(text, to_ref, *, near):
+    def note(text, to_ref, *, near, target):
         asked.append(near)
         return Balance()
 

@@ -32,6 +32,9 @@ from holon_transports.codec._classes.shapes import Shape, is_serializable, shape
 
 C = TypeVar("C", bound=type)
 
+# The message class of a `@handler` has the hint of the method's result under this name.
+REPLY_HINT = "__reply__"
+
 
 def wire_name(cls: type) -> str | None:
     """Return the wire name of a message class, or None. A subclass does not inherit it."""
@@ -45,6 +48,9 @@ def _name_for(cls: type) -> str:
 
 def _origin(cls: type) -> tuple[str, str]:
     """Return what two versions of one class have in common."""
+    declared: tuple[str, str] | None = cls.__dict__.get("__wire_origin__")
+    if declared is not None:
+        return declared
     # Compare by file, since a module can be loaded twice: as a script, and by its name.
     module = sys.modules.get(cls.__module__)
     return getattr(module, "__file__", None) or cls.__module__, cls.__qualname__
@@ -218,6 +224,9 @@ class Registry:
         hints, are_all_resolved = resolved_hints(owner)
         for hint in hints.values():
             for cls in reached_classes(hint):
+                self._allow(cls)
+        if REPLY_HINT in hints:  # As for a flow, the classes within a `TypedDict` count too.
+            for cls in allowed_classes(hints.values()):
                 self._allow(cls)
         if not are_all_resolved:
             self._unresolved.append(owner)

@@ -51,10 +51,10 @@ class TurnServices:
         needed = kind.needs[hook].items()
         return {name: await resources.get_async(resource, kind.name) for name, resource in needed}
 
-    def open_resources(self, kind: EntityType) -> dict[str, Any]:
-        """Return the resources of `receive`, which are open."""
+    def open_resources(self, kind: EntityType, method: str) -> dict[str, Any]:
+        """Return the resources of `receive` or of a `@handler` method, which are open."""
         resources = self.common_resources.instances
         return {
             name: resources.get(resource, kind.name)
-            for name, resource in kind.needs["receive"].items()
+            for name, resource in kind.needs[method].items()
         }

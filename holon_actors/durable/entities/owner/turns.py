@@ -30,6 +30,7 @@ from sys import getrefcount
 from typing import Any
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
+from holon_actors.actors.kernel.handlers import find_route
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
@@ -202,6 +203,10 @@ class Turns:
             )
             # Open these resources now, so that a plain handler gets them without waiting.
             await self._services.resources_of(self._kind, "receive")
+            for route in instance._holon_routes.values():
+                await self._services.resources_of(self._kind, route.name)
+            if instance._holon_routes:
+                instance._holon_resources = partial(self._services.open_resources, self._kind)
             self._attributes = self._kind.attributes.values_in(instance.state)
         except BaseException as error:  # noqa: BLE001
             return self._report("started()", self._error_of(error, "started"))
@@ -322,12 +327,14 @@ class Turns:
             ref = bound_ref(sender[0], sender[1], self._services.owner) if sender else None
             resources = {}
             if self._kind.needs["receive"]:
-                resources = self._services.open_resources(self._kind)
+                resources = self._services.open_resources(self._kind, "receive")
             calls = self._services.common_resources.function_calls()
             if calls is PLAIN_CALLS:
                 reply = instance.receive(message, ref, **resources)
             else:
-                reply = self._call(calls, partial(instance.receive, message, ref, **resources))
+                route, _ = find_route(instance._holon_routes, message)
+                receive = partial(instance.receive, message, ref, **resources)
+                reply = self._call(calls, receive, is_async=route is not None and route.is_async)
             if type(reply) not in _NOT_AWAITABLE and isawaitable(reply):
                 self._mark(effects)
                 return self._finish_later(instance, effects, reply, type(message), has_caller)
@@ -335,9 +342,9 @@ class Turns:
         except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
 
-    def _call(self, calls: FunctionCalls, method: partial[Any]) -> Any:
+    def _call(self, calls: FunctionCalls, method: partial[Any], *, is_async: bool = False) -> Any:
         """Call the handler or a hook as the engine calls the function of a flow."""
-        if iscoroutinefunction(unwrap(method.func, stop=iscoroutinefunction)):
+        if is_async or iscoroutinefunction(unwrap(method.func, stop=iscoroutinefunction)):
             return calls.call_async(self._function, _awaited_call, method)
         return calls.call(self._function, operator.call, method)
 

@@ -43,6 +43,8 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, stored_name, struct_of
 from holon_transports.errors import CodecError, UnknownEnumMember
 
+from holon_actors.actors import register_message
+from holon_actors.actors.kernel.handlers import routes_of
 from holon_actors.durable.codec import (
     choices_of,
     globals_named,
@@ -220,7 +222,14 @@ class EntityType:
             _check_call(
                 f"{where}: the classmethod upgrade", "(cls, state, version)", cls.upgrade, 2
             )
+        self._add_handlers(where)
         allow_classes_of(cast("Any", cls))
+
+    def _add_handlers(self, where: str) -> None:
+        for message_class, route in routes_of(self.cls).items():
+            self.needs[route.name] = _needs(where, route.function)
+            # Another class with the same stored name may have taken over the wire name.
+            register_message(message_class)
 
     def new_state(self) -> Loaded:
         """Return the state of an entity that has none stored."""
@@ -778,14 +787,16 @@ def _needs(where: str, hook: Callable[..., Any]) -> dict[str, Resource[Any]]:
 
 @cache
 def allow_classes_of(cls: Any) -> None:
-    """Allow the classes that the state of an entity and the hints of its `receive` name, and
+    """Allow the classes that the state of an entity and the hints of its handlers name, and
     those of its replies, its events and the results of its jobs.
 
     These are taken from its code, and not from the values that occur, so that a process which has
     just started can read all that an earlier one has stored.
     """
-    needed = needs_of(cls.receive)
-    hints = [hint for name, hint in hints_of(cls.receive).items() if name not in needed]
+    hints = []
+    for method in (cls.receive, *(route.function for route in routes_of(cls).values())):
+        needed = needs_of(method)
+        hints += [hint for name, hint in hints_of(method).items() if name not in needed]
     for hint in (cls._state_class, *hints):
         values.allow_type(hint)
     classes, flows = _named_in(cls)

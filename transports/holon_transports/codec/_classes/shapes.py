@@ -144,7 +144,9 @@ def is_plain(cls: Any) -> bool:
 
 def has_generated_init(cls: Any) -> bool:
     """Return whether the `__init__` of a class is the one that `dataclass` has generated for it."""
-    code = getattr(vars(cls).get("__init__"), "__code__", None)
+    init = vars(cls).get("__init__")
+    init = getattr(init, "__generated_init__", init)  # The message of a `@handler` wraps it.
+    code = getattr(init, "__code__", None)
     if code is None or code.co_filename != "<string>":
         return False
     # The code of `python -c` has no file either, but there the method is within its class.

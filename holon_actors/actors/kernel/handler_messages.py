@@ -1,0 +1,98 @@
+"""Makes the message class of a `@handler` method: a dataclass with a field for each parameter.
+
+The class refers neither to the method nor to its actor. All message classes of a script are pickled
+for each process actor, and that must not include the code and the globals of other actors.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Sequence
+from copy import deepcopy
+from functools import partial, wraps
+from inspect import Parameter
+from typing import Any, ClassVar, Optional
+
+from holon_transports.codec.registry import REPLY_HINT
+
+from holon_actors.actors.kernel.message import Request
+
+
+def message_class_for(
+    owner: type, method: str, parameters: Sequence[Parameter], reply_hint: Any, root: type
+) -> type:
+    """Return a new message class for a method of `owner`. `root` is `Actor` or `Entity`."""
+    hints = {parameter.name: _hint_of(parameter) for parameter in parameters}
+    # The registry resolves hints late, and allows the classes in this one as in those of fields.
+    hints[REPLY_HINT] = ClassVar[Any if reply_hint is Parameter.empty else reply_hint]
+    # A hint that is a string may name a class in the body of the owner.
+    nested_classes = {
+        name: value for name, value in vars(owner).items() if _is_nested(value, owner)
+    }
+    namespace = {
+        **nested_classes,
+        **{parameter.name: _field_of(parameter) for parameter in parameters},
+        REPLY_HINT: None,  # Some libraries read each attribute that has a hint.
+        "__annotations__": hints,
+        "__module__": owner.__module__,
+        "__qualname__": f"{owner.__qualname__}.{method}",
+    }
+    # Traces, metrics and errors show the `__name__` of a message's class.
+    cls: type = type(f"{owner.__name__}.{method}", (Request,), namespace)
+    cls = dataclasses.dataclass(frozen=True, slots=True)(cls)
+    _reject_calls_with_self(cls, method, root)
+    return cls
+
+
+def _is_nested(value: Any, owner: type) -> bool:
+    is_class = issubclass(type(value), type)  # `isinstance` would load a lazy proxy.
+    return is_class and value.__qualname__.startswith(f"{owner.__qualname__}.")
+
+
+def _hint_of(parameter: Parameter) -> Any:
+    if parameter.annotation is Parameter.empty:
+        return Any
+    if parameter.default is None:
+        return Optional[parameter.annotation]  # noqa: UP045  # `|` rejects a string.
+    return parameter.annotation
+
+
+def _field_of(parameter: Parameter) -> Any:
+    field = partial(dataclasses.field, kw_only=parameter.kind is Parameter.KEYWORD_ONLY)
+    if parameter.default is Parameter.empty:
+        return field()
+    try:
+        hash(parameter.default)
+    except TypeError:  # As in `dataclasses`, a value without a hash counts as mutable.
+        return field(default_factory=partial(deepcopy, parameter.default))
+    return field(default=parameter.default)
+
+
+def _reject_calls_with_self(cls: Any, method: str, root: type) -> None:
+    """Make `Base.method(self)` fail. It could otherwise build a message, and run nothing."""
+    set_fields = cls.__init__
+    set_fields.__qualname__ = cls.__name__  # Python's errors for wrong arguments show this name.
+    problem = f"{cls.__name__}(...) builds a message: to call the method, use super().{method}(...)"
+
+    @wraps(set_fields)
+    def checked_init(*args: Any, **kwargs: Any) -> None:
+        if len(args) > 1 and isinstance(args[1], root):
+            raise TypeError(problem)
+        set_fields(*args, **kwargs)
+
+    # No received value can fail the check, so the codec may treat the class as a plain dataclass.
+    vars(checked_init)["__generated_init__"] = set_fields
+    cls.__init__ = checked_init
+
+
+def converted(message: Any, cls: type) -> Any:
+    """Return a message as one of another version of its class, by the rules of links: an unknown
+    field is left out if it has a default. Raises TypeError for other differences.
+    """
+    known_names = {field.name for field in dataclasses.fields(cls)}
+    arguments = {}
+    for field in dataclasses.fields(message):
+        is_required = field.default is field.default_factory is dataclasses.MISSING
+        if is_required or field.name in known_names:
+            arguments[field.name] = getattr(message, field.name)
+    return cls(**arguments)

@@ -1,0 +1,327 @@
+"""`@handler`: a method of an actor or an entity that is a message class too.
+
+The decorator only marks the method. When its class is defined, `install_handlers` makes the message
+classes, and gives the class a table with a `Route` for each. The default `receive` looks a message
+up in that table. So the rest of Holon sees only ordinary messages, and a `receive`.
+
+A message belongs to the first class that declares the method, and overrides share it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Coroutine, Iterable
+from dataclasses import dataclass
+from functools import partial, wraps
+from inspect import (
+    Parameter,
+    getattr_static,
+    isasyncgenfunction,
+    iscoroutine,
+    iscoroutinefunction,
+    isgeneratorfunction,
+    unwrap,
+)
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
+
+from holon_actors.actors.kernel.handler_messages import converted, message_class_for
+from holon_actors.actors.kernel.message import Request, register_message, wire_name
+from holon_actors.errors import ConfigError
+from holon_actors.util.annotations import annotations_of, signature_of
+from holon_actors.util.wire_names import wire_named
+
+P = ParamSpec("P")
+R = TypeVar("R")
+Reply_co = TypeVar("Reply_co", covariant=True)
+Result_co = TypeVar("Result_co", covariant=True)  # For an async method, this is its coroutine.
+
+Function = Callable[..., Any]
+
+
+class HandlerMethod(Generic[P, Reply_co, Result_co]):
+    """What `@handler` returns: a message class on its class, and the method on an instance."""
+
+    def __init__(
+        self, function: Function, name: str | None = None, aliases: Iterable[str] | None = None
+    ) -> None:
+        self.__func__ = function
+        self.__doc__ = function.__doc__
+        self.__isabstractmethod__ = getattr(function, "__isabstractmethod__", False)
+        self.name = name
+        self.aliases = aliases
+        self.message_class: type | None = None  # `install_handlers` sets it.
+
+    @overload
+    def __get__(self, instance: None, owner: type) -> Callable[P, Request[Reply_co]]: ...
+    @overload
+    def __get__(self, instance: object, owner: type | None = None) -> Callable[P, Result_co]: ...
+    def __get__(self, instance: Any, owner: type | None = None) -> Any:
+        if instance is not None:
+            return self.__func__.__get__(instance, owner)
+        return self.message_class or self._reject_call
+
+    def _reject_call(self, *args: Any, **kwargs: Any) -> None:
+        method = self.__func__.__qualname__
+        raise ConfigError(f"@handler {method}: its class must derive from Actor or Entity")
+
+
+class _Decorator(Protocol):
+    @overload
+    def __call__(
+        self, method: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]], /
+    ) -> HandlerMethod[P, R, Coroutine[Any, Any, R]]: ...
+    @overload
+    def __call__(self, method: Callable[Concatenate[Any, P], R], /) -> HandlerMethod[P, R, R]: ...
+
+
+@overload
+def handler(
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]], /
+) -> HandlerMethod[P, R, Coroutine[Any, Any, R]]: ...
+@overload
+def handler(method: Callable[Concatenate[Any, P], R], /) -> HandlerMethod[P, R, R]: ...
+@overload
+def handler(*, name: str | None = None, aliases: Iterable[str] | None = None) -> _Decorator: ...
+def handler(
+    method: Any = None, /, *, name: str | None = None, aliases: Iterable[str] | None = None
+) -> Any:
+    """Make a method of an `Actor` or an `Entity` a message. Called on its class, it returns a
+    `Request` with a field for each parameter. The default `receive` passes that to the method,
+    which may be `async`. On an instance, it stays an ordinary method.
+
+    - A keyword-only parameter `sender` with the default None gets the sender. It is not a field,
+      and neither is an entity's parameter with `needs(...)`.
+    - A default that cannot be hashed, such as a list, is copied for each message.
+    - The classes in the hints of the parameters and of the result can be sent and stored.
+    - An override handles the message of its base class, so a caller needs only that class. Type
+      checkers want `@handler` on the override too.
+
+    The wire name is `module.Class.method`. For an entity it is its stored name and the method.
+    `name` and `aliases` are as for `@message`.
+
+    Defining the class raises `ConfigError` for `*args`, `**kwargs`, a generator, a name that
+    `Actor` or `Entity` has, or an override with other parameters or defaults.
+
+    Example:
+        from holon_actors import Actor, ActorSystem, handler
+
+        class Greeter(Actor):
+            @handler
+            def greet(self, name: str) -> str:
+                return f"Hello, {name}"
+
+        async with ActorSystem("hotel") as system:
+            assert await system.spawn(Greeter).ask(Greeter.greet("Ada")) == "Hello, Ada"
+    """
+    if method is None:
+        return partial(handler, name=name, aliases=aliases)
+    if isinstance(method, str):
+        raise ConfigError(f"@handler({method!r}): write @handler(name={method!r})")
+    return HandlerMethod(method, name, aliases)
+
+
+# --- handling a message ---
+
+
+@dataclass(frozen=True)
+class Route:
+    """How one class handles the messages of one method."""
+
+    name: str  # The name of the method.
+    function: Function
+    is_async: bool
+    call: Function  # It takes the instance, the message, the sender, and resources by keyword.
+
+
+def routes_of(cls: type | None) -> dict[type, Route]:
+    """Return the routes of a class, by message class."""
+    return getattr(cls, "_holon_routes", {})
+
+
+def find_route(routes: dict[type, Route], message: Any) -> tuple[Route | None, Any]:
+    """Return the route of a message or None, and the message to pass to it.
+
+    A class that was defined again, as in a notebook, has new message classes with the same wire
+    names. Its instances accept the messages of the other definitions too.
+    """
+    route = routes.get(type(message))
+    if route is not None:
+        return route, message
+    name = wire_name(type(message))
+    for message_class, route in routes.items():
+        if wire_name(message_class) == name:
+            return route, converted(message, message_class)
+    return None, message
+
+
+def awaiting_handlers(receive: Function) -> Function:
+    """Wrap a `receive`, so that its async code can return `super().receive(...)` without `await`.
+    The coroutine of an async method would otherwise become the reply.
+    """
+
+    async def async_receive(*args: Any, **resources: Any) -> Any:
+        return await _final_result(receive(*args, **resources))
+
+    def sync_receive(*args: Any, **resources: Any) -> Any:
+        result = receive(*args, **resources)
+        return _final_result(result) if iscoroutine(result) else result
+
+    return wraps(receive)(async_receive if iscoroutinefunction(receive) else sync_receive)
+
+
+async def _final_result(result: Any) -> Any:
+    while iscoroutine(result):
+        result = await result
+    return result
+
+
+# --- defining a class ---
+
+
+def _no_resources(function: Function) -> Collection[str]:
+    return ()
+
+
+def install_handlers(
+    cls: Any, root: Any, resources_of: Callable[[Function], Collection[str]] = _no_resources
+) -> None:
+    """Make the messages and routes of a new subclass of `root`, which is `Actor` or `Entity`.
+
+    `resources_of` returns the parameters of a method that get resources. Raises `ConfigError`.
+    """
+    installer = _Installer(cls, root, resources_of)
+    for owner in reversed(cls.__mro__):
+        for name, member in list(vars(owner).items()):
+            if type(member) is HandlerMethod:
+                installer.add(owner, name, member)
+    if not installer.routes:
+        return
+    cls._holon_routes = installer.routes
+    has_async_method = any(route.is_async for route in installer.routes.values())
+    if cls.receive is not root.receive and (has_async_method or _is_async(cls.receive)):
+        cls.receive = awaiting_handlers(_own_receive(cls))
+
+
+def _own_receive(cls: Any) -> Any:
+    """Return the `receive` of a class, or one that calls the inherited `receive`."""
+    if "receive" in vars(cls):
+        return cls.receive
+
+    # A later subclass may put another base in between, which only `super` finds.
+    @wraps(cls.receive)
+    def receive(self: Any, *args: Any, **resources: Any) -> Any:
+        return super(cls, self).receive(*args, **resources)
+
+    return receive
+
+
+class _Installer:
+    """Collects the routes of `cls` from its methods, starting with those of its last base."""
+
+    def __init__(
+        self, cls: type, root: type, resources_of: Callable[[Function], Collection[str]]
+    ) -> None:
+        self.routes: dict[type, Route] = {}
+        self._cls = cls
+        self._root = root
+        self._resources_of = resources_of
+
+    def add(self, owner: type, name: str, declared: HandlerMethod[..., Any, Any]) -> None:
+        """Route the message of a method of `owner` to the method that `cls` has under its name."""
+        fields = self._fields_of(owner, name, declared.__func__)
+        if declared.message_class is None:
+            declared.message_class = self._message_class(owner, name, declared, fields)
+        if declared.message_class in self.routes:
+            return
+
+        method = getattr_static(self._cls, name)
+        if type(method) is not HandlerMethod:
+            method = HandlerMethod(method)
+            method.message_class = declared.message_class
+            setattr(self._cls, name, method)
+        function = method.__func__
+        if _outline(self._fields_of(self._cls, name, function)) != _outline(fields):
+            raise ConfigError(
+                f"{self._cls.__name__}.{name} handles the message {owner.__name__}.{name}, so it"
+                f" must have the same parameters and defaults: ({', '.join(map(str, fields))})"
+            )
+        call = _caller_of(function, self._resources_of(function))
+        self.routes[declared.message_class] = Route(name, function, _is_async(function), call)
+
+    def _message_class(
+        self, owner: type, name: str, method: HandlerMethod[..., Any, Any], fields: list[Parameter]
+    ) -> type:
+        """Return the message class of the method that this one overrides, or else a new one."""
+        where = f"@handler {owner.__name__}.{name}"
+        if hasattr(self._root, name) or name in annotations_of(self._root):
+            raise ConfigError(f"{where}: {self._root.__name__} uses this name, so choose another")
+        for base in owner.__mro__[1:]:
+            overridden = vars(base).get(name)
+            if type(overridden) is HandlerMethod and overridden.message_class is not None:
+                if method.aliases or method.name not in (None, wire_name(overridden.message_class)):
+                    raise ConfigError(f"{where}: set name= and aliases= in {base.__name__}")
+                return overridden.message_class
+
+        reply_hint = signature_of(method.__func__).return_annotation
+        message_class = message_class_for(owner, name, fields, reply_hint, self._root)
+        if issubclass(owner, self._root) and hasattr(self._root, "_entity_name"):
+            # All classes with one stored name are versions of one entity, wherever they are.
+            stored_name = vars(owner)["_entity_name"]
+            message_class.__wire_origin__ = (stored_name, name)  # type: ignore[attr-defined]
+            wire_named(f"{stored_name}.{name}")(message_class)
+        return register_message(message_class, name=method.name, aliases=method.aliases)
+
+    def _fields_of(self, owner: type, name: str, function: Any) -> list[Parameter]:
+        """Check a method, and return the parameters that its message has."""
+        where = f"@handler {owner.__name__}.{name}"
+        is_method = callable(function) and not isinstance(function, staticmethod | type)
+        if not is_method or not signature_of(function).parameters:
+            raise ConfigError(f"{where} must be a method that takes self")
+        if isgeneratorfunction(unwrap(function)) or isasyncgenfunction(unwrap(function)):
+            raise ConfigError(f"{where} must not have a `yield`, as a message has one reply")
+        parameters = list(signature_of(function).parameters.values())
+        resources = self._resources_of(function)
+        for parameter in parameters:
+            if parameter.kind in (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD):
+                raise ConfigError(f"{where} cannot take {parameter}, as a message has fixed fields")
+        return [
+            parameter
+            for parameter in parameters[1:]
+            if parameter.name not in resources and not _gets_sender(parameter)
+        ]
+
+
+def _outline(fields: list[Parameter]) -> list[tuple[str, int, Any]]:
+    """Return what an override must keep of the parameters."""
+    return [(field.name, field.kind, field.default) for field in fields]
+
+
+def _gets_sender(parameter: Parameter) -> bool:
+    is_keyword_only = parameter.kind is Parameter.KEYWORD_ONLY
+    return parameter.name == "sender" and is_keyword_only and parameter.default is None
+
+
+def _is_async(function: Function) -> bool:
+    return iscoroutinefunction(unwrap(function, stop=iscoroutinefunction))
+
+
+def _caller_of(function: Function, resources: Collection[str]) -> Function:
+    """Return the `call` of a route.
+
+    It is compiled, as in `dataclasses`, since a loop over the fields would cost more than a `tell`.
+    """
+    arguments = ["instance"]
+    follows_resource = False
+    for parameter in list(signature_of(function).parameters.values())[1:]:
+        if parameter.name in resources:
+            follows_resource = True
+        elif _gets_sender(parameter):
+            arguments.append("sender=sender")
+        elif follows_resource or parameter.kind is Parameter.KEYWORD_ONLY:
+            arguments.append(f"{parameter.name}=message.{parameter.name}")
+        else:
+            arguments.append(f"message.{parameter.name}")
+    rest = ", **resources" if resources else ""
+    source = f"lambda instance, message, sender, /{rest}: method({', '.join(arguments)}{rest})"
+    # The source consists only of the names of parameters.
+    call: Function = eval(compile(source, "<@handler>", "eval"), {"method": function})  # noqa: S307
+    return call

@@ -1,0 +1,45 @@
+"""Samples of `@handler` for `test_typing`. `samples_of_actors` explains the comments."""
+
+from dataclasses import dataclass
+from typing import reveal_type
+
+from holon_actors import Actor, ActorSystem, Entity, blocking, handler
+
+
+class Account(Actor):
+    @handler
+    def deposit(self, amount: int) -> int:
+        return amount
+
+    @handler(name="bank.Owner")
+    async def owner(self, *, sender: object = None) -> str:
+        reveal_type(self.deposit(1))  # T: int
+        reveal_type(await self.owner())  # T: str
+        return "Ada"
+
+
+class Savings(Account):
+    @handler
+    def deposit(self, amount: int) -> int:
+        return super().deposit(amount) + 1
+
+
+@dataclass
+class Seats:
+    taken: int = 0
+
+
+class Show(Entity[Seats]):
+    @handler
+    async def book(self, seat: int) -> bool:
+        return seat > self.state.taken
+
+
+async def use(system: ActorSystem, sync_system: blocking.ActorSystem) -> None:
+    account = system.spawn(Account)
+    reveal_type(await account.ask(Savings.deposit(5)))  # T: int
+    reveal_type(await account.ask(Account.owner()))  # T: str
+    reveal_type(sync_system.spawn(Account).ask(Account.deposit(amount=5)))  # T: int
+    reveal_type(await Show.ref("friday").ask(Show.book(7)))  # T: bool
+    Account.deposit("five")  # E: arg-type
+    Account.deposit()  # E: call-arg
