@@ -37,6 +37,7 @@ from holon_actors.integrations.http.body_reading import BodyLimits
 from holon_actors.integrations.http.events import reconnection
 from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import check_routes
+from holon_actors.integrations.http.last_requests import release_connections
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.pages import OPEN_PAGES, PAGES, Pages
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
@@ -88,9 +89,6 @@ _WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([\d.]+):\d+")
 IDLE_S = 75.0
 # The rest of a rejected request is read for this long, so that its sender gets to read why.
 LINGER_S = 2.0
-# A server that stops waits this long for a last request on the connections that clients keep open.
-_LAST_REQUEST_S = 0.35
-_CONNECTIONS_CHECK_S = 0.005
 SEND_S = 3.0  # the time for responses that are still being sent once all flows have ended
 
 _log = logging.getLogger("holon_actors.access")
@@ -433,6 +431,7 @@ class HttpServer(FlowServing):
         # Stops the engine of a mounted server when its event loop closes: see `_ending_with_loop`.
         self._keeper: AsyncGenerator[None, None] | None = None
         self._runner: web.BaseRunner | None = None
+        self._had_clients = False  # Connections were open when a drain started.
         self._shell: Shell | None = None
         self._closes_connections = False  # if True, each response ends its connection
         self._pages = Pages(title, version, self._routes, self._is_guarded, self)
@@ -652,6 +651,8 @@ class HttpServer(FlowServing):
         the calls in flight. Returns the number of calls that had to be cancelled.
         """
         self._follow_loop()
+        if self._runner is not None and self._runner.server is not None:
+            self._had_clients |= bool(self._runner.server.connections)
         async with self._starting:
             # Otherwise a first request could start an engine after the drain.
             if self._app is None:
@@ -677,27 +678,10 @@ class HttpServer(FlowServing):
         async with self._changing:
             try:
                 await self.drain()
-                await self._release_connections()
+                if self._runner is not None and self._had_clients:
+                    await release_connections(self._runner)
             finally:
                 await self._close()
-
-    async def _release_connections(self) -> None:
-        """Stop listening, and give the open connections a moment for one more request.
-
-        A client cannot retry a request that was on its way as the connection closed. It can retry
-        after the 503 that the request gets here, which also ends its connection.
-        """
-        runner = self._runner
-        if runner is None or runner.server is None:
-            return
-        for site in runner.sites:
-            await site.stop()
-        deadline = _loop_time() + _LAST_REQUEST_S
-        while _loop_time() < deadline:
-            # The pause comes first, as a connection that was just accepted is not listed yet.
-            await asyncio.sleep(_CONNECTIONS_CHECK_S)
-            if not runner.server.connections:
-                return
 
     async def _close(self) -> None:
         self._is_leaving = True

@@ -3,7 +3,7 @@
 import asyncio
 
 from holon_actors import HttpServer
-from holon_actors.integrations.http import server as server_module
+from holon_actors.integrations.http import last_requests
 from tests.support.waiting import until
 
 REQUEST = (
@@ -13,7 +13,7 @@ REQUEST = (
 
 
 async def test_a_request_after_the_drain_is_rejected_in_a_way_that_allows_a_retry(monkeypatch):
-    monkeypatch.setattr(server_module, "_LAST_REQUEST_S", 300)
+    monkeypatch.setattr(last_requests, "_WAIT_MAX_S", 300)
     async with HttpServer(flows={"length": len}, port=0) as server:
         reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
         writer.write(REQUEST)
