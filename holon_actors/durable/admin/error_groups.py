@@ -10,8 +10,8 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from hashlib import blake2b
 
-from holon_actors.durable.admin.error_patterns import PLACEHOLDER, pattern_of
 from holon_actors.durable.client import RETRYING, JobFilter, JobStore
+from holon_actors.durable.client.error_patterns import PLACEHOLDER, pattern_of
 from holon_actors.durable.rows import Head, pack
 
 RESUMABLE = ("failed", "paused")
