@@ -13,8 +13,8 @@
 Use `rule`, `initialize` and `invariant` of this module: their functions may be async. All of them
 run in the same simulation, in which time passes and messages are delivered while a function waits.
 Hypothesis also draws the order of callbacks for each function (`order`; 0 is first come, first
-served), and shrinks it with the rest. A class turns on faults with `faults = ("crash",
-"partition")`.
+served), and shrinks it with the rest. If a rule has its own `order`, that seed is named `order_`. A
+class turns on faults with `faults = ("crash", "partition")`.
 """
 
 from __future__ import annotations
@@ -188,31 +188,44 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
             warn_of_unused_faults(type(self).__name__, needs)
 
 
-def _stepping(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a function of a machine, so that it runs in the simulation and takes an `order`."""
+def _stepping(function: Function, seed_name: str = "order") -> Function:
+    """Wrap a function of a machine, so that it runs in the simulation. The argument `seed_name`
+    decides the order of callbacks.
+    """
 
     @functools.wraps(function)
-    def step(self: SimulationMachine, order: int = 0, **arguments: Any) -> Any:
-        return self.run_step(function, order, **arguments)
+    def step(self: SimulationMachine, seed: int = 0, /, **arguments: Any) -> Any:
+        order = arguments.pop(seed_name, seed)
+        if arguments.keys().isdisjoint(("function", "order")):
+            return self.run_step(function, order, **arguments)
+        # `run_step` has parameters of these names itself.
+        return self.run_step(functools.partial(function, **arguments), order)
 
     del step.__wrapped__  # otherwise Hypothesis uses the signature of the wrapped function
     return step
+
+
+def _declaring(decorator: Any, settings: dict[str, Any]) -> Callable[[Function], Function]:
+    """Apply a decorator of Hypothesis, with a further argument for the order of callbacks."""
+    seed_name = "order"
+    while seed_name in settings:
+        seed_name += "_"
+    declare = decorator(**{seed_name: _ORDERS}, **settings)
+    return lambda function: declare(_stepping(function, seed_name))
 
 
 def rule(**settings: Any) -> Callable[[Function], Function]:
     """Declare a rule, with the arguments of `hypothesis.stateful.rule`. The function may be
     async.
     """
-    make: Any = stateful.rule(order=_ORDERS, **settings)
-    return lambda function: make(_stepping(function))
+    return _declaring(stateful.rule, settings)
 
 
 def initialize(**settings: Any) -> Callable[[Function], Function]:
     """Declare an initializer, with the arguments of `hypothesis.stateful.initialize`. The function
     may be async.
     """
-    make: Any = stateful.initialize(order=_ORDERS, **settings)
-    return lambda function: make(_stepping(function))
+    return _declaring(stateful.initialize, settings)
 
 
 def invariant(**settings: Any) -> Callable[[Function], Function]:

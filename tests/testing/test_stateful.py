@@ -112,3 +112,19 @@ def test_faults_happen_only_where_they_are_switched_on() -> None:
     assert not kinds & trouble
     run_state_machine_as_test(Recorded, settings=settings(QUICK, max_examples=25))
     assert kinds >= trouble
+
+
+def test_rules_may_have_arguments_named_order_and_function() -> None:
+    received = set()
+
+    class Kitchen(SimulationMachine):
+        @initialize(order=st.just("soup"))
+        def open(self, order: str) -> None:
+            received.add(order)
+
+        @rule(order=st.just("rice"), function=st.just("boil"))
+        async def cook(self, order: str, function: str) -> None:
+            received.add(f"{function} {order}")
+
+    run_state_machine_as_test(Kitchen, settings=QUICK)
+    assert received == {"soup", "boil rice"}
