@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.remote.endpoints import findable_endpoint
+from holon_actors.actors.remote.endpoints import endpoint_url, findable_endpoint
 from holon_actors.actors.remote.settings import checked_labels
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
@@ -38,7 +38,8 @@ class Remote:
         Remote("tcp://10.0.0.5:7400", dispatcher="process")  # On that node, in its own process.
 
     Args:
-        nodes: The endpoints of the possible hosts. By default, the alive members of the cluster.
+        nodes: The endpoints of the possible hosts, each as a URL or as its `system.endpoint`. By
+            default, the alive members of the cluster.
         requires: The labels that a host must have in its `ActorSystem(labels=...)`.
         dispatcher: How the instance runs on its host: "loop", "thread" or "process".
         rebalance: Whether running actors move to a host that joins or returns.
@@ -67,14 +68,14 @@ class Remote:
                     f"Remote({node!r}): each node must be a string such as"
                     ' "tcp://10.0.0.5:7400"; pass a list as Remote(*nodes)'
                 )
-            findable_endpoint(node)
+        urls = tuple(map(_url_of, nodes))
         if dispatcher not in ("loop", "thread", "process"):
             raise ConfigError(
                 f'Remote(dispatcher={dispatcher!r}): must be "loop", "thread" or "process"'
             )
         if not isinstance(rebalance, bool):
             raise ConfigError(f"Remote(rebalance={rebalance!r}): must be True or False")
-        object.__setattr__(self, "nodes", nodes)
+        object.__setattr__(self, "nodes", urls)
         object.__setattr__(self, "requires", checked_labels("Remote(requires", requires))
         object.__setattr__(self, "dispatcher", dispatcher)
         object.__setattr__(self, "rebalance", rebalance)
@@ -98,3 +99,11 @@ class Remote:
     ) -> Callable[..., Cell]:
         """Return the factory for the cell of a pool with `PerNode`. `spawn_pool` calls this."""
         return system._placement.pool_kind(self, cls, arguments)
+
+
+def _url_of(node: str) -> str:
+    """Return the URL of a host, the only form that Holon 0.6.0 reads. Raises `InvalidAddress`."""
+    is_system_endpoint = ":" in node and "/" not in node
+    url = endpoint_url(node) if is_system_endpoint else node
+    findable_endpoint(url)
+    return url

@@ -312,3 +312,20 @@ print([name for name in sys.modules if "actors.placement" in name or "_guest_cel
 """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
+
+
+async def test_the_endpoint_of_a_system_names_it_as_a_host() -> None:
+    async with pair() as (home, host):
+        assert host.endpoint is not None
+        ref: Any = home.spawn(Worker, dispatcher=Remote(host.endpoint))
+        assert await ref.ask(Work(0)) == "host"
+
+
+def test_an_endpoint_is_kept_as_the_url_that_older_hosts_expect() -> None:
+    spec = Remote("127.0.0.1:7400", "[::1]:7400", "ipc:%2Frun%2Fa.sock", "sim:a")
+    assert spec.nodes == (
+        "tcp://127.0.0.1:7400",
+        "tcp://[::1]:7400",
+        "ipc:///run/a.sock",
+        "sim://a",
+    )
