@@ -127,3 +127,24 @@ async def test_an_operator_logs_in_and_repairs_an_outage_in_three_clicks(tmp_pat
         await confirm(page, "Unsuspend flow")
         await page.get_by_text("The flow is unsuspended.").wait_for()
         assert await engine.suspended() == []
+
+
+@pytest.mark.services("browser")
+@pytest.mark.timeout(180)
+@pytest.mark.skipif(missing() is not None and not REQUIRED, reason=missing() or "")
+async def test_an_expired_login_clears_the_page_until_the_user_logs_in_again():
+    store = CountingStore()
+    await DurableEngine(store).submit("charge", "private", id="first")
+    async with served(store) as address, opened(expected="status of 40") as page:
+        await page.goto(f"{address}/login/control")
+        await page.get_by_role("link", name="first", exact=True).click()
+        await shows(page, "private")
+        await page.context.clear_cookies()
+        await page.get_by_text("Are you logged in?").wait_for()
+        assert (
+            await page.inner_text("main") == "You may not open this dashboard. Are you logged in?"
+        )
+        await page.context.add_cookies([{"name": "rights", "value": "read", "url": address}])
+        await shows(page, "first")
+        assert "private" not in await page.inner_text("main")
+        assert await page.inner_text("#state") == "live"

@@ -4,7 +4,13 @@
 
 import { control } from "./control.js";
 
+const UNAUTHORIZED = 401;
+const FORBIDDEN = 403;
+
 let frozen = false;
+
+// It dispatches "denied", with the server's text as `detail`, if the user may not read the data.
+export const access = new EventTarget();
 
 // `get` and `post` throw an Error with the server's message if the request is rejected.
 export function get(name, query = {}) {
@@ -19,6 +25,15 @@ export function post(name, body) {
 async function request(url, options) {
   const response = await fetch(url, { ...options, headers: control.headers() });
   const isJson = response.headers.get("Content-Type")?.startsWith("application/json");
+  // With JSON, a 403 rejects only a command, of a user who may still read.
+  const isRejectedCommand = isJson && options.method === "POST";
+  if (response.status === UNAUTHORIZED || (response.status === FORBIDDEN && !isRejectedCommand)) {
+    const isText = response.headers.get("Content-Type")?.startsWith("text/plain");
+    const text = isText ? await response.text() : "";
+    const detail = text || "You may not open this dashboard. Are you logged in?";
+    access.dispatchEvent(new CustomEvent("denied", { detail }));
+    throw new Error(detail);
+  }
   if (!isJson) throw new Error(await response.text());
   const body = await response.json();
   // Beside other fields, `error` is data, such as the error of a failed call.

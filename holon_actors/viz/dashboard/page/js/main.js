@@ -13,7 +13,7 @@ import { ActorDetail } from "./actor_detail.js";
 import { Actors } from "./actors.js";
 import { showAlerts } from "./alert_panel.js";
 import { worstFirst } from "./alerts.js";
-import { get, isFrozen, poll, toggleFrozen } from "./api.js";
+import { access, get, isFrozen, poll, toggleFrozen } from "./api.js";
 import { control } from "./control.js";
 import { find, h } from "./dom.js";
 import { count, duration, nowSeconds, timeOfDay } from "./format.js";
@@ -40,6 +40,7 @@ const CONNECTION_LABELS = {
   away: "not responding",
   silent: "no updates: the event loop may be blocked",
   lost: "connection lost",
+  denied: "access denied",
   frozen: "frozen",
 };
 const LOG_LEVELS = { DEBUG: 10, INFO: 20, WARNING: 30, ERROR: 40, CRITICAL: 50 };
@@ -101,15 +102,31 @@ async function readFacts() {
     Object.assign(facts, await get("facts"));
   } catch {
     // A subscription reports the state of the connection itself.
-    if (!subscription) showConnection("lost");
+    if (!subscription && !router.denial) showConnection("lost");
     return;
   }
+  if (router.denial) await restoreAccess();
   if (facts.system) subscription ??= subscribe(applyNews, showConnection);
   if (!subscription) showConnection(isFrozen() ? "frozen" : "live");
   showProcesses(facts.processes);
   await control.firstCheck; // What a view shows depends on the control rights.
   router.update();
   updateAlertsAndHeader();
+}
+
+function showDenial({ detail: text }) {
+  router.setDenial(text);
+  find("confirm-dialog").close();
+  find("attention").hidden = true;
+  document.title = "Holon";
+  showConnection("denied");
+}
+
+async function restoreAccess() {
+  await control.check(); // The user may have logged in with other rights.
+  router.setDenial(null);
+  find("attention").hidden = false;
+  subscription?.reopen();
 }
 
 async function readOtherProcess() {
@@ -166,6 +183,7 @@ function selectActor(path) {
 }
 
 function updateAlertsAndHeader() {
+  if (router.denial) return;
   const availableViews = VIEWS.filter((view) => view.isAvailable(facts));
   const shown = { actors, parts, trouble, events: events.entries, log: log.entries };
   const alerts = worstFirst([
@@ -224,6 +242,7 @@ document.addEventListener("keydown", (event) => {
   else find("view").querySelector("[type=search]")?.focus();
 });
 
+access.addEventListener("denied", showDenial);
 setUpThemeButton(find("theme"));
 poll(readFacts, () => (facts.processes && router.isLoading ? LOADING_POLL_S : FACTS_POLL_S));
 // Errors are ignored, because the header already shows that the connection is lost.

@@ -67,6 +67,7 @@ export class Router {
     this.home = null;
     this.view = null; // The view that is shown, or null if a note stands in its place.
     this.note = null; // The text of that note.
+    this.denial = null; // The server's text while it denies access. It replaces every view.
     this.cleanup = null; // Stops the view that is shown.
     this.linked = ""; // Identifies the links in the navigation bar, to notice a change.
     addEventListener("hashchange", () => {
@@ -93,6 +94,12 @@ export class Router {
     this.link();
   }
 
+  setDenial(text) {
+    if (text === this.denial) return;
+    this.denial = text;
+    this.render();
+  }
+
   nextState() {
     const { complete, calls, system, hasActors } = this.facts;
     if (!complete || !calls?.complete) return this.state;
@@ -102,10 +109,12 @@ export class Router {
 
   noteFor(view) {
     if (view) return null;
+    if (this.denial) return this.denial;
     return this.isLoading ? "Waiting for data." : "There is nothing to show at this address.";
   }
 
   resolve() {
+    if (this.denial) return { view: null };
     const fragment = location.hash.startsWith("#/") ? location.hash : "#/";
     if (fragment === "#/") return { view: this.home, params: { route: this.home?.routes[0] } };
     for (const view of this.views) {
@@ -119,7 +128,7 @@ export class Router {
   }
 
   render() {
-    if (!this.facts.processes) return;
+    if (!this.facts.processes && !this.denial) return;
     const { view, params } = this.resolve();
     this.cleanup?.();
     // A new element, so that a late response to the previous view cannot be seen.
@@ -130,7 +139,7 @@ export class Router {
     this.cleanup = null;
     if (view) this.cleanup = view.render(element, params, this.facts);
     else fill(element, h("p", { class: "panel" }, this.note));
-    this.link();
+    if (this.facts.processes) this.link();
   }
 
   link() {
