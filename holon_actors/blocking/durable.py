@@ -271,7 +271,8 @@ class DurableEngine:
 
     def jobs(self, most: int = 1_000, **filters: Any) -> list[durable.JobInfo]:
         """Return the newest jobs, newest first. The filters are `status`, `flow`, `key`, `tag`,
-        `since`, `until`, `finished_since`, `finished_until`, `error`, `retrying` and `before`.
+        `since`, `until`, `finished_since`, `finished_until`, `error`, `cause`, `retrying` and
+        `before`.
         """
         return self._read(lambda: self._engine.jobs(most, **filters))
 

@@ -41,6 +41,7 @@ from holon_actors.durable.admin import (
 )
 from holon_actors.durable.client import (
     CANCEL_WAIT_S,
+    RESUMABLE,
     JobFilter,
     JobStore,
     export_job,
@@ -53,7 +54,6 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.durable_file import DurableFile
 
 
-RESUMABLE = ("paused", "failed")
 _PAGE = 1_000  # the most jobs in one read of the store
 
 
@@ -107,6 +107,8 @@ class StoredJobs:
     async def list_jobs(self, limit: int, selected: JobFilter) -> None:
         """List the newest jobs."""
         jobs = await self._newest(limit, selected)
+        if not jobs:
+            _explain_no_match(selected)
         progress: list[Any] = []
         for start in range(0, len(jobs), _PAGE):
             ids = [job.id for job in jobs[start : start + _PAGE]]
@@ -315,6 +317,17 @@ class StoredJobs:
         await list_schedules(self.engine, self.timeout_s, as_json=self.as_json)
 
 
+def _explain_no_match(selected: JobFilter) -> None:
+    """Print a note if `--error` seems to have the text of a group, which no job has."""
+    if "#" not in (selected.error or ""):
+        return
+    advice = "--error takes a # literally: select a group of `holon jobs errors` with --cause"
+    if click.get_current_context().params["as_json"]:
+        click.echo(json_line({"notes": [advice]}), err=True)
+    else:
+        note(f"note: {advice}")
+
+
 def _require_not_finished(job: JobInfo) -> None:
     """Raise `JobError` if a job has finished in another way than by being cancelled."""
     if job.status in FINISHED and job.status != "cancelled":
@@ -337,14 +350,18 @@ class Selection:
         async with time_limit("counting the jobs", self.wait_timeout_s):
             count = await jobs.store.listed.count(self.selected)
         jobs.print({"count": count}, str(count))
+        if not count:
+            _explain_no_match(self.selected)
 
     async def errors(self, jobs: StoredJobs, *, limit: int | None) -> None:
         """Print the largest groups of the failed, paused and retrying jobs."""
         async with time_limit("grouping the errors", self.wait_timeout_s):
             groups = await admin.read_error_groups(jobs.store, self.selected)
+        if not groups:
+            _explain_no_match(self.selected)
         largest = groups[:limit]
         if jobs.as_json:
-            names = ("flow", "error", "count", "first_at", "last_at", "example")
+            names = ("flow", "error", "count", "first_at", "last_at", "example", "cause", "step")
             entries = [{name: getattr(group, name) for name in names} for group in largest]
             click.echo(json_line(entries))
             return
@@ -393,3 +410,5 @@ class Selection:
     def _print(self, jobs: StoredJobs, verb: str, count: int, more: dict[str, Any]) -> None:
         text = f"{verb} {counted(count, 'job')}"
         jobs.print({"count": count, "dry_run": self.dry_run} | more, text)
+        if not count:
+            _explain_no_match(self.selected)

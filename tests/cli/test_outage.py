@@ -25,7 +25,12 @@ def store(holon, store_url):
 def test_errors_are_grouped_with_the_largest_first(store):
     groups = store.json("errors")
     assert [group["count"] for group in groups] == [2, 1, 1]
-    assert [*groups[0]] == ["flow", "error", "count", "first_at", "last_at", "example"]
+    fields = ["flow", "error", "count", "first_at", "last_at", "example", "cause", "step"]
+    assert [*groups[0]] == fields
+    assert f"--cause {groups[0]['cause']}" in store.jobs("errors").out
+    assert store.statuses("--cause", groups[0]["cause"]).keys() == {"1", "2"}
+    assert store.jobs("resume", "--cause", "").code == 2
+    assert "--cause" in store.jobs("resume", "--error", groups[0]["error"]).err
     assert store.json("errors", "--limit", "1") == groups[:1]
     assert [group["example"] for group in store.json("errors", "--retrying")] == ["4"]
     assert "2  charge: ProviderError: HTTP 503 for order #" in store.jobs("errors").out

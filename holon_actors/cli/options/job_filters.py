@@ -31,6 +31,7 @@ FILTERS = (
     "since",
     "until",
     "error",
+    "cause",
     "finished_since",
     "finished_until",
     "retrying",
@@ -118,6 +119,10 @@ def filter_options(function: F) -> F:
             "metavar": "TEXT",
             "help": "Only the jobs whose error has this text in its class or message, in any "
             "letter case. For a retrying job, that is the error of its last attempt.",
+        },
+        ("--cause",): {
+            "metavar": "CAUSE",
+            "help": "Only the jobs of the group for which `holon jobs errors` prints this cause.",
         },
         ("--finished-since",): {
             "type": _PastType(),

@@ -55,7 +55,7 @@ def jobs_text(jobs: Sequence[JobInfo], progress: Sequence[Any], width: int | Non
 
 
 def errors_text(groups: Sequence[ErrorGroup]) -> str:
-    """Return two lines for each group of errors: its cause, and below that its jobs."""
+    """Return three lines for each group: its error, its jobs, and the filter that selects it."""
     lines = []
     for group in groups:
         counts = {"failed": group.failed, "paused": group.paused, "retrying": group.retrying}
@@ -63,6 +63,8 @@ def errors_text(groups: Sequence[ErrorGroup]) -> str:
         times = f"{time_text(group.first_at)} to {time_text(group.last_at)}"
         lines.append(f"{group.count:>6}  {group.flow}: {' '.join(group.error.split())}")
         lines.append(f"{'':6}  {statuses}; {times}; such as {group.example}")
+        step = "" if group.step is None else f"step {group.step}; "
+        lines.append(f"{'':6}  {step}--cause {group.cause}")
     return "\n".join(map(visible, lines)) or "(no failed, paused or retrying jobs)"
 
 

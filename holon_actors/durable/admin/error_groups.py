@@ -1,24 +1,22 @@
 """Groups the failed, paused and retrying jobs of a store by their cause.
 
-A *cause* is a flow with the pattern of an error (see `error_patterns`). No index has errors, so the
-jobs are read a page at a time, and only the sums of each group stay in memory.
+`client.causes` defines a *cause*. No index has errors, so the jobs are read a page at a time, and
+only the sums of each group stay in memory.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, replace
-from hashlib import blake2b
 
-from holon_actors.durable.client import RETRYING, JobFilter, JobStore
-from holon_actors.durable.client.error_patterns import PLACEHOLDER, pattern_of
-from holon_actors.durable.rows import Head, pack
+from holon_actors.durable.client import Cause, JobFilter, JobStore
+from holon_actors.durable.rows import Head
 
-RESUMABLE = ("failed", "paused")
-
-# With more causes, the rarer half is merged into one group for each flow and class of error.
+# With more causes, the rarer half is merged into one group for each flow and class of error. No
+# filter selects such a group, so it counts for alerts, and is not listed.
 GROUPS_MAX = 10_000
 _ERROR_MAX = 300  # The characters of a pattern that a group keeps.
+_INNER_ERRORS_MAX = 5
 
 
 @dataclass(slots=True)
@@ -27,6 +25,7 @@ class ErrorGroup:
 
     cause: str | None  # A digest of the cause, or None if rare causes were merged.
     flow: str
+    step: str | None
     error: str
     first_at: float
     last_at: float
@@ -38,14 +37,13 @@ class ErrorGroup:
     @classmethod
     def of(cls, head: Head) -> ErrorGroup:
         """Return a group with one job."""
-        # Holon's own errors quote the job's id, which need not have a digit.
-        error = head.current_error.replace(f"job {head.id!r}", f"job {PLACEHOLDER!r}")
-        pattern = pattern_of(error) or "(not recorded)"
+        cause = Cause.of(head)
         failed_at = (head.stopped_at or 0.0) if head.retry is None else head.retry.failed_at
         return cls(
-            cause=blake2b(pack(head.flow, pattern), digest_size=12).hexdigest(),
+            cause=cause.digest,
             flow=head.flow,
-            error=pattern[:_ERROR_MAX],
+            step=cause.step,
+            error=_text_of(cause),
             first_at=failed_at,
             last_at=failed_at,
             example=head.id,
@@ -59,6 +57,11 @@ class ErrorGroup:
         """The number of jobs."""
         return self.failed + self.paused + self.retrying
 
+    @property
+    def error_class(self) -> str:
+        """The class of the outermost error."""
+        return self.error.partition(" ")[0].removesuffix(":")
+
     def include(self, other: ErrorGroup) -> None:
         """Add the jobs of another group."""
         self.failed += other.failed
@@ -70,10 +73,21 @@ class ErrorGroup:
             self.example = other.example
 
 
+def _text_of(cause: Cause) -> str:
+    headline = cause.headline[:_ERROR_MAX]
+    if not cause.inner_errors:
+        return headline
+    shown = [error[:_ERROR_MAX] for error in cause.inner_errors[:_INNER_ERRORS_MAX]]
+    if len(cause.inner_errors) > len(shown):
+        shown.append(f"and {len(cause.inner_errors) - len(shown)} more")
+    return f"{headline} [{'; '.join(shown)}]"
+
+
 class ErrorGroups:
     """Sums up jobs by their cause, and by the minute of their failure."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, merges_rare_causes: bool = True) -> None:
+        self._merges_rare_causes = merges_rare_causes
         self.by_minute = Counter[int]()
         self._by_cause: dict[object, ErrorGroup] = {}
         self._merged: dict[object, ErrorGroup] = {}
@@ -100,33 +114,21 @@ class ErrorGroups:
         known = groups.setdefault(group.cause or (group.flow, group.error), group)
         if known is not group:
             known.include(group)
-        if len(self._by_cause) > GROUPS_MAX:
+        if self._merges_rare_causes and len(self._by_cause) > GROUPS_MAX:
             self._merge_rare_causes()
 
     def _merge_rare_causes(self) -> None:
         smallest_first = sorted(self._by_cause.values(), key=lambda group: group.count)
         for group in smallest_first[: GROUPS_MAX // 2]:
             del self._by_cause[group.cause]
-            error_class, _, _ = group.error.partition(": ")
-            self._add_group(replace(group, cause=None, error=f"{error_class}: (other messages)"))
-
-
-def with_errors(selected: JobFilter, cause: str | None = None) -> JobFilter:
-    """Narrow a filter to the failed, paused and retrying jobs, or to those with one cause."""
-
-    def condition(head: Head) -> bool:
-        if head.status not in RESUMABLE and head.retry is None:
-            return False
-        return cause is None or ErrorGroup.of(head).cause == cause
-
-    statuses = [status for status in selected.statuses if status in RESUMABLE + RETRYING]
-    return replace(selected, statuses=statuses, condition=condition)
+            error = f"{group.error_class}: (other messages)"
+            self._add_group(replace(group, cause=None, step=None, error=error))
 
 
 async def read_error_groups(jobs: JobStore, selected: JobFilter) -> list[ErrorGroup]:
     """Return the groups of the selected jobs, the largest first."""
-    groups = ErrorGroups()
-    async for heads in jobs.listed.pages(with_errors(selected)):
+    groups = ErrorGroups(merges_rare_causes=False)
+    async for heads in jobs.listed.pages(replace(selected, any_cause=True)):
         for head in heads:
             groups.add(head)
     return groups.largest_first()

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
-from holon_actors.durable.admin.error_groups import RESUMABLE, ErrorGroup, ErrorGroups
+from holon_actors.durable.admin.error_groups import ErrorGroup, ErrorGroups
 from holon_actors.durable.admin.job_views import RECENT_S
-from holon_actors.durable.client import JobFilter, JobStore
+from holon_actors.durable.client import RESUMABLE, JobFilter, JobStore
 
 _VIEW_PAGES = 5  # The pages of jobs that a request of the view reads. One for alerts reads one.
 _OUTDATED_S = 30.0  # After this time without a request, what was read is forgotten.
@@ -30,7 +30,7 @@ class _Passes:
     def __init__(self, selected: JobFilter) -> None:
         self.complete: ErrorGroups | None = None
         self.current = ErrorGroups()
-        self._selected = selected
+        self._selected = replace(selected, any_cause=True)
         self._before: bytes | None = None
 
     async def advance(self, jobs: JobStore, pages: int) -> None:
@@ -64,9 +64,10 @@ class ErrorSurvey:
         """Return the largest groups, and the failures over time."""
         groups, is_complete = await self._read(_VIEW_PAGES)
         largest_first = groups.largest_first()
+        shown = [group for group in largest_first if group.cause is not None][:_GROUPS_SHOWN]
         return {
-            "groups": [*map(_entry, largest_first[:_GROUPS_SHOWN])],
-            "left_out": len(largest_first[_GROUPS_SHOWN:]),
+            "groups": [*map(_entry, shown)],
+            "left_out": len(largest_first) - len(shown),
             "is_complete": is_complete,
             "chart": _chart(groups.by_minute, self._jobs.connection.now()),
             "suspended": await self._jobs.suspended(),
@@ -79,8 +80,8 @@ class ErrorSurvey:
         groups, is_complete = await self._read(1)
         since = self._jobs.connection.now() - RECENT_S
         alerts: list[dict[str, Any]] = []
-        for group in groups.largest_first():
-            is_serious = group.failed + group.retrying >= _MANY
+        for group in _with_frequent_classes(groups.largest_first()):
+            is_serious = _is_serious(group)
             is_recent = group.last_at > since and (is_serious or group.failed > 1)
             if is_recent or (is_serious and not alerts):
                 alerts.append(
@@ -105,8 +106,32 @@ class ErrorSurvey:
             return groups, all(part.complete for part in parts)
 
 
+def _is_serious(group: ErrorGroup) -> bool:
+    return group.failed + group.retrying >= _MANY
+
+
+def _with_frequent_classes(groups: list[ErrorGroup]) -> list[ErrorGroup]:
+    """Replace the small groups of one flow and class by their sum, if that is serious. Otherwise an
+    outage whose messages have varying words would raise no alert.
+    """
+    sums: dict[tuple[str, str], ErrorGroup] = {}
+    small_groups = [group for group in groups if not _is_serious(group)]
+    for group in small_groups:
+        flow_and_class = group.flow, group.error_class
+        if flow_and_class in sums:
+            sums[flow_and_class].include(group)
+        else:
+            error = f"{group.error_class}: (several causes)"
+            sums[flow_and_class] = replace(group, cause=None, step=None, error=error)
+    serious = sorted(filter(_is_serious, sums.values()), key=lambda group: -group.count)
+    others = [
+        group for group in small_groups if not _is_serious(sums[group.flow, group.error_class])
+    ]
+    return [*filter(_is_serious, groups), *serious, *others]
+
+
 def _entry(group: ErrorGroup) -> dict[str, Any]:
-    return asdict(group) | {"count": group.count}
+    return asdict(group) | {"count": group.count, "error_class": group.error_class}
 
 
 def _chart(by_minute: Counter[int], now: float) -> dict[str, Any]:

@@ -14,12 +14,10 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, tzinfo
 from typing import Any
 
-from holon_actors.durable.admin.error_groups import with_errors
 from holon_actors.durable.client import (
     JobFilter,
     JobStore,
     checked_filter,
-    look_up_retries,
     plan_resume,
     position_of,
 )
@@ -39,9 +37,9 @@ _PAGE = 1_000
 _TESTED_PAGES = 20
 
 _TIMES = ("finished_since", "finished_until")
-_FILTERS = ("status", "flow", "key", "tag", "error", "retrying", *_TIMES)
+_FILTERS = ("status", "flow", "key", "tag", "error", "cause", "retrying", *_TIMES)
 # The fields of a form that `search_of` reads. A "cause" is that of an `ErrorGroup`.
-SEARCH_FIELDS = frozenset({"prefix", "cause", *_FILTERS})
+SEARCH_FIELDS = frozenset({"prefix", *_FILTERS})
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,8 +67,6 @@ def search_of(form: Mapping[str, str], zone: tzinfo = UTC) -> Search:
         elif name == "retrying":
             filters[name] = {"true": True, "1": True, "false": False, "0": False}.get(text, text)
     selected = checked_filter(filters, str)
-    if form.get("cause"):
-        selected = with_errors(selected, form["cause"])
     try:
         after = bytes.fromhex(form.get("after", ""))
     except ValueError:
@@ -159,7 +155,7 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
         if not rows:
             return Found(heads)
         head = Head.of(rows[0].value)
-        await look_up_retries(jobs.connection, [head])
+        await jobs.listed.look_up_errors([head], search.filter)
         if search.matches(head):
             if len(heads) == search.limit:
                 return Found(heads, last)
@@ -214,7 +210,7 @@ async def selected_by(jobs: JobStore, search: Search) -> JobFilter:
     """Return the filter for the jobs on all pages of a search. Those of a prefix or a cause are
     selected by their ids.
     """
-    if not search.prefix and search.filter.condition is None:
+    if not search.prefix and search.filter.cause is None:
         return search.filter
     ids = set[str]()
     after: bytes | None = b""

@@ -9,6 +9,7 @@ A job's own row is its *head*, and its *records* are the rows of its steps, wait
 
 from typing import TYPE_CHECKING
 
+from holon_actors.durable.client.causes import RESUMABLE, Cause, has_cause
 from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.drivers import Driver, open_driver, set_open_driver
 from holon_actors.durable.client.expiring_values import Entry, ExpiringValues, read_values
@@ -96,10 +97,12 @@ else:
 __all__ = [
     "CANCEL_WAIT_S",
     "ID_MAX",
+    "RESUMABLE",
     "RETRYING",
     "SCHEDULING",
     "AfterCommit",
     "BlockingCall",
+    "Cause",
     "Deletion",
     "Driver",
     "DurableJob",
@@ -142,6 +145,7 @@ __all__ = [
     "export_job",
     "fence_receipt",
     "fork_job",
+    "has_cause",
     "held_names",
     "history_path",
     "history_text",

@@ -513,6 +513,7 @@ class JobClient:
         - `finished_since`, `finished_until`: the same for its end. A paused job has not finished.
         - `error`: the class or the message of its error contains this text, in any letter case. For
           a retrying job, that is the error of its last attempt.
+        - `cause`: it is in the group for which `holon jobs errors` prints this `cause`.
         - `retrying`: whether it waits in the backoff of a `retry`.
         """
         check_integer("jobs(most)", most, 1)

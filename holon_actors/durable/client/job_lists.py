@@ -10,12 +10,13 @@ finishing, so those filters test each job of the statuses that can match.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from heapq import merge
 from itertools import islice
 from typing import NamedTuple
 
+from holon_actors.durable.client.causes import RESUMABLE, Cause, has_cause, look_up_inner_errors
 from holon_actors.durable.client.records import RETRYING, look_up_retries
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRows, keys, unpack
@@ -103,7 +104,13 @@ class JobFilter:
     finished_since: float | None = None
     finished_until: float | None = None
     retrying: bool | None = None
-    condition: Callable[[Head], bool] | None = None  # Any further test of a job.
+    cause: str | None = None  # A `Cause.digest`.
+    any_cause: bool = False  # True selects the failed, paused and retrying jobs.
+
+    @property
+    def needs_causes(self) -> bool:
+        """True if it selects only jobs with a cause, whose inner errors are then looked up."""
+        return self.any_cause or self.cause is not None
 
     @property
     def needs_heads(self) -> bool:
@@ -120,12 +127,14 @@ class JobFilter:
             possible -= {"queued", "done"}
         if self.finished_since is not None or self.finished_until is not None:
             possible &= FINISHED
+        if self.needs_causes:
+            possible &= {*RESUMABLE, *RETRYING}
         if self.retrying:
             possible &= set(RETRYING)
         return [status for status in self.statuses if status in possible]
 
     def matches(self, head: Head) -> bool:
-        """Return whether a job is selected. Its `retry` must have been looked up."""
+        """Return whether a job is selected, after `JobLists.look_up_errors`."""
         submitted = keys.time(head.created_at)
         return (
             head.status in self.statuses
@@ -139,7 +148,8 @@ class JobFilter:
             and self.retrying in (None, head.retry is not None)
             and (self.error is None or self.error.casefold() in head.current_error.casefold())
             and self._matches_finish(head)
-            and (self.condition is None or self.condition(head))
+            and (not self.needs_causes or has_cause(head))
+            and (self.cause is None or self.cause == Cause.of(head).digest)
         )
 
     def _matches_finish(self, head: Head) -> bool:
@@ -242,8 +252,14 @@ class JobLists:
         async with self._connection.time_limit():
             rows = await self._connection.get([*map(keys.head, ids)])
         heads = [job.head for job in map(self._unreadable.job_of, rows) if job is not None]
-        await look_up_retries(self._connection, heads)
+        await self.look_up_errors(heads, selected)
         return [*filter(selected.matches, heads)]
+
+    async def look_up_errors(self, heads: Sequence[Head], selected: JobFilter) -> None:
+        """Add to the heads what a filter needs from the other rows of their jobs."""
+        await look_up_retries(self._connection, heads)
+        if selected.needs_causes:
+            await look_up_inner_errors(self._connection, heads)
 
     async def _by_id(self, ids: Sequence[str], selected: JobFilter) -> list[Head]:
         heads: list[Head] = []

@@ -462,6 +462,7 @@ class KeywordFilters(TypedDict, total=False):
     since: datetime | None
     until: datetime | None
     error: str | None
+    cause: str | None
     finished_since: datetime | None
     finished_until: datetime | None
     retrying: bool | None
@@ -601,6 +602,8 @@ def filter_of(
     _check_names(where, filters, JobFilters)
     if is_required and all(value is None for value in filters.values()):
         raise ConfigError(f"{where}() needs a filter, such as status, flow, key, tag or error")
+    if is_required and filters.get("cause", "") is None:
+        raise ConfigError(f"{where}(cause=None) would select all causes: omit it if you mean that")
     for name, value in filters.items():
         if is_required and value is None and name in ("key", "tag", "error"):
             text = "%s(%s=None) selects all jobs, whatever their %s: omit it if you mean that"
@@ -631,6 +634,9 @@ def checked_filter(filters: Mapping[str, Any], setting_of: Callable[[str], str])
             case "error":
                 has_text = isinstance(value, str) and bool(value.strip())
                 require(setting, value, has_text, "a part of an error's text, which is not empty")
+            case "cause":
+                has_text = isinstance(value, str) and bool(value.strip())
+                require(setting, value, has_text, "a cause of `holon jobs errors`, and not empty")
             case "retrying":
                 require(setting, value, isinstance(value, bool), "True or False")
             case "since" | "until" | "finished_since" | "finished_until":

@@ -110,19 +110,42 @@ def is_waiting_backoff(record: JobRecord) -> bool:
 
 def next_retry(records: Iterable[JobRecord]) -> Retry | None:
     """Return the attempt that is due first, if a job with these records is retrying."""
-    retries = []
-    # A backoff of Holon 0.5.0 has no error. It gets that of the last failure in its branch, or
-    # else in the job.
-    errors: dict[tuple[int, str], str] = {}
-    last_error = ""
-    for record in records:
-        branch = record.loop, record.scope
-        if record.status == "failed":
-            last_error = errors[branch] = record.error
-        elif is_waiting_backoff(record):
-            error = record.error or errors.get(branch, last_error)
-            retries.append(Retry(record.due or record.started_at, error, record.started_at))
-    return min(retries, default=None)
+    records = list(records)
+    backoff = min(filter(is_waiting_backoff, records), key=_due_at, default=None)
+    if backoff is None:
+        return None
+    earlier = [record for record in records if record.seq < backoff.seq]
+    failed = [record for record in earlier if record.status == "failed"]
+    in_branch = [record for record in failed if _branch(record) == _branch(backoff)]
+    for failure in reversed(failed + in_branch):
+        # A backoff of Holon 0.5.0 has no error. It gets that of the last failure in its branch, or
+        # else in the job.
+        if backoff.error in ("", failure.error):
+            return _retry_of(backoff, failure.error, [failure])
+    return _retry_of(backoff, backoff.error, _failures_of_attempt(backoff, earlier))
+
+
+def _retry_of(backoff: JobRecord, error: str, failures: list[JobRecord]) -> Retry:
+    return Retry(_due_at(backoff), error, backoff.started_at, backoff.inner_errors, tuple(failures))
+
+
+def _failures_of_attempt(backoff: JobRecord, earlier: list[JobRecord]) -> list[JobRecord]:
+    """Return the failures in and below the branch of a backoff, since the previous one there."""
+    failures: list[JobRecord] = []
+    for record in earlier:
+        if record.kind == "backoff" and _branch(record) == _branch(backoff):
+            failures.clear()
+        elif record.status == "failed" and record.scope.startswith(backoff.scope):
+            failures.append(record)
+    return failures
+
+
+def _due_at(backoff: JobRecord) -> float:
+    return backoff.due or backoff.started_at
+
+
+def _branch(record: JobRecord) -> tuple[int, str]:
+    return record.loop, record.scope
 
 
 async def look_up_retries(connection: StoreConnection, heads: Sequence[Head]) -> None:

@@ -155,6 +155,7 @@ class Selections:
         self, job: JobRows, selected: JobFilter, report: Report, *, force: bool
     ) -> list[list[JobRows]] | None:
         """Return the jobs to write for one resume, by depth, or None if the job is skipped."""
+        await self._lists.look_up_errors([job.head], selected)
         if job.head.status not in ("failed", "paused") or not selected.matches(job.head):
             return None
         try:

@@ -15,10 +15,13 @@ from holon_actors.durable.codec.digests import (
 from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.output_values import OutputCodec
 from holon_actors.durable.codec.stored_errors import (
+    HANDLED,
     dump_error,
     error_text,
     error_traceback,
+    inner_errors,
     load_error,
+    short_inner_errors,
 )
 from holon_actors.durable.codec.unions import choices_of, hints_by_field, hints_within
 from holon_actors.durable.codec.values import (
@@ -28,6 +31,7 @@ from holon_actors.durable.codec.values import (
 )
 
 __all__ = [
+    "HANDLED",
     "Histories",
     "OutputCodec",
     "ValueTooLarge",
@@ -39,11 +43,13 @@ __all__ = [
     "globals_named",
     "hints_by_field",
     "hints_within",
+    "inner_errors",
     "input_digest",
     "is_digested_whole",
     "load_error",
     "names_in",
     "plain_form",
+    "short_inner_errors",
     "value_digest",
     "values",
     "wire_digest",

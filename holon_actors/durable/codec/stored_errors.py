@@ -23,6 +23,10 @@ _LINKS = {
     "context": "During handling of the above exception, another exception occurred:",
 }
 
+# This marks an inner error that was being handled when another was raised without `from`.
+HANDLED = "while handling "
+_COPIED_CHARS_MAX = 1_000
+
 
 def check_format(data: bytes) -> None:
     """Raise `CodecError` unless this release can read a stored value or exception."""
@@ -57,6 +61,38 @@ def error_text(data: bytes) -> str:
 def error_traceback(data: bytes) -> str:
     """Return the traceback of a stored exception, with its notes, causes and members."""
     return "".join(_traceback_parts(_details_in(data)))
+
+
+def inner_errors(data: bytes, *, is_member: bool = False) -> list[str]:
+    """Return the distinct innermost errors within a stored exception, as `error_text` does.
+
+    Those are the members of a group at any depth, and the end of a chain of `raise ... from`. The
+    exception itself counts only if it `is_member` of a group.
+    """
+    details = _details_in(data)
+    errors = set(_innermost(details))
+    if not is_member:
+        errors.discard(_headline(details))
+    return sorted(errors)
+
+
+def short_inner_errors(data: bytes) -> list[str] | None:
+    """Return `inner_errors`, or None if they are too long for a row that is often read."""
+    errors = inner_errors(data)
+    return errors if sum(map(len, errors)) <= _COPIED_CHARS_MAX else None
+
+
+def _innermost(details: ErrorDetails) -> Iterator[str]:
+    if "members" in details:
+        for member in details["members"]:
+            yield from _innermost(member)
+    elif "cause" in details:
+        yield from _innermost(details["cause"])
+    else:
+        yield _headline(details)
+        if "context" in details:
+            for handled in _innermost(details["context"]):
+                yield HANDLED + handled.removeprefix(HANDLED)
 
 
 def _details_in(data: bytes) -> ErrorDetails:

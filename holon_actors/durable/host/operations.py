@@ -38,7 +38,13 @@ from holon_actors.durable.client import (
     renew_places,
     resume_tree,
 )
-from holon_actors.durable.codec import dump_error, error_text, load_error, values
+from holon_actors.durable.codec import (
+    dump_error,
+    error_text,
+    load_error,
+    short_inner_errors,
+    values,
+)
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun, Timeouts
@@ -418,7 +424,9 @@ class Operations:
                 if call.kind == "sleep":
                     self._journal.rows.save_result(record, values.dump(call.subject.length))
                 elif call.kind == "backoff":
-                    record.error = error_text(dump_error(call.subject.error))
+                    stored_error = dump_error(call.subject.error)
+                    record.error = error_text(stored_error)
+                    record.inner_errors = short_inner_errors(stored_error)
             self.waits.add(call)
 
     def _due(self, call: JobCall) -> float | None:

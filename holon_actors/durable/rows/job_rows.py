@@ -24,7 +24,7 @@ from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 from typing import Literal, NamedTuple
 
-from holon_actors.durable.codec import dump_error, error_text
+from holon_actors.durable.codec import dump_error, error_text, short_inner_errors
 from holon_actors.durable.rows import keys, life_cycle
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
 from holon_actors.durable.rows.key_queues import DueJob, backlog_row, key_marker_for
@@ -475,6 +475,8 @@ class JobRows:
         result = b"" if outcome.is_error else data
         error = error_text(data) if outcome.is_error else ""
         self._stop(status, error, now)
+        if status == "failed":
+            head.inner_errors = short_inner_errors(data)
         head.expires_at = now + retention_s
         head.has_place = False
         self.put(self._prefix + b"o", outcome.packed())
@@ -581,6 +583,7 @@ class JobRows:
         """Clear what the head says about an earlier failure, pause or wait for a limit."""
         head = self.head
         head.error = ""
+        head.inner_errors = None
         head.stopped_at = head.expires_at = head.pause_reason = head.step = head.step_seq = None
         head.failed_seqs = head.replaced_seqs = head.held_by = None
 

@@ -108,6 +108,9 @@ class Retry(NamedTuple):
     due_at: float
     error: str  # The error of the attempt before it.
     failed_at: float
+    inner_errors: list[str] | None = None  # Those within `error`, or None if they are unknown.
+    # The record of the call that has raised `error`, or else all that failed in that attempt.
+    failures: tuple[JobRecord, ...] = ()
 
 
 @dataclass(slots=True)
@@ -188,6 +191,8 @@ class Head(Layout):
     # Whether the job had a backoff when it last waited. It is None if that is unknown, as after a
     # write by Holon 0.5.0.
     has_backoff: bool | None = None
+    # The innermost errors of a failed job, or None if they are unknown: see `client.causes`.
+    inner_errors: list[str] | None = None
     # These fields are not stored. A reader of the job looks them up.
     retry: Retry | None = field(default=None, init=False)
     paused_child: str | None = field(default=None, init=False)
@@ -323,6 +328,7 @@ class JobRecord(Layout):
     message_class: list[str] | None = None
     # For a request to a model: the digest of what it was asked, see `replay.matching`.
     question: bytes | None = None
+    inner_errors: list[str] | None = None  # For a backoff: the innermost errors within `error`.
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod

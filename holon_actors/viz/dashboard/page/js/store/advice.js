@@ -73,6 +73,8 @@ export function storeAlerts({ durable }) {
 function causeAlert(group) {
   const { flow, failed, retrying } = group;
   const jobs = `${group.is_complete ? "" : "At least "}${count(failed + retrying)} jobs of ${flow}`;
+  // An alert without a cause sums up several groups with the same class of error.
+  const rows = group.cause ? { cause: group.cause } : { flow, errorClass: group.error_class };
   const states = [];
   if (failed) states.push("have failed");
   if (retrying) states.push("are retrying");
@@ -80,7 +82,7 @@ function causeAlert(group) {
     level: group.is_serious ? "bad" : "warn",
     title: `${jobs} ${states.join(" or ")}`,
     text: group.error,
-    href: href(["store", "errors"], { cause: group.cause }),
+    href: href(["store", "errors"], rows),
   };
 }
 

@@ -17,8 +17,8 @@ const COUNTING_POLL_S = 0.1; // The view polls faster while the server is still 
 export const title = "Errors";
 export const routes = ["/store/errors"];
 
-// `cause` is that of the alert which the user has clicked.
-export function render(element, { cause }) {
+// `chosen` is from the alert which the user has clicked: a `cause`, or a `flow` and `errorClass`.
+export function render(element, chosen) {
   const body = h("div", { class: "store-lines" });
   const pollSeconds = () => (region.data?.is_complete === false ? COUNTING_POLL_S : POLL_S);
   const region = new PolledRegion(body, "errors", content, pollSeconds);
@@ -34,7 +34,7 @@ export function render(element, { cause }) {
         repairButtons(group, selection),
         commands.suspendButton(group.flow, suspended.includes(group.flow)),
       );
-    const columns = columnsFor(groups, cause);
+    const columns = columnsFor(groups, chosen);
     if (control.allowed) columns.push({ name: "Actions", cell: actions });
     const rows = groups.map((group) => columns.map(({ cell }) => cell(group)));
     const emptyText = isComplete ? "No job has failed, is paused or is retrying." : "";
@@ -50,18 +50,22 @@ export function render(element, { cause }) {
   return () => region.stop();
 }
 
-function columnsFor(groups, chosenCause) {
+function columnsFor(groups, chosen) {
   const countFields = { Failed: "failed", Paused: "paused", Retrying: "retrying" };
   const countColumns = Object.entries(countFields)
     .filter(([, field]) => groups.some((group) => group[field]))
     .map(([name, field]) => ({ name, isNumber: true, cell: (group) => count(group[field]) }));
-  function errorOf({ flow, cause, error }) {
-    const content = cause ? link(jobsHref({ flow, cause }), error) : error;
-    return oneLine(content, cause === chosenCause ? "is-chosen" : "");
+  function errorOf({ flow, cause, error, error_class: errorClass }) {
+    const hasChosenClass = flow === chosen.flow && errorClass === chosen.errorClass;
+    const isChosen = hasChosenClass || cause === chosen.cause;
+    // The text wraps, because the inner errors at its end may be all that tells two rows apart.
+    const classes = isChosen ? "store-error is-chosen" : "store-error";
+    return h("div", { class: classes }, link(jobsHref({ flow, cause }), error));
   }
+  const placeOf = ({ flow, step }) => (step && step !== flow ? `${flow} › ${step}` : flow);
   return [
     ...countColumns,
-    { name: "Flow", cell: (group) => oneLine(group.flow) },
+    { name: "Flow", cell: (group) => oneLine(placeOf(group)) },
     { name: "Error", cell: errorOf },
     { name: "First", cell: (group) => relativeTime(group.first_at) },
     { name: "Last", cell: (group) => relativeTime(group.last_at) },
@@ -69,9 +73,7 @@ function columnsFor(groups, chosenCause) {
   ];
 }
 
-// A group without a cause collects many rare errors, which may need different repairs.
 function repairButtons({ flow, cause, error, failed, paused, retrying }, selection) {
-  if (!cause) return [];
   const scope = `This applies to the jobs of ${flow} with the error "${escapeControls(error)}".`;
   const run = (verb) => () => selection.run(verb, { filter: { flow, cause } }, scope);
   return [
