@@ -7,6 +7,10 @@ in the rest of the command line.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from holon_actors.cli.input.tables import InputTable
 
 
 @dataclass(slots=True)
@@ -18,3 +22,5 @@ class Settings:
     json_log: bool = False  # a server with `--log-format json`
     # For a server: until when threads may delay its exit, by `time.monotonic`.
     exit_deadline: float | None = None
+    # The CSV file of `--input`, in which the report of an error looks up the line.
+    input_table: InputTable | None = None

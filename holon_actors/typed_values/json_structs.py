@@ -35,23 +35,15 @@ class StructSchema:
 
 def struct_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> StructSchema:
     """Return the fields of a struct: a schema whose type is in `STRUCTS`."""
-    match schema["type"]:
-        case "typed-dict" | "model-fields":
-            fields = [{"name": name, **field} for name, field in schema["fields"].items()]
-        case "dataclass-args" | "named-tuple":
-            fields = schema["fields"]
-        case _:
-            fields = schema["arguments_schema"]["arguments_schema"]
-    total = schema["type"] != "typed-dict" or schema.get("total", True)
     extra = schema.get("extra_behavior") or config.get("extra_fields_behavior") or "ignore"
     by_name = _accepts_names(schema) or _accepts_names(config)
     schemas = {}
     required = set()
-    for field in fields:
+    for field in _fields_of(schema):
         keys = list(_keys_of(field, by_name))
         schemas.update(dict.fromkeys(keys, field["schema"]))
         # If a field can be given under several keys, none of them is required.
-        if len(keys) == 1 and is_required(field, total):
+        if len(keys) == 1 and is_required(field, schema.get("total", True)):
             required.add(keys[0])
     return StructSchema(
         fields=schemas,
@@ -61,6 +53,26 @@ def struct_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> StructSch
         is_model=schema["type"] == "model-fields",
         is_open=keeps_undeclared_keys(schema),
     )
+
+
+def keys_by_field(
+    schema: Mapping[str, Any], config: Mapping[str, Any]
+) -> Iterator[tuple[tuple[str, ...], bool]]:
+    """Yield the keys of each field that an input can set, and whether it needs one of them."""
+    by_name = _accepts_names(schema) or _accepts_names(config)
+    for field in _fields_of(schema):
+        if field.get("init") is not False:
+            yield tuple(_keys_of(field, by_name)), is_required(field, schema.get("total", True))
+
+
+def _fields_of(schema: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    match schema["type"]:
+        case "typed-dict" | "model-fields":
+            return [{"name": name, **field} for name, field in schema["fields"].items()]
+        case "dataclass-args" | "named-tuple":
+            return list(schema["fields"])
+        case _:
+            return list(schema["arguments_schema"]["arguments_schema"])
 
 
 def keeps_undeclared_keys(schema: Mapping[str, Any]) -> bool:

@@ -9,13 +9,15 @@ first reading as `value`, and the second as `other`.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
 from holon_actors.cli.cases.difference import EXACT, MISSING, Difference, Tolerance, differences
-from holon_actors.cli.errors import CaseFileError
-from holon_actors.cli.formats import Document
+from holon_actors.cli.errors import CaseFileError, InputRejected
+from holon_actors.cli.formats import Document, parse_text
+from holon_actors.cli.formats.sheets import RowField, RowType, read_sheet
 from holon_actors.cli.input.arguments import inline_document
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.errors import ConfigError
@@ -232,6 +234,20 @@ def _kind(value: Any) -> str:
             return "a string" if value else "an empty string"
         case _:
             return f"the number {value}"
+
+
+def read_case_table(text: str, where: str) -> Document:
+    """Read the cases of a CSV file, which may have a title, and `Input` for `input`. No cell is
+    converted, because a case may test an invalid one.
+    """
+    with suppress(InputRejected):
+        document = parse_text(text, where, "csv")
+        if all(key in KEYS for row in document.value for key, cell in row.items() if cell):
+            return document
+    outcome = RowField(("expected", "error"), is_required=True)
+    others = [RowField((key,), is_required=False) for key in sorted(KEYS)]
+    table = read_sheet(text, where, RowType([outcome, *others]))
+    return Document(table.rows, table.notes, has_rows=True, cells=True)
 
 
 def case_entries(document: Document, where: str) -> Any:

@@ -61,9 +61,10 @@ file has that name, causes a note on stderr.
 
 In CSV, `holon` detects the delimiter (comma, semicolon, tab or `|`), or reads it from a first line
 such as `sep=;`. Cells are strings, and the flow's types convert them to numbers and dates: `07`
-stays `07` for a `str`, and `1,5` is rejected for a `float`. If the delimiter is not a comma, a
-number such as `1.234` causes a note on stderr. A blank cell that its type rejects becomes `None` if
-the type allows that, and otherwise takes the default.
+stays `07` for a `str`. If the delimiter is not a comma, a number such as `1.234` causes a note on
+stderr. A blank cell that its type rejects becomes `None` if the type allows that, and otherwise
+takes the default. If the flow rejects the table (with --keep-going, all its rows), it is read again
+as a spreadsheet saves it: with titles, similar column names, and local numbers and dates.
 
 In YAML, values on which YAML versions disagree, such as `no` and `012`, stay strings, with a note
 on stderr.
@@ -84,8 +85,8 @@ takes are ignored, with a warning.
 
 --each validates all items before it runs any, and stops at the first that fails. --keep-going lists
 the failed and the invalid items, numbered from 0. Its JSON error has the type ItemsFailed, `total`,
-and `failed` with `index`, `input`, `type`, `message`. On a cluster, a task that kills its workers
-or has a result that cannot be serialized still fails the whole job.
+and `failed` with `index`, `input`, `type`, `message`, and for CSV `place`. On a cluster, a task
+that kills its workers or has a result that cannot be serialized still fails the whole job.
 
 The items of a generator are printed as they come, with --json one on each line. If it fails, the
 items so far remain, and it is not retried after the first. With --output, --each or --format table,
@@ -153,7 +154,9 @@ def command(
 
     with load_limit(f"loading {target!r}", timeout):
         flow = load_one(target)
-    value = input_of(flow, sources, max_input, input_format, as_json=as_json, each=each)
+    value = input_of(
+        flow, sources, max_input, input_format, as_json=as_json, each=each, keep_going=keep_going
+    )
     if each and not keep_going:
         check_items(flow, value)
     limits["resources"] = autouse_resources(target)

@@ -159,7 +159,9 @@ def _flow_and_items(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any
     check_slice_size(options["slice_size"], options["partition"])
     flow = flow_to_call(target)
     input_options = options["sources"], options["max_input"], options["input_format"]
-    value = input_of(flow, *input_options, as_json=options["as_json"], each=each)
+    value = input_of(
+        flow, *input_options, as_json=options["as_json"], each=each, keep_going=keep_going
+    )
     if keep_going:
         flow = with_failures(flow)
     elif each:

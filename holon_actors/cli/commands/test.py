@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from holon_actors.cli.cases.case import Case, case_entries, parse_cases, select
+from holon_actors.cli.cases.case import Case, case_entries, parse_cases, read_case_table, select
 from holon_actors.cli.cases.outcomes import CaseOutcome, as_data, as_junit, as_lines, counts
 from holon_actors.cli.cases.suite import Suite, run_suite
 from holon_actors.cli.deadline import load_limit, time_limit
@@ -127,7 +127,9 @@ def command(
 
 def _read_cases(path: str, form: Format | None, limit: int, pattern: str | None) -> list[Case]:
     where = f"test cases {path!r}"
-    document = read_file(path, "test cases", limit, form=form, exact=True)
+    document = read_file(
+        path, "test cases", limit, form=form, exact=True, read_table=read_case_table
+    )
     for remark in document.notes:
         note(f"note: {remark}")
     cases = parse_cases(case_entries(document, where), where)

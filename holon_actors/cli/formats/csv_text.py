@@ -10,6 +10,9 @@ import csv
 import io
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import NamedTuple
 
 from holon_actors.cli.errors import InputRejected
 
@@ -21,12 +24,40 @@ _UNCLEAR = re.compile(
     r"""(?:^|[;\t|])[ "]*([-+]?\d{1,3}\.\d{3})[ "]*(?=[;\t|\r\n]|$)""", re.MULTILINE
 )
 _SAMPLE_ROWS = 50  # the number of rows from which the delimiter is detected
+_TITLE_LINES_MAX = 100
 
 Row = tuple[int, list[str]]  # the number of the row's first line, and its cells
 
 
+@dataclass(frozen=True)
+class CsvTable:
+    """The rows of a file, with their places in it."""
+
+    header: list[str]  # The names as the file has them, in the order of the cells of a row.
+    header_line: int
+    rows: list[dict[str, str]]
+    lines: list[int]  # The first line of each row.
+    notes: tuple[str, ...] = ()
+
+
+class HeaderLine(NamedTuple):
+    """A line that may be the header, as one delimiter splits it."""
+
+    names: list[str]
+    delimiter: str
+    line: int
+    offset: int  # The index of its first character in the text.
+    has_titles: bool  # True if there is text above it.
+
+
 def parse_csv(text: str, where: str) -> tuple[list[dict[str, str]], tuple[str, ...]]:
-    """Return the rows of a table, and notes on unclear cells.
+    """Return the rows and the notes of `table_of`."""
+    table = table_of(text, where)
+    return table.rows, table.notes
+
+
+def table_of(text: str, where: str) -> CsvTable:
+    """Return the table whose header is the first line, with notes on unclear cells.
 
     Raises InputRejected that names `where`, and the line or the column of what is wrong.
     """
@@ -40,15 +71,49 @@ def parse_csv(text: str, where: str) -> tuple[list[dict[str, str]], tuple[str, .
         body = text
         delimiter = _delimiter_of(body, where)
 
+    table = _table(body, delimiter, where, skipped)
+    unclear = None if delimiter == "," else _UNCLEAR.search(body)
+    return table if unclear is None else replace(table, notes=(_note_on(unclear, skipped),))
+
+
+def possible_headers(text: str) -> Iterator[HeaderLine]:
+    """Yield each of the first lines with each delimiter, first that which gives the most names."""
+    sep_line = _SEP_LINE.match(text)
+    delimiters = [sep_line.group(1)] if sep_line else list(_DELIMITERS)
+    offset = sep_line.end() if sep_line else 0
+    first_line = text.count("\n", 0, offset) + 1
+    lines = list(islice(io.StringIO(text[offset:], newline=""), _TITLE_LINES_MAX))
+    has_titles = False
+    for index, line in enumerate(lines):
+        headers = []
+        for delimiter in delimiters:
+            try:
+                cells = next(csv.reader(lines[index:], delimiter=delimiter, skipinitialspace=True))
+            except csv.Error:
+                continue
+            names = [cell.strip() for cell in cells]
+            headers.append(HeaderLine(names, delimiter, first_line + index, offset, has_titles))
+        yield from sorted(headers, key=lambda header: -len(header.names))
+        offset += len(line)
+        has_titles = has_titles or all(any(header.names) for header in headers)
+
+
+def table_from(text: str, header: HeaderLine, where: str) -> CsvTable:
+    """Return the table that starts at a header. Raises InputRejected."""
+    return _table(text[header.offset :], header.delimiter, where, header.line - 1)
+
+
+def _table(body: str, delimiter: str, where: str, skipped: int) -> CsvTable:
     rows = _rows(body, delimiter, where, skipped)
     if _has_blanks_after_delimiters(body, rows):
         rows = _rows(body, delimiter, where, skipped, skipinitialspace=True)
     if not rows:
         raise InputRejected(where, "not CSV: empty")
     header = _header(rows[0], where)
-    unclear = None if delimiter == "," else _UNCLEAR.search(body)
-    notes = () if unclear is None else (_note_on(unclear, skipped),)
-    return [_by_column(header, row, where) for row in rows[1:]], notes
+    header_line, *lines = (line for line, _ in rows)
+    return CsvTable(
+        header, header_line, [_by_column(header, row, where) for row in rows[1:]], lines
+    )
 
 
 def _note_on(unclear: re.Match[str], skipped: int) -> str:

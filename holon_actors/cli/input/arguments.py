@@ -22,7 +22,13 @@ from typing import Any
 
 from holon_actors.cli.errors import InputMissing, InputRejected
 from holon_actors.cli.formats import Document, Format, parse_text, too_large
-from holon_actors.cli.input.documents import is_file, looks_like_file, read_file, read_stdin
+from holon_actors.cli.input.documents import (
+    TableReader,
+    is_file,
+    looks_like_file,
+    read_file,
+    read_stdin,
+)
 from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import Flow, FlowInputError, coerce_input
 from holon_actors.flows.inputs import parameters_of
@@ -37,12 +43,19 @@ _NUMBER_STARTS = frozenset("-0123456789")
 class FlowInput:
     """Reads the input of one flow. Input of more than `limit` bytes is rejected."""
 
-    def __init__(self, flow: Flow[Any, Any], limit: int = 0, form: Format | None = None) -> None:
+    def __init__(
+        self,
+        flow: Flow[Any, Any],
+        limit: int = 0,
+        form: Format | None = None,
+        read_table: TableReader | None = None,
+    ) -> None:
         self.flow = flow
         self.types = InputTypes(flow)
         self.parameters = parameters_of(flow.signature)
         self._limit = limit
         self._form = form  # the format of `--input-format`, if it was given
+        self._read_table = read_table
 
     def read(self, source: str) -> tuple[FittedInput, tuple[str, ...]]:
         """Return the input, and notes on what could be read in two ways. An invalid value
@@ -68,10 +81,10 @@ class FlowInput:
             reading = self._with_empty_cells(reading)
         return self.types.fit(self._argument(reading)), notes
 
-    def misfit(self, value: Any) -> FlowInputError | None:
+    def misfit(self, value: Any, *, is_fitted: bool = False) -> FlowInputError | None:
         """Return the error with which the types of the flow reject a value, or None."""
         try:
-            coerce_input(self.flow, self.types.fit(value).value)
+            coerce_input(self.flow, value if is_fitted else self.types.fit(value).value)
         except FlowInputError as error:
             return error
         except Exception as error:  # noqa: BLE001  # a user's validator; the run reports its error
@@ -107,7 +120,7 @@ class FlowInput:
         # This takes several rounds, as a flow that runs for each row reports one column at a time.
         while error := self.misfit(self._argument(filled)):
             sizes_before = len(nulls), len(left_out), len(texts)
-            for rejected, column in _rejected_cells(error):
+            for rejected, column in rejected_cells(error):
                 if rejected is _ABSENT and column in left_out:
                     texts.add(column)
                 elif rejected is None and column in nulls:
@@ -140,7 +153,13 @@ class FlowInput:
                 _INLINE, """empty: pass a file, -, JSON or text; for an empty string, pass '""'"""
             )
         if source == "-":
-            return read_stdin("input", self._limit, form=self._form, exact=self.types.exact)
+            return read_stdin(
+                "input",
+                self._limit,
+                form=self._form,
+                exact=self.types.exact,
+                read_table=self._read_table,
+            )
         if is_file(source):
             return self._file(source)
         if len(source) > self._limit:
@@ -157,7 +176,12 @@ class FlowInput:
             hint = f"for the text, pass --input {names[0]}={source}"
         try:
             document = read_file(
-                source, "input file", self._limit, form=self._form, exact=self.types.exact
+                source,
+                "input file",
+                self._limit,
+                form=self._form,
+                exact=self.types.exact,
+                read_table=self._read_table,
             )
         except InputRejected as error:
             if not hint:
@@ -273,7 +297,7 @@ def _names_list_item(error: FlowInputError) -> bool:
     return any(int in map(type, detail["loc"]) for detail in details)
 
 
-def _rejected_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:
+def rejected_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:
     """Yield each value that the types of a flow have rejected, with each name that leads to it."""
     for failure in (error, *error.others):
         if failure.kind == "missing":

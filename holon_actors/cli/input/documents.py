@@ -9,10 +9,14 @@ flow rejects the first.
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from holon_actors.cli.errors import InputMissing, InputRejected
 from holon_actors.cli.formats import Document, Format, format_of, parse_text, text_of, too_large
+
+# It takes the text of a CSV file and the name for errors, and replaces the default parser.
+TableReader = Callable[[str, str], Document]
 
 _FORMAT_HINT = "; if the format is not JSON, specify it with --input-format"
 
@@ -41,7 +45,13 @@ def looks_like_file(source: str) -> bool:
 
 
 def read_file(
-    path: str, description: str, limit: int, *, form: Format | None = None, exact: bool = False
+    path: str,
+    description: str,
+    limit: int,
+    *,
+    form: Format | None = None,
+    exact: bool = False,
+    read_table: TableReader | None = None,
 ) -> Document:
     """Return the value of a file. `description`, such as "input file", names it in errors.
 
@@ -53,17 +63,26 @@ def read_file(
     """
     content = read_bytes(path, description, limit)
     where = f"{description} {path!r}"
-    return read_document(content, where, limit, name=path, form=form, exact=exact)
+    return read_document(
+        content, where, limit, name=path, form=form, exact=exact, read_table=read_table
+    )
 
 
 def read_stdin(
-    description: str, limit: int, *, form: Format | None = None, exact: bool = False
+    description: str,
+    limit: int,
+    *,
+    form: Format | None = None,
+    exact: bool = False,
+    read_table: TableReader | None = None,
 ) -> Document:
     """Return the value on stdin, which is JSON without `form`. Arguments and errors are those of
     `read_file`.
     """
     content = read_bytes("-", description, limit)
-    return read_document(content, f"{description} on stdin", limit, form=form, exact=exact)
+    return read_document(
+        content, f"{description} on stdin", limit, form=form, exact=exact, read_table=read_table
+    )
 
 
 def read_document(
@@ -74,6 +93,7 @@ def read_document(
     name: str = "",
     form: Format | None = None,
     exact: bool = False,
+    read_table: TableReader | None = None,
 ) -> Document:
     """Return the value of `content`. The ending of `name` counts if there is no `form`.
 
@@ -82,13 +102,19 @@ def read_document(
     """
     text = text_of(content, where, limit)
     expected_format = form or format_of(name)
-    if form is not None or expected_format == "json":
+
+    def parse_as_expected() -> Document:
+        if expected_format == "csv" and read_table is not None:
+            return read_table(text, where)
         return parse_text(text, where, expected_format or "json", exact=exact)
+
+    if form is not None or expected_format == "json":
+        return parse_as_expected()
     try:
         document = parse_text(text, where, "json", exact=exact)
     except InputRejected as error:
         if expected_format is not None:
-            return parse_text(text, where, expected_format, exact=exact)
+            return parse_as_expected()
         raise InputRejected(where, f"{error.reason}{_FORMAT_HINT}") from error
     return _with_list_reading(document, expected_format)
 

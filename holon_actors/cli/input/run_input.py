@@ -16,6 +16,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
+from functools import partial
 from typing import Any
 
 import click
@@ -23,10 +24,17 @@ import click
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Document, Format, too_large
 from holon_actors.cli.input.arguments import FlowInput, data_of, inline_document
-from holon_actors.cli.input.documents import is_file, read_bytes, read_document, read_file
+from holon_actors.cli.input.documents import (
+    TableReader,
+    is_file,
+    read_bytes,
+    read_document,
+    read_file,
+)
 from holon_actors.cli.input.loading import input_when_none_given
 from holon_actors.cli.output.reporting import note, shortened
 from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.settings import Settings
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.signatures.json_input import FittedInput, UnknownKey
@@ -40,7 +48,11 @@ _BASE64 = re.compile(r"(?:[A-Za-z\d]{4})*(?:[A-Za-z\d]{2}==|[A-Za-z\d]{3}=)", re
 
 
 def read_items(
-    flow: Flow[Any, Any], sources: Sequence[str], limit: int, form: Format | None
+    flow: Flow[Any, Any],
+    sources: Sequence[str],
+    limit: int,
+    form: Format | None,
+    read_table: TableReader,
 ) -> tuple[FittedInput, tuple[str, ...]]:
     """Return the list of items, each as input of the flow, and notes on how it was read. Invalid
     items are in it, too: the flow rejects them one by one.
@@ -51,7 +63,7 @@ def read_items(
         raise InputRejected("--each", f"needs exactly one input: {_EXPECTED}")
     item_input = FlowInput(flow, limit)  # reads a single item
     list_input = FlowInput(flow.map(), limit)  # reads a list of items
-    document = _document(sources[0], limit, form, exact=item_input.types.exact)
+    document = _document(sources[0], limit, form, read_table, exact=item_input.types.exact)
     document = _reading(document, item_input)
     if type(document.value) is not list:
         raise InputRejected("--each", f"the input is not a list: {_EXPECTED}")
@@ -66,19 +78,23 @@ def read_items(
     return FittedInput(items, tuple(unknown.values())), document.notes
 
 
-def _document(source: str, limit: int, form: Format | None, *, exact: bool) -> Document:
+def _document(
+    source: str, limit: int, form: Format | None, read_table: TableReader, *, exact: bool
+) -> Document:
     if source == "-":
-        return _of_stdin(limit, form, exact=exact)
+        return _of_stdin(limit, form, read_table, exact=exact)
     inline = None if is_file(source) else inline_document(source, "inline input", exact=exact)
-    return inline or read_file(source, "input file", limit, form=form, exact=exact)
+    return inline or read_file(
+        source, "input file", limit, form=form, exact=exact, read_table=read_table
+    )
 
 
-def _of_stdin(limit: int, form: Format | None, *, exact: bool) -> Document:
+def _of_stdin(limit: int, form: Format | None, read_table: TableReader, *, exact: bool) -> Document:
     """Return a JSON list, or else JSON Lines, unless the format is given."""
     content = read_bytes("-", "input", limit)
     where = "input on stdin"
     if form is not None:
-        return read_document(content, where, limit, form=form, exact=exact)
+        return read_document(content, where, limit, form=form, exact=exact, read_table=read_table)
     try:
         document = read_document(content, where, limit, name="stdin.jsonl", exact=exact)
     except InputRejected as error:
@@ -141,6 +157,41 @@ def _row(row: dict[str, str], item_input: FlowInput, list_input: FlowInput) -> F
     fitted, _ = list_input.fit(Document([row], has_rows=True, cells=True))
     keys = (replace(key, path=key.path.replace("$[0]", "$", 1)) for key in fitted.unknown_keys)
     return FittedInput(fitted.value[0], (*ignored, *keys))
+
+
+def _read_table(
+    flow: Flow[Any, Any], text: str, where: str, *, each: bool, keep_going: bool
+) -> Document:
+    """Read CSV by the types of a flow, and keep the table for the report of an error."""
+    from holon_actors.cli.input.tables import InputTable  # noqa: PLC0415  # only for CSV
+
+    flow_input = FlowInput(flow)
+    if each:
+        misfit = partial(_misfit_of_items, flow_input, FlowInput(flow.map()))
+    else:
+        misfit = partial(_misfit_of_table, flow_input)
+    table = InputTable(flow, text, where, misfit, each=each, keep_going=keep_going)
+    ctx = click.get_current_context(silent=True)
+    if ctx is not None:
+        ctx.ensure_object(Settings).input_table = table
+    return table.document
+
+
+def _misfit_of_table(flow_input: FlowInput, rows: list[dict[str, str]]) -> FlowInputError | None:
+    # The rows are copied, because a user's validator may change them.
+    fitted, _ = flow_input.fit(Document([*map(dict, rows)], has_rows=True, cells=True))
+    return flow_input.misfit(fitted.value, is_fitted=True)
+
+
+def _misfit_of_items(
+    item_input: FlowInput, list_input: FlowInput, rows: list[dict[str, str]]
+) -> FlowInputError | None:
+    for row in rows:
+        fitted = _row(dict(row), item_input, list_input)
+        error = item_input.misfit(fitted.value, is_fitted=True)
+        if error is not None:
+            return error
+    return None
 
 
 # --- a single input, which may be several `NAME=VALUE` (see `read_named_texts`) ---
@@ -241,16 +292,18 @@ def input_of(
     *,
     as_json: bool,
     each: bool = False,
+    keep_going: bool = False,
 ) -> Any:
     """Return the input that the values of `--input` make. Without any, parameters keep their
     defaults. With `each`, it is a list of inputs.
 
     Raises InputMissing and InputRejected.
     """
+    read_table = partial(_read_table, flow, each=each, keep_going=keep_going)
     if each:
-        fitted, notes = read_items(flow, sources, max_input, input_format)
+        fitted, notes = read_items(flow, sources, max_input, input_format, read_table)
     elif sources:
-        fitted, notes = read_values(FlowInput(flow, max_input, input_format), sources)
+        fitted, notes = read_values(FlowInput(flow, max_input, input_format, read_table), sources)
     else:
         return input_when_none_given(flow)
     _show_notes(notes, as_json)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 import sys
 import traceback
+from typing import Any
 
 import click
 
@@ -41,13 +42,15 @@ def report(error: BaseException, settings: Settings) -> int:
         return code
 
     message, hint = _wording(error)
+    message += _place_in_table(error, code, settings)
     if settings.json:
-        _write(_as_json(error, message, code))
+        _write(_as_json(error, message, code, settings))
     else:
         if isinstance(error, ItemsFailed):
-            for item in error.failed:
+            for item in _failed_items(error, settings):
                 reason = ": ".join(filter(None, (item["type"], item["message"])))
-                note(f"item {item['index']} ({item['input']}): {reason}")
+                place = f" ({item['place']})" if "place" in item else ""
+                note(f"item {item['index']} ({item['input']}): {reason}{place}")
         hides_traceback = (
             not settings.debug and code == ExitCode.FAILED and _remote_traceback(error)
         )
@@ -110,6 +113,26 @@ def _place_of(error: HolonError) -> str:
     return "" if isinstance(error, PoisonTask) else f" ({task})"
 
 
+def _place_in_table(error: BaseException, code: int, settings: Settings) -> str:
+    """Return where a CSV file has the input that a flow has rejected, or ""."""
+    if settings.input_table is None or code != ExitCode.USAGE:
+        return ""
+    from holon_actors.flows import FlowInputError  # noqa: PLC0415  # keeps startup fast
+
+    if not isinstance(error, FlowFailed | FlowInputError):
+        return ""
+    place = settings.input_table.first_invalid_place()
+    return "" if place is None else f" ({printable(place)})"
+
+
+def _failed_items(error: ItemsFailed, settings: Settings) -> list[dict[str, Any]]:
+    """Return the failed items, each with its `place` if they are the rows of a CSV file."""
+    table = settings.input_table
+    if table is None:
+        return list(error.failed)
+    return [{**item, "place": table.place_of(item["index"])} for item in error.failed]
+
+
 def _shorten(message: str) -> str:
     line = printable(message)
     if len(line) <= MESSAGE_LIMIT:
@@ -117,7 +140,7 @@ def _shorten(message: str) -> str:
     return f"{line[:MESSAGE_LIMIT]}... (truncated; --debug shows the full message)"
 
 
-def _as_json(error: BaseException, message: str, code: int) -> str:
+def _as_json(error: BaseException, message: str, code: int, settings: Settings) -> str:
     # Report the type of the flow's own error, as `FlowFailed` only adds the flow's name.
     cause = error.error if isinstance(error, FlowFailed) else error
     content: dict[str, object] = {
@@ -126,7 +149,7 @@ def _as_json(error: BaseException, message: str, code: int) -> str:
         "exit_code": int(code),
     }
     if isinstance(error, ItemsFailed):
-        content |= {"total": error.total, "failed": error.failed}
+        content |= {"total": error.total, "failed": _failed_items(error, settings)}
     trace = _remote_traceback(error)
     if trace:
         content["traceback"] = trace
