@@ -3,14 +3,14 @@ folder of their own that has a copy of `examples`.
 
 - `$ COMMAND` has to end with 0, unless `$ echo $?` follows and shows another code.
 - `$ COMMAND &` goes on beside the commands after it, and is ended after the last one. If it names
-  an endpoint, the next command waits until it listens there. `holon` commands that find nobody are
-  tried again for a while.
+  an endpoint, the next command waits until it listens there.
 - `$ kill $!` and `$ kill -9 $!` end the last of those, and wait for it.
 - `$ cd` and `$ export` hold for the commands after them.
 - Output that is shown is compared. "..." stands for any text, spaces are all alike, and
   `<!-- numbers vary -->` above the block makes all numbers alike. A command without output below it
   may print what it likes.
-- `<!-- eventually -->` above a block repeats each command until it prints what is shown.
+- `<!-- eventually -->` above a block repeats each command until it succeeds and prints what is
+  shown. No other command is repeated.
 - `<!-- A or B -->` makes the texts A and B alike. One comment can join these rules with "; ".
 - Every `127.0.0.1:PORT` and `--port PORT` of the page and of the examples is a free one here.
 - `<!-- run by TEST -->` above a block leaves it to a test of its own, whose module lists the whole
@@ -21,7 +21,6 @@ from __future__ import annotations
 
 import contextlib
 import doctest
-import itertools
 import logging
 import os
 import re
@@ -46,7 +45,6 @@ from tests.examples.pages import REPOSITORY, Block
 from tests.support.ports import free_ports
 
 CODE = "echo $?"
-_NOT_THERE_YET = (3, 4)  # no such system or actor; nobody there
 _STARTS_S = 30.0
 _KILL = {"kill $!": signal.SIGTERM, "kill -9 $!": signal.SIGKILL}
 _PORT = re.compile(r"(?:(?<=127\.0\.0\.1:)|(?<=--port ))[1-9]\d*")
@@ -80,6 +78,8 @@ def same(shown: str, printed: str, numbers_vary: bool) -> bool:
 def is_as_shown(command: Command, printed: str, rules: list[str]) -> bool:
     """Compare the output of a command, by the rules in the comment above its block."""
     shown = command.output
+    if not shown:
+        return True
     for rule in rules:
         text, _, alternative = rule.partition(" or ")
         if alternative:
@@ -110,7 +110,7 @@ class Shell:
         """Write a file into the folder."""
         (self.folder / name).write_text(_PORT.sub(self._free_port, text))
 
-    def run(self, command: Command, may_fail: bool = False) -> tuple[int, str]:
+    def run(self, command: Command) -> tuple[int, str]:
         """Run a command. Returns its exit code and its output, stderr included."""
         line = _PORT.sub(self._free_port, command.line)
         if line == CODE:
@@ -127,23 +127,19 @@ class Shell:
             os.environ.update(each.split("=", 1) for each in printed.split("\0") if each)
             os.chdir(os.environ["PWD"])
             return 0, ""
-        while True:
-            self._code, printed = self._run(line)
-            for port, free in self._ports.items():
-                printed = printed.replace(free, port)
-            printed = printed.replace(str(self.folder), "")
-            is_early = self._code in _NOT_THERE_YET or "there is no store at" in printed
-            waits = is_early and time.monotonic() < self._waits_until
-            if may_fail or not waits:
-                return self._code, printed
-            time.sleep(0.1)
+        self._code, printed = self._run(line)
+        for port, free in self._ports.items():
+            printed = printed.replace(free, port)
+        return self._code, printed.replace(str(self.folder), "")
 
-    def wait_for_output(self, command: Command, rules: list[str]) -> None:
-        """Repeat a command until it prints the output below it, or the time is up."""
+    def run_until_shown(self, command: Command, rules: list[str]) -> tuple[int, str]:
+        """Repeat a command until it succeeds with the output below it, or the time is up."""
         deadline = time.monotonic() + _STARTS_S
-        while time.monotonic() < deadline:
-            if is_as_shown(command, self.run(command)[1], rules):
-                return
+        while True:
+            code, printed = self.run(command)
+            has_succeeded = code == 0 and is_as_shown(command, printed, rules)
+            if has_succeeded or time.monotonic() >= deadline:
+                return code, printed
             time.sleep(0.1)
 
     def close(self) -> None:
@@ -248,13 +244,12 @@ def ran(page: list[Block]) -> Iterator[Ran]:
             if block.language != "console" or block.source.startswith("run by "):
                 continue
             rules = block.source.split("; ")
-            shown = commands(block.text)
-            for command, after in itertools.zip_longest(shown, shown[1:]):
+            for command in commands(block.text):
                 if "eventually" in rules:
-                    opened.wait_for_output(command, rules)
-                code, printed = opened.run(command, after is not None and after.line == CODE)
-                as_shown = not command.output or is_as_shown(command, printed, rules)
-                yield Ran(block, command, code, printed, as_shown)
+                    code, printed = opened.run_until_shown(command, rules)
+                else:
+                    code, printed = opened.run(command)
+                yield Ran(block, command, code, printed, is_as_shown(command, printed, rules))
 
 
 def refreshed(page: list[Block]) -> dict[int, str]:

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 import click
 
 from holon_actors.actors.admin import Asked, Deliver
-from holon_actors.cli.attach.session import ask_attached
+from holon_actors.cli.attach.session import ask_attached, wait_for_system
 from holon_actors.cli.attach.targets import Access, Words, split_words
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format, format_of, parse_text, text_of
@@ -61,6 +61,7 @@ def read_message(words: tuple[str, ...], form: Format | None, limit: int) -> Mes
 
 def deliver(message: Message, access: Access, *, ask: bool) -> Any:
     """Send a message. Returns the response to an ask. Raises the errors of `run_attached`."""
+    wait_for_system(message.words.endpoint, access)
     request = Deliver(message.path, message.text, ask, access.timeout_s)
     answer: Asked = ask_attached(message.words, access, request, access.timeout_s + _TRANSIT_S)
     return answer.value

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import logging
 import sys
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -20,6 +21,8 @@ from typing import Any, TypeVar
 import click
 
 from holon_actors.cli.attach.connection import Attached, attached
+from holon_actors.cli.attach.errors import NoSystem
+from holon_actors.cli.attach.options import is_chosen
 from holon_actors.cli.attach.targets import Access, Words, find_target
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.output.reporting import note, printable
@@ -27,6 +30,8 @@ from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
 
 T = TypeVar("T")
+
+_POLL_S = 0.1  # between two searches for a system that is starting
 
 yes_option = click.option(
     "--yes", is_flag=True, help="Skip the confirmation prompt that appears if ENDPOINT is omitted."
@@ -51,6 +56,25 @@ def confirmed(words: Words, order: str, *, yes: bool, as_json: bool) -> Words:
     if must_ask:
         click.confirm(printable(f"{order} in {target.label}?"), abort=True, err=True)
     return replace(words, endpoint=f"unix://{target.local.socket}")
+
+
+def wait_for_system(endpoint: str | None, access: Access) -> None:
+    """Wait during an explicit `--timeout` until a local system has the name `endpoint`. Raises the
+    errors of `find_target`.
+    """
+    # The socket of a system has its process id, so no later system gets the same one.
+    if endpoint is None or endpoint.startswith("unix://") or not is_chosen("timeout"):
+        return
+    deadline = time.monotonic() + access.timeout_s
+    while True:
+        try:
+            find_target(endpoint)
+        except NoSystem:
+            if time.monotonic() >= deadline:
+                raise
+            time.sleep(_POLL_S)
+        else:
+            return
 
 
 def run_attached(words: Words, access: Access, body: Callable[[Attached], Awaitable[T]]) -> T:

@@ -9,7 +9,7 @@ import click
 from holon_actors.actors.admin import ActorDetail, ActorPage, Inspect, ListActors, LoopBlocked
 from holon_actors.cli.attach import options, views
 from holon_actors.cli.attach.connection import Attached, check_complete
-from holon_actors.cli.attach.session import run_attached
+from holon_actors.cli.attach.session import run_attached, wait_for_system
 from holon_actors.cli.attach.targets import Access, no_more, split_words
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.table import table_text
@@ -70,6 +70,7 @@ def command(
         _show(system.label, page, details, blocked, parsed.path, as_json)
         check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
+    wait_for_system(parsed.endpoint, access)
     run_attached(parsed, access, look)
 
 

@@ -1,8 +1,12 @@
 """The words of a command line: the system and the actor that they name."""
 
+import time
+from types import SimpleNamespace
+
 import click
 import pytest
 
+from holon_actors.cli.attach import session
 from holon_actors.cli.attach.errors import NoSystem, SystemsAmbiguous
 from holon_actors.cli.attach.targets import find_target, no_more, split_words
 
@@ -81,3 +85,16 @@ def test_an_endpoint_without_its_scheme_is_a_usage_error():
     for word in ("127.0.0.1:7400", "db-1:7400"):
         with pytest.raises(click.UsageError, match=f"write tcp://{word}"):
             find_target(word)
+
+
+@pytest.mark.parametrize(
+    "line", ["ask late /user/nobody 1", "tell late /user/nobody 1", "ps late /user/nobody"]
+)
+def test_only_an_explicit_timeout_waits_for_a_name(holon, run_system, monkeypatch, line):
+    assert holon(*line.split(), "--timeout", "1ms").code == 4
+    # The system starts while the command waits.
+    clock = SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: run_system("late"))
+    monkeypatch.setattr(session, "time", clock)
+    assert holon(*line.split()).code == 4
+    reached = holon(*line.split(), "--timeout", "30")
+    assert (reached.code, "/user/nobody" in reached.err) == (3, True)
