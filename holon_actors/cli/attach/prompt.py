@@ -40,11 +40,12 @@ def run_verb(verb: str, words: Sequence[str], fixed: Sequence[str], settings: Se
 
     Raises UsageError for an unknown verb, and the errors of the command.
     """
-    command = _command(verb)
+    command = command_of(verb)
     command.main([*fixed, *words], prog_name=verb, standalone_mode=False, obj=settings)
 
 
-def _command(verb: str) -> click.Command:
+def command_of(verb: str) -> click.Command:
+    """Return the command of a verb. Raises UsageError."""
     if verb in VERBS:
         command: click.Command = import_module(f"holon_actors.cli.commands.{verb}").command
         return command

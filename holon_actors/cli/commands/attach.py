@@ -8,12 +8,12 @@ import click
 
 from holon_actors.actors.admin import ActorPage, GetIdentity, Identity, ListActors
 from holon_actors.cli.attach.options import access_of, node_options
-from holon_actors.cli.attach.prompt import VERBS, Prompt, run_verb
+from holon_actors.cli.attach.prompt import VERBS, Prompt, command_of, run_verb
 from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
-from holon_actors.cli.attach.session import ask_attached
+from holon_actors.cli.attach.session import ask_attached, wait_for_system
 from holon_actors.cli.attach.targets import Access, AttachTarget, Words, find_target, split_words
 from holon_actors.cli.attach.views import age_text
-from holon_actors.cli.options.command_group import DetailedCommand
+from holon_actors.cli.options.command_group import WordsCommand, example_text
 from holon_actors.cli.output.reporting import counted, note, printable
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
@@ -59,10 +59,38 @@ JSON of `attach settings`: `bind`, `secured`, `insecure`, `heartbeat_s`, `ask_ti
 JSON of `attach statistics`: `actors`, `spawned`, `dead_letters`, `late_answers`, `failures`.
 """
 
+# What follows a verb in the example of its help, if it needs arguments.
+_EXAMPLES = {
+    **dict.fromkeys(("pause", "mailbox", "step", "resume", "stop", "trace"), "/user/ada"),
+    **dict.fromkeys(("tell", "ask"), "/user/ada 5"),
+}
+
+
+class _AttachCommand(WordsCommand):
+    """Prints the help of the verb that the command line names, if there is one."""
+
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        _, command_words = _split(self.words_in(ctx))
+        verb = command_words[0] if command_words else ""
+        if verb not in (*VERBS, *PROMPT_VERBS):
+            super().format_help(ctx, formatter)
+            return
+        shown = command_of(verb)
+        verb_ctx = click.Context(shown, ctx, verb)
+        arguments = " ".join(shown.collect_usage_pieces(verb_ctx)).replace(" [ENDPOINT]", "")
+        formatter.write_usage(f"{ctx.command_path} [ENDPOINT] {verb}", arguments)
+        shown.format_help_text(verb_ctx, formatter)
+        formatter.write_paragraph()
+        with formatter.indentation():
+            example = f"attach bank {verb} {_EXAMPLES.get(verb, '')}"
+            formatter.write_text(example_text(example.strip()))
+        shown.format_options(verb_ctx, formatter)
+        shown.format_epilog(verb_ctx, formatter)
+
 
 @click.command(
     name="attach",
-    cls=DetailedCommand,
+    cls=_AttachCommand,
     context_settings={"ignore_unknown_options": True},
     epilog=_EPILOG,
 )
@@ -92,6 +120,7 @@ def command(
     access = access_of(timeout, key, authorized, insecure)
     settings = ctx.ensure_object(Settings)
     system_words = Words(endpoint, None, ())
+    wait_for_system(endpoint, access)
     target = find_target(endpoint)
     fixed_arguments = [_endpoint_word(target), *_options(access, timeout, as_json)]
     if command_words:

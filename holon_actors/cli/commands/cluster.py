@@ -11,7 +11,7 @@ import click
 
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.loading import load_all
-from holon_actors.cli.options.command_group import CommandGroup
+from holon_actors.cli.options.command_group import CommandGroup, example_text
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.params import debug_option, duration_option, json_option
 from holon_actors.cli.options.workers import wait_for_workers_option, worker_options
@@ -59,7 +59,7 @@ def command() -> None:
     require_posix("holon cluster")
 
 
-@command.command(name="up")
+@command.command(name="up", epilog=example_text("cluster up tasks.py --workers 4"))
 @click.argument("target", metavar="FILE[:FLOW]")
 @click.option(
     "--workers",
@@ -134,7 +134,7 @@ def _arguments(options: dict[str, Any], *names: str) -> list[str]:
     return [f"--{name.replace('_', '-')}={options[name]}" for name in set_names]
 
 
-@command.command(name="restart")
+@command.command(name="restart", epilog=example_text("cluster restart"))
 @duration_option("--timeout", "60s", "Time to wait for the new workers to start.")
 @_common_options
 def restart(timeout: float, name: str, as_json: bool) -> None:
@@ -155,7 +155,7 @@ def restart(timeout: float, name: str, as_json: bool) -> None:
         note(f"still finishing tasks with the old code: {', '.join(draining)}")
 
 
-@command.command(name="status")
+@command.command(name="status", epilog=example_text("cluster status"))
 @_common_options
 def status(name: str, as_json: bool) -> None:
     """Show the processes of a cluster.
@@ -185,7 +185,7 @@ def _state_of(member: ClusterProcess) -> str:
     return "running" if member.lives else "ended"
 
 
-@command.command(name="down")
+@command.command(name="down", epilog=example_text("cluster down"))
 @duration_option("--timeout", "30s", "Time to wait for running jobs to finish.")
 @_common_options
 def down(timeout: float, name: str, as_json: bool) -> None:

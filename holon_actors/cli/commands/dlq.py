@@ -19,11 +19,10 @@ import click
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.brokers import BROKERS, source_of, source_options
-from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import debug_option, duration_option, json_option
-from holon_actors.cli.options.verbs import Verb, parse_verb
+from holon_actors.cli.options.verbs import Verb, VerbCommand, parse_verb
 from holon_actors.cli.output.reporting import counted, shortened
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line, visible
@@ -35,7 +34,12 @@ if TYPE_CHECKING:
 
 Letter = dict[str, Any]
 
-_VERBS = dict.fromkeys(("list", "show", "replay", "drop"), Verb("[ID...]"))
+_VERBS = {
+    "list": Verb("[ID...]", example="--limit 20 --store jobs.db", unused=("dry_run", "yes")),
+    "show": Verb("[ID...]", example="--limit 1 --store jobs.db", unused=("dry_run", "yes")),
+    "replay": Verb("[ID...]", example="--store jobs.db", unused=("yes",)),
+    "drop": Verb("[ID...]", example="--dry-run --store jobs.db"),
+}
 _PAST_TENSE = {"replay": "replayed", "drop": "dropped"}  # the verbs that change the queue
 
 _EPILOG = """
@@ -46,12 +50,12 @@ taken. No host has to be running. The `kind` of a dead letter is `message`, `rem
 
 With --json, `list` prints each dead letter in full.
 
-JSON of `dlq --store`: a list of dead letters with `id`, `time`, `type`, `key`, `kind`, `error`,
-`attempts`, `sender`, `job`, `flow`, `value`, `stack`.
+JSON of `dlq --store`, as for `list` and `show`: a list of dead letters with `id`, `time`, `type`,
+`key`, `kind`, `error`, `attempts`, `sender`, `job`, `flow`, `value`, `stack`.
 """
 
 
-@click.command(name="dlq", cls=DetailedCommand, epilog=_EPILOG)
+@click.command(name="dlq", cls=VerbCommand, verbs=_VERBS, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar=f"{'|'.join(_VERBS)} [ID]...")
 @partial(source_options, required=False)
 @store_option
@@ -81,9 +85,14 @@ def command(
 ) -> None:
     """List, show, replay or drop messages in a dead-letter queue.
 
-    Without an ID, the command applies to all dead letters of the consumer group. `replay`
-    redelivers them to the group, and skips those that were already replayed. With --store, the
-    dead letters are those of entities, and `replay` moves them back to their entities.
+    \b
+    list [ID...]    List the dead letters.
+    show [ID...]    Show each dead letter in full.
+    replay [ID...]  Redeliver the dead letters, except those that were already replayed.
+    drop [ID...]    Delete the dead letters.
+
+    Without an ID, `list`, `show`, `replay` and `drop` apply to all dead letters of the consumer
+    group. With --store, the dead letters are those of entities.
     """
     verb, ids = parse_verb("dlq", _VERBS, words)
     store = _chosen_store(store_address, options)

@@ -18,10 +18,9 @@ from holon_actors.cli.attach.delivery import message_options, message_text
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import KEY_OPTIONS, store_option
-from holon_actors.cli.options.verbs import Verb, parse_verb
+from holon_actors.cli.options.verbs import Verb, VerbCommand, parse_verb
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.servers.served_flows import loaded_entities
 
@@ -31,25 +30,28 @@ if TYPE_CHECKING:
 
 _VERBS = {
     "": Verb(),
-    "list": Verb("TYPE [PREFIX]", ("limit", "after")),
-    "show": Verb("TYPE KEY"),
-    "history": Verb("TYPE KEY", ("limit", "after")),
+    "list": Verb("TYPE [PREFIX]", ("limit", "after"), example="Account --store jobs.db"),
+    "show": Verb("TYPE KEY", example="Account ada --store jobs.db"),
+    "history": Verb("TYPE KEY", ("limit", "after"), example="Account ada --store jobs.db"),
     "ask": Verb(
         "TYPE KEY MESSAGE",
         ("message_id", "file", "input_format", "max_input", *KEY_OPTIONS),
         hint="quote the MESSAGE if it has spaces",
+        example='Account ada \'{"type": "Balance"}\' --store jobs.db',
     ),
-    "drop": Verb("TYPE KEY [ID...]", ("reminders",)),
-    "check": Verb("FILE"),
+    "drop": Verb("TYPE KEY [ID...]", ("reminders",), example="Account ada --store jobs.db"),
+    "check": Verb("FILE", example="bank.py --store jobs.db"),
 }
 _DEFAULT_LIMIT = 100
 # The default timeout of an ask is longer than a failover to another host takes.
 _ASK_S = 30.0
 
 _EPILOG = """
-The store must exist. Only `ask` needs a running host, and only `check` needs your code. Every key
-of a type exists, so `show` succeeds for a key without a stored state. Put `--` before a key that
-starts with a dash. `show` lists the first 20 waiting messages.
+The store must exist. Only `ask` needs a running host, and only `check` needs your code. Put `--`
+before a key that starts with a dash.
+
+Every key of a type exists, so `show` succeeds for a key without a stored state. It lists the first
+20 waiting messages.
 
 Run `check` before you deploy. It exits with 1 if a state, a reminder or a waiting message is
 unreadable, or if FILE lacks a stored type. Reminders or messages of one class with the same error
@@ -64,7 +66,7 @@ still running is not committed. If an ID or a name is unknown, as after the mess
 drops nothing and exits with 3. `holon dlq` replays or deletes what you have dropped. A replayed
 reminder arrives once, as a message.
 
-To repeat an ask of your program with the same --id, pass --file. Otherwise it counts as another
+To repeat an `ask` of your program with the same --id, pass --file. Otherwise it counts as another
 message.
 
 Active entities are actors, so `holon ps` and `holon tree` show them on their host, below
@@ -94,7 +96,7 @@ is `unreadable` (a state), `unreadable-reminder`, `unreadable-message` or `type-
 """
 
 
-@click.command(name="entities", cls=DetailedCommand, epilog=_EPILOG)
+@click.command(name="entities", cls=VerbCommand, verbs=_VERBS, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @store_option
 @click.option(

@@ -28,7 +28,6 @@ from holon_actors.cli.input.arguments import data_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options import durable
 from holon_actors.cli.options.cluster import on_option
-from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.job_filters import (
     FILTER_FLAGS,
     FILTERS,
@@ -37,7 +36,7 @@ from holon_actors.cli.options.job_filters import (
     only_value,
 )
 from holon_actors.cli.options.params import input_format_option, max_input_option
-from holon_actors.cli.options.verbs import Verb, parse_verb
+from holon_actors.cli.options.verbs import Verb, VerbCommand, parse_verb
 from holon_actors.cli.output.job_views import (
     details_text,
     job_rows,
@@ -72,55 +71,80 @@ class _JobVerb(Verb):
     # for 0.2.0 rely on that.
     repeatable: tuple[str, ...] = ()
 
+    def unused_options(self) -> tuple[str, ...]:
+        if "coordinator" not in self.of:
+            return ("where", *durable.KEY_OPTIONS)
+        return () if "store" in self.of else ("store_address",)
+
 
 _BOTH = ("store", "coordinator")
 _SELECTION = (*FILTERS, "dry_run")  # these options select jobs in place of an ID
 _FLOW_HINT = "FLOW is the name of a flow"
 _VERBS = {
     "": _JobVerb("", ("limit", *FILTERS), of=_BOTH, repeatable=("status", "flow")),
-    "show": _JobVerb("ID", of=_BOTH),
-    "result": _JobVerb("ID", of=_BOTH),
-    "logs": _JobVerb("ID", ("follow",), of=("coordinator",)),
-    "trace": _JobVerb("ID", of=("coordinator",)),
-    "cancel": _JobVerb("[ID...]", _SELECTION, of=_BOTH),
-    "stream": _JobVerb("ID", ("after",)),
-    "send": _JobVerb(
-        "ID NAME", ("job_key", "source", "input_format", "max_input"), repeatable=("job_key",)
+    "show": _JobVerb("ID", of=_BOTH, example="order-17 --store jobs.db"),
+    "result": _JobVerb("ID", of=_BOTH, example="order-17 --store jobs.db"),
+    "logs": _JobVerb(
+        "ID", ("follow",), of=("coordinator",), example="order-17 --on tcp://127.0.0.1:7400"
     ),
-    "resume": _JobVerb("[ID...]", (*_SELECTION, "force"), repeatable=("status", "flow")),
-    "fork": _JobVerb("ID", ("force", "before", "new_id")),
-    "terminate": _JobVerb("ID"),
-    "delete": _JobVerb("[ID...]", _SELECTION),
-    "count": _JobVerb("", FILTERS),
-    "errors": _JobVerb("", ("limit", *FILTERS)),
-    "retry-now": _JobVerb("", _SELECTION),
-    "suspend": _JobVerb("FLOW", hint=_FLOW_HINT),
-    "unsuspend": _JobVerb("FLOW", hint=_FLOW_HINT),
-    "suspended": _JobVerb(),
-    "check": _JobVerb("FILE"),
-    "export": _JobVerb("ID PATH", hint="PATH is the file to write"),
-    "schedules": _JobVerb(),
+    "trace": _JobVerb("ID", of=("coordinator",), example="order-17 --on tcp://127.0.0.1:7400"),
+    "cancel": _JobVerb("[ID...]", _SELECTION, of=_BOTH, example="--tag march --store jobs.db"),
+    "stream": _JobVerb("ID", ("after",), example="order-17 --store jobs.db"),
+    "send": _JobVerb(
+        "ID NAME",
+        ("job_key", "source", "input_format", "max_input"),
+        repeatable=("job_key",),
+        example="order-17 approved --input true --store jobs.db",
+    ),
+    "resume": _JobVerb(
+        "[ID...]",
+        (*_SELECTION, "force"),
+        repeatable=("status", "flow"),
+        example="--cause 5f0c2a9e41d7b3866c1e09ab --store jobs.db",
+    ),
+    "fork": _JobVerb(
+        "ID", ("force", "before", "new_id"), example="order-17 --before ship --store jobs.db"
+    ),
+    "terminate": _JobVerb("ID", example="order-17 --store jobs.db"),
+    "delete": _JobVerb("[ID...]", _SELECTION, example="--until 30d --store jobs.db"),
+    "count": _JobVerb("", FILTERS, example="--status failed --store jobs.db"),
+    "errors": _JobVerb("", ("limit", *FILTERS), example="--flow charge --store jobs.db"),
+    "retry-now": _JobVerb("", _SELECTION, example="--flow charge --store jobs.db"),
+    "suspend": _JobVerb("FLOW", hint=_FLOW_HINT, example="charge --store jobs.db"),
+    "unsuspend": _JobVerb("FLOW", hint=_FLOW_HINT, example="charge --store jobs.db"),
+    "suspended": _JobVerb(example="--store jobs.db"),
+    "check": _JobVerb("FILE", example="orders.py --store jobs.db"),
+    "export": _JobVerb(
+        "ID PATH", hint="PATH is the file to write", example="order-17 order.json --store jobs.db"
+    ),
+    "schedules": _JobVerb(example="--store jobs.db"),
 }
 
 _EPILOG = """
-No verb creates a store: a missing one is exit code 2. Only `check` needs your code. It replays each
-job as if FILE were the only code, runs only pure steps, and writes nothing. In Python, that is
-`await check_jobs(store, flows)` from `holon_actors.durable.inspection`. `show` masks an input that
-was submitted by name to a flow that takes secrets, once an engine with that flow has started. On a
-narrow terminal, the list of a store leaves out some columns.
+No verb creates a store: a missing one is exit code 2. On a narrow terminal, the list of a store
+leaves out some columns. With a coordinator, only the list has filters: --status and --flow.
 
-`send` exits with 1 if the job has finished, and `check` if it lists a job. `resume` exits with 2 if
-it is impossible or needs --force, and `delete` if the job is unfinished. After `suspend`, started
-jobs continue, and submits are accepted.
+Only `check` needs your code. It replays each job as if FILE were the only code, runs only pure
+steps, and writes nothing. It exits with 1 if it lists a job. In Python, that is
+`await check_jobs(store, flows)` from `holon_actors.durable.inspection`.
 
-With filters, `cancel` skips finished jobs, and does not wait for cleanup. `delete` skips unfinished
-jobs and their children, and prints how many. `resume` lists the jobs that need --force, resumes the
-others, and then exits with 1. There is no confirmation, and no time limit without --timeout. If a
-command is interrupted, repeat it. With a coordinator, only the list has filters: --status and
---flow.
+`show` masks an input that was submitted by name to a flow that takes secrets, once an engine with
+that flow has started.
 
-`errors` masks the ids and numbers in a message, except for HTTP statuses. Beyond 10,000 groups, it
-merges the smallest into one for each flow and class of error.
+`send` exits with 1 if the job has finished.
+
+After `suspend`, started jobs continue, and submits are accepted.
+
+`resume` exits with 2 if it is impossible or needs --force. With filters, it lists the jobs that
+need --force, resumes the others, and then exits with 1.
+
+`delete` exits with 2 if the job is unfinished. With filters, it skips unfinished jobs and their
+children, and prints how many.
+
+With filters, `cancel` skips finished jobs, and does not wait for cleanup.
+
+`errors` groups by the flow, the failed step, the error and the innermost errors within it. It masks
+ids, numbers and the paths of URLs, but no HTTP status. Pass a group's cause to --cause.
 
 On a terminal, `result` and `holon submit --wait` show the progress on stderr. A number from 0 to 1
 is a bar, and so is `{"done": 3, "total": 12, "message": "a.txt"}`, where the message is optional.
@@ -129,7 +153,7 @@ Any other value is shown as text.
 `holon jobs stream ID` prints each value of `flows.emit` as a line of JSON, from the first one,
 until the job has finished or paused. With --json, a line also has the value's `id` for --after, its
 `step` and its `attempt`. Otherwise a note on stderr shows when a step starts again, and if the job
-is not done at the end. The exit code is 0 whatever becomes of the job: use `result` for that.
+is not done at the end. The exit code is 0 whatever becomes of the job.
 Ctrl-C and a closed pipe stop the command without a message.
 
 JSON of `jobs`: a list of jobs with `id`, `flow`, `status`, `done`, `total`, `priority`, `durable`,
@@ -148,7 +172,7 @@ JSON of `jobs trace`: `queued_s`, `running_s`, `transfer_s`, `retries`, and `wor
 `tasks`, `running_s`.
 
 JSON of `jobs cancel`: `cancelled`. With a store also `status`, which is not yet "cancelled" while
-the job cleans up.
+the job cleans up. With filters or --dry-run, only `count` and `dry_run`.
 
 JSON of `jobs show --store`: `info`, `traceback`, `reason`, `step`, `version`, `engine`, `parent`,
 `caller`, `invalid_events`, `input`, `progress`, `suspended`, `result` if it is done, and `steps`
@@ -157,7 +181,7 @@ with `name`, `kind`, `status`, `attempts`, `started_at`, `finished_at`, `error`,
 JSON of `jobs send`: `id`, and the event's name as `sent`.
 
 JSON of `jobs resume`: the IDs as `resumed`, and `refused` with `id`, `message`. With filters or
---dry-run, it adds `count` and `dry_run`. `jobs cancel` then prints only these two.
+--dry-run, it adds `count` and `dry_run`.
 
 JSON of `jobs fork`: the new `id`, and `forked_from`, which `jobs show` has too.
 
@@ -165,8 +189,8 @@ JSON of `jobs delete`: `count`, `dry_run`, and the number of matching jobs that 
 
 JSON of `jobs count`: `count`.
 
-JSON of `jobs errors`: a list of groups with `flow`, `error`, `count`, `first_at`, `last_at`, and a
-job's ID as `example`. It has all groups, unless you pass --limit.
+JSON of `jobs errors`: a list of groups with `flow`, `error`, `count`, `first_at`, `last_at`,
+`cause`, `step`, and a job's ID as `example`. It has all groups, unless you pass --limit.
 
 JSON of `jobs retry-now`: `count`, `dry_run`.
 
@@ -187,7 +211,7 @@ same.
 """
 
 
-@click.command(name="jobs", cls=DetailedCommand, epilog=_EPILOG)
+@click.command(name="jobs", cls=VerbCommand, verbs=_VERBS, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @partial(on_option, required=False)
 @durable.store_option
@@ -271,8 +295,11 @@ def command(
     export ID PATH  Save a job with all its values as JSON, for check_replay in a test.
     schedules       List the schedules.
 
-    With a store, cancel, resume and delete also take filters instead of an ID, and then apply to
-    all jobs that match all filters. The filters of count, errors and retry-now are optional.
+    With a store, `cancel`, `resume` and `delete` also take filters instead of an ID, and then apply
+    to all jobs that match all filters. There is no confirmation, and no time limit without
+    --timeout. If a command is interrupted, repeat it.
+
+    The filters of `count`, `errors` and `retry-now` are optional.
     """
     verb, rest = parse_verb("jobs", _VERBS, words)
     for name in FILTERS:

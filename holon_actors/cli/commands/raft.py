@@ -17,7 +17,7 @@ from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.commands.raft_member import MemberAddress, run_at_leader, run_on_member
 from holon_actors.cli.commands.raft_views import log_rows, member_rows, status_text, without_type
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.options.command_group import CommandGroup
+from holon_actors.cli.options.command_group import CommandGroup, example_text
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
@@ -75,7 +75,7 @@ def command() -> None:
     """
 
 
-@command.command(name="status")
+@command.command(name="status", epilog=example_text("raft status tcp://127.0.0.1:7501"))
 @words_argument("[ENDPOINT] [GROUP]")
 @access_options
 def _status(words: Words, access: Access, as_json: bool) -> None:
@@ -99,7 +99,7 @@ def _status(words: Words, access: Access, as_json: bool) -> None:
     run_on_member(words, access, look)
 
 
-@command.command(name="members")
+@command.command(name="members", epilog=example_text("raft members tcp://127.0.0.1:7501"))
 @words_argument("[ENDPOINT] [GROUP]")
 @access_options
 def _members(words: Words, access: Access, as_json: bool) -> None:
@@ -119,7 +119,7 @@ def _members(words: Words, access: Access, as_json: bool) -> None:
     run_on_member(words, access, look)
 
 
-@command.command(name="log")
+@command.command(name="log", epilog=example_text("raft log tcp://127.0.0.1:7501 --last 5"))
 @words_argument("[ENDPOINT] [GROUP]")
 @click.option(
     "--last",
@@ -143,7 +143,9 @@ def _log(words: Words, last: int, access: Access, as_json: bool) -> None:
     run_on_member(words, access, look)
 
 
-@command.command(name="add")
+@command.command(
+    name="add", epilog=example_text("raft add tcp://127.0.0.1:7501 d tcp://127.0.0.1:7504")
+)
 @words_argument("ENDPOINT [GROUP] NAME ADDRESS")
 @click.option("--learner", is_flag=True, help="Add the member as a learner, which does not vote.")
 @_force_option
@@ -162,7 +164,7 @@ def _add(words: Words, learner: bool, force: bool, access: Access, as_json: bool
     _carry_out(words, access, as_json, request, "NAME", "ADDRESS")
 
 
-@command.command(name="remove")
+@command.command(name="remove", epilog=example_text("raft remove tcp://127.0.0.1:7501 d"))
 @words_argument("ENDPOINT [GROUP] NAME")
 @_force_option
 @access_options
@@ -174,7 +176,7 @@ def _remove(words: Words, force: bool, access: Access, as_json: bool) -> None:
     _carry_out(words, access, as_json, lambda name: change_of(force, remove=[name]), "NAME")
 
 
-@command.command(name="promote")
+@command.command(name="promote", epilog=example_text("raft promote tcp://127.0.0.1:7501 d"))
 @words_argument("ENDPOINT [GROUP] NAME")
 @_force_option
 @_long_timeout_access_options
@@ -183,7 +185,7 @@ def _promote(words: Words, force: bool, access: Access, as_json: bool) -> None:
     _carry_out(words, access, as_json, lambda name: change_of(force, promote=[name]), "NAME")
 
 
-@command.command(name="transfer")
+@command.command(name="transfer", epilog=example_text("raft transfer tcp://127.0.0.1:7501 --to b"))
 @words_argument("ENDPOINT [GROUP]")
 @click.option(
     "--to",
@@ -199,7 +201,7 @@ def _transfer(words: Words, target: str | None, access: Access, as_json: bool) -
     _carry_out(words, access, as_json, lambda: requests.HandOver(target or ""))
 
 
-@command.command(name="snapshot")
+@command.command(name="snapshot", epilog=example_text("raft snapshot tcp://127.0.0.1:7501"))
 @words_argument("ENDPOINT [GROUP]")
 @access_options
 def _snapshot(words: Words, access: Access, as_json: bool) -> None:
@@ -214,7 +216,7 @@ def _snapshot(words: Words, access: Access, as_json: bool) -> None:
         click.echo(f"snapshot at index {index}")
 
 
-@command.command(name="force-new-group")
+@command.command(name="force-new-group", epilog=example_text("raft force-new-group data/a a"))
 @words_argument("DIR [GROUP] NAME")
 @click.option(
     "--address", metavar="ADDRESS", help="Address of NAME, if it was not a member of the old group."

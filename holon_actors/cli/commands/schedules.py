@@ -12,7 +12,6 @@ import click
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import (
     DURATION,
@@ -23,7 +22,7 @@ from holon_actors.cli.options.params import (
     json_option,
     max_input_option,
 )
-from holon_actors.cli.options.verbs import Verb, parse_verb
+from holon_actors.cli.options.verbs import Verb, VerbCommand, parse_verb
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.flows.inputs import NamedInput
@@ -35,23 +34,27 @@ if TYPE_CHECKING:
 
 _SCHEDULE_OPTIONS = ("cron", "every", "tz", "catchup", "overlap", "key", "tags")
 _VERBS = {
-    "list": Verb("[PREFIX]", ("limit", "after")),
+    "list": Verb("[PREFIX]", ("limit", "after"), example="--store jobs.db"),
     "put": Verb(
-        "NAME FLOW", (*_SCHEDULE_OPTIONS, "deadline", "sources", "input_format", "max_input")
+        "NAME FLOW",
+        (*_SCHEDULE_OPTIONS, "deadline", "sources", "input_format", "max_input"),
+        example='daily report --cron "0 7 * * *" --store jobs.db',
     ),
-    "delete": Verb("NAME"),
+    "delete": Verb("NAME", example="daily --store jobs.db"),
 }
 
 _EPILOG = """
 `put` needs --cron or --every, and creates a missing store.
 
-JSON of `schedules put`: `name`, `next_at`. `schedules delete`: `name`, `deleted`.
+JSON of `schedules put`: `name`, `next_at`.
+
+JSON of `schedules delete`: `name`, `deleted`.
 
 JSON of `schedules list`: as for `holon jobs schedules`.
 """
 
 
-@click.command(name="schedules", cls=DetailedCommand, epilog=_EPILOG)
+@click.command(name="schedules", cls=VerbCommand, verbs=_VERBS, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @store_option
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="List at most N schedules.")

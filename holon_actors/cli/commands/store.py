@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING
 import click
 
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, duration_option, json_option
-from holon_actors.cli.options.verbs import Verb, parse_verb
+from holon_actors.cli.options.verbs import Verb, VerbCommand, parse_verb
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.errors import ConfigError, HolonError
@@ -20,7 +19,15 @@ if TYPE_CHECKING:
     from holon_actors.storage.copy_support import CopyableStore
 
 
-_VERBS = {"copy": Verb("SOURCE TARGET", hint="the other verb is schema"), "schema": Verb()}
+_VERBS = {
+    "copy": Verb(
+        "SOURCE TARGET",
+        hint="the other verb is schema",
+        example="jobs.db postgresql:///shop",
+        unused=("schema",),
+    ),
+    "schema": Verb(example="--schema holon", unused=("restart", "timeout")),
+}
 _HOW_TO_CONTINUE = (
     "The target is an incomplete copy, which Holon does not open: run this command again with"
     " --restart"
@@ -29,8 +36,10 @@ _HOW_TO_CONTINUE = (
 
 @click.command(
     name="store",
-    cls=DetailedCommand,
-    epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`. Of `store schema`: `sql`.",
+    cls=VerbCommand,
+    verbs=_VERBS,
+    epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`.\n\n"
+    "JSON of `store schema`: `sql`.",
 )
 @click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
 @click.option("--schema", metavar="NAME", help="The PostgreSQL schema, for `store schema`.")
@@ -43,12 +52,14 @@ def command(
 ) -> None:
     """Copy a store, or print the SQL that creates one.
 
-    `copy` copies all jobs, entities and schedules of SOURCE into the empty store TARGET, and
-    verifies them. Each is the path of a SQLite file, or postgresql://... Stop all engines and
+    \b
+    copy SOURCE TARGET  Copy all jobs, entities and schedules into an empty store, and verify them.
+    schema              Print the SQL that creates a store in PostgreSQL, or adds what one lacks.
+
+    For `copy`, each store is the path of a SQLite file, or postgresql://... Stop all engines and
     clients of SOURCE first. It stays unchanged.
 
-    `holon store schema` prints the SQL that creates a store in PostgreSQL, or adds what one lacks.
-    It needs no server. Without --schema, the SQL follows the search path.
+    `schema` needs no server. Without --schema, the SQL follows the search path.
     """
     verb, rest = parse_verb("store", _VERBS, words)
     if verb == "schema":
