@@ -117,9 +117,10 @@ def _place_in_table(error: BaseException, code: int, settings: Settings) -> str:
     """Return where a CSV file has the input that a flow has rejected, or ""."""
     if settings.input_table is None or code != ExitCode.USAGE:
         return ""
-    from holon_actors.flows import FlowInputError  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.runtime import outcomes  # noqa: PLC0415  # keeps startup fast
 
-    if not isinstance(error, FlowFailed | FlowInputError):
+    cause = error.error if isinstance(error, FlowFailed) else error
+    if outcomes.outcome_of_error(cause) is not outcomes.CallOutcome.INVALID_INPUT:
         return ""
     place = settings.input_table.first_invalid_place()
     return "" if place is None else f" ({printable(place)})"
