@@ -17,7 +17,6 @@ from typing import Any
 from holon_actors.cli.cases.difference import EXACT, MISSING, Difference, Tolerance, differences
 from holon_actors.cli.errors import CaseFileError, InputRejected
 from holon_actors.cli.formats import Document, parse_text
-from holon_actors.cli.formats.sheets import RowField, RowType, read_sheet
 from holon_actors.cli.input.arguments import inline_document
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.errors import ConfigError
@@ -244,9 +243,11 @@ def read_case_table(text: str, where: str) -> Document:
         document = parse_text(text, where, "csv")
         if all(key in KEYS for row in document.value for key, cell in row.items() if cell):
             return document
-    outcome = RowField(("expected", "error"), is_required=True)
-    others = [RowField((key,), is_required=False) for key in sorted(KEYS)]
-    table = read_sheet(text, where, RowType([outcome, *others]))
+    from holon_actors.cli.formats import sheets  # noqa: PLC0415  # rarely needed
+
+    outcome = sheets.RowField(("expected", "error"), is_required=True)
+    others = [sheets.RowField((key,), is_required=False) for key in sorted(KEYS)]
+    table = sheets.read_sheet(text, where, sheets.RowType([outcome, *others]))
     return Document(table.rows, table.notes, has_rows=True, cells=True)
 
 
