@@ -206,7 +206,7 @@ def objection_to(request: Any) -> str | None:
             return objection
         case HandOver(target):
             return None if target == "" else _objection_to_names([target])
-        case OpenSession() | Describe() | TakeSnapshot():
+        case OpenSession() | Describe() | IsReplicating() | TakeSnapshot():
             return None  # there are no fields to check
     return UNKNOWN_REQUEST
 
