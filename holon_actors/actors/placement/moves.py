@@ -22,9 +22,10 @@ import math
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from holon_actors.actors.kernel.inspection.backlog import unread_items, walk
+from holon_actors.actors.kernel.inspection.backlog import unread_items
 from holon_actors.actors.kernel.lifecycle.finishing import Finishing
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import declared_s, shutdown_s
+from holon_actors.actors.kernel.lifecycle.subtree_work import may_await_others
 from holon_actors.actors.kernel.mailbox import enveloped
 from holon_actors.actors.remote.proxies import AskerProxy
 
@@ -57,11 +58,8 @@ class LocalSibling:
 
     @property
     def may_need_sibling(self) -> bool:
-        """True if its subtree awaits an ask, owes a reply, or has a pipe that may be asking."""
-        return any(
-            cell._awaited is not None or cell._owed_replies() or cell._has_handler_pipes()
-            for cell in walk(self.cell)
-        )
+        """True if its work may depend on an actor outside of its subtree."""
+        return may_await_others(self.cell)
 
     def finish(self, limit_s: float) -> None:
         """Have the instance complete the work that it has begun, and then notify the move."""

@@ -42,6 +42,14 @@ _LAST_ROUND = 3
 MEANWHILE = 1.5
 
 
+def may_await_others(root: Cell) -> bool:
+    """Return whether a subtree awaits an ask, owes a reply, or has a pipe that may be asking."""
+    return any(
+        cell._awaited is not None or cell._owed_replies() or cell._has_handler_pipes()
+        for cell in walk(root)
+    )
+
+
 class OpenWork(NamedTuple):
     """What the current round still waits for."""
 
