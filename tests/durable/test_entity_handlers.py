@@ -134,3 +134,13 @@ async def test_a_stored_message_survives_a_new_class_and_parameter(tmp_path: Pat
 def test_a_name_of_entity_is_rejected(name: str) -> None:
     with pytest.raises(ConfigError, match="Entity uses this name"):
         type("Mistaken", (Purse,), {name: handler(lambda self: 0)})
+
+
+def test_a_failed_ask_does_not_skip_to_the_next_reminder() -> None:
+    with TestEngine(entities=[Purse]) as engine:
+        ada = engine.ref(Purse, "ada")
+        ada.ask(Purse.save())
+        for _ in range(20):
+            with pytest.raises(Rejected):
+                ada.ask(Purse.give("bob", 7))
+        assert ada.ask(Purse.put(0)) == 0

@@ -576,6 +576,8 @@ class RunningDriver:
     async def _skip(self) -> None:
         """Move the clock to the next timer, or to the end of an `advance` before that."""
         served = self._served()
+        if not served:
+            return  # The last caller has left while the engine worked.
         due = self._work.next_timer()
         until = min((wait.until for wait in served if wait.until is not None), default=math.inf)
         is_timer = due <= until + _TOLERANCE_S
