@@ -2,6 +2,7 @@
 
 import asyncio
 import decimal
+import gc
 import os
 import sys
 import threading
@@ -235,9 +236,11 @@ def grow_while_the_codec_is_locked(state):
     async def hold_lock_soon(jobs):
         jobs.connection.loop.call_later(0.01, hold_lock)
 
+    gc.freeze()  # Celery collects garbage before it forks, which could outlast the lock.
     TaskStore.of(app).call(hold_lock_soon)
     is_locked.wait()
     state.consumer.pool.grow(1)
+    state.consumer.pool.maintain_pool()
     has_grown.set()
 
 
