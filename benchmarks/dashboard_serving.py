@@ -19,6 +19,7 @@ import psutil
 
 from holon_actors import Engine, flow
 from holon_actors.integrations.http import HttpServer
+from holon_actors.runtime.monitoring.engine_monitor import monitor_of
 from holon_actors.viz import Dashboard
 
 MODES = ("not counting", "no page open", "page open")
@@ -44,7 +45,7 @@ async def serve(mode: str) -> None:
         HttpServer(flows=[double], engine=engine) as server,
         Dashboard(engine.system) as dashboard,
     ):
-        engine._calls.is_on = mode != "not counting"
+        monitor_of(engine).calls.is_on = mode != "not counting"
         print(server.port, dashboard.address, flush=True)
         await asyncio.Event().wait()
 

@@ -24,7 +24,7 @@ from holon_actors.flows.calling.engine_hooks import internal
 from holon_actors.flows.signatures.shape import is_async_generator
 from holon_actors.runtime import Engine, Execution
 from holon_actors.runtime.streaming import is_in_process, items_of, pass_on_from_loop, submit_stream
-from holon_actors.runtime.submission import make_execution
+from holon_actors.runtime.submission import submitter_of
 from holon_actors.typed_values.json_values import BytesText
 from holon_actors.typed_values.to_json import plain
 
@@ -50,25 +50,26 @@ class StreamedRun:
         self, engine: Engine, streamed: AnyFlow, value: Any, stack: AsyncExitStack, **options: Any
     ) -> Execution[Any]:
         """Queue the flow, with the options and errors of `Engine.submit`."""
-        self._may_retry = engine._retries
+        submitter = submitter_of(engine)
+        self._may_retry = submitter.retries
         # The placement says where the flow runs. `is_in_process` is true for a worker process.
-        placement = engine._isolations.placement_of(streamed, options.get("isolation"), True)
+        placement = submitter.isolations.placement_of(streamed, options.get("isolation"), True)
         if not is_in_process(streamed, placement):
             self._execution = submit_stream(engine, streamed, value, self._put, **options)
             return self._execution
 
         address = None if self._show is None else await self._listen(stack)
         reader = _reader_of(streamed)
-        placement = engine._isolations.placement_of(streamed, "process", True).of_wrapper(reader)
+        placement = submitter.isolations.placement_of(streamed, "process", True).of_wrapper(reader)
         reader_input = address, coerce_input(streamed, value)
         timeout = options.get("timeout")
         trace = options["trace"]
-        execution = make_execution(
-            engine, reader, reader_input, timeout, trace=trace, placement=placement
+        execution = submitter.make_execution(
+            reader, reader_input, timeout, trace=trace, placement=placement
         )
         self._execution = execution
         execution.called = streamed
-        engine._workload.accept(execution, execution.submitted)
+        submitter.enqueue(execution)
         return execution
 
     def result(self) -> list[Any]:

@@ -16,15 +16,13 @@ import concurrent.futures
 import logging
 import random
 import threading
-import time
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, contextmanager, nullcontext, suppress
 from contextvars import Context, copy_context
 from dataclasses import asdict
 from functools import partial
 from types import TracebackType
 from typing import Any, Literal, Self, TypeVar
-from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
 from holon_actors.actors.kernel.component import Component
@@ -42,9 +40,8 @@ from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread
 from holon_actors.runtime.execution import Execution, PriorityLevel
 from holon_actors.runtime.isolation.resolver import IsolationResolver
-from holon_actors.runtime.monitoring.call_log import CallLog
+from holon_actors.runtime.monitoring.engine_monitor import BlockingFlows, EngineMonitor
 from holon_actors.runtime.monitoring.flow_spans import offer_for_tracing
-from holon_actors.runtime.monitoring.flow_watch import FlowWatch
 from holon_actors.runtime.monitoring.metrics import read_engine
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.planner import Planner, SlotGrant
@@ -54,7 +51,7 @@ from holon_actors.runtime.recovery import ErrorRecovery
 from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits, probe_of, usage_limits
 from holon_actors.runtime.stats import EngineStats, LeaseInfo
 from holon_actors.runtime.streaming import stream, submit_stream
-from holon_actors.runtime.submission import default_timeout_s, make_execution
+from holon_actors.runtime.submission import Submitter
 from holon_actors.runtime.workload import CommonResources, Workload
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.typed_values import setting_checks
@@ -323,17 +320,11 @@ class Engine:
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         # The task that shuts the engine down, once `shutdown` has been called.
         self._closing: asyncio.Task[EngineStats] | None = None
-        self._number = 0  # the number of the latest execution
-        # The servers of `holon_actors.serving` that run their flows on this engine. The engine
-        # reports their metrics with its own.
-        self._servers: WeakSet[Any] = WeakSet()
         self._isolation = isolation
         self._process_settings = ProcessSettings()
         # The task that stops the worker processes and closes the resources; see `_release`.
         self._releasing: asyncio.Task[list[BaseException]] | None = None
-        self._calls = CallLog(time.monotonic)
-        # The watch exists only while a client, such as a dashboard, watches this engine.
-        self._flow_watch: FlowWatch | None = None
+        self._monitor = EngineMonitor()
 
     # --- start and shutdown ---
 
@@ -382,8 +373,8 @@ class Engine:
             self._start_ended.set()
         self._state = "running"
 
-    async def _start(self) -> None:
-        """Make the parts of the engine, open its resources and start its actors."""
+    def _make_parts(self) -> ResourceSet:
+        """Make the parts of the engine. Returns its resources, which are not open yet."""
         self._loop = loop = asyncio.get_running_loop()
         self._loop_thread = threading.get_ident()
         self._ended = asyncio.Event()  # set when the engine's actors have ended
@@ -400,7 +391,7 @@ class Engine:
         admission = AdmissionCheck(self._limits, probe_of(self._limits, loop.time))
         has_threads = not is_simulated(loop)
         resources = ResourceSet(loop, threads=has_threads)
-        self._calls.clock = precise_clock(loop)
+        self._monitor.calls.clock = precise_clock(loop)
         self._workload = Workload(
             self.name,
             loop,
@@ -409,7 +400,7 @@ class Engine:
             self._rng,
             self._wake,
             CommonResources(self._resources, resources),
-            self._calls,
+            self._monitor.calls,
         )
         self._engine_state = EngineState(
             self._workload,
@@ -423,6 +414,11 @@ class Engine:
         self._isolations = IsolationResolver(
             self.name, self._isolation, offloader, loop.time, has_threads=has_threads
         )
+        return resources
+
+    async def _start(self) -> None:
+        """Make the parts of the engine, open its resources and start its actors."""
+        resources = self._make_parts()
         self.system = self._given_system or ActorSystem(self.name)
 
         # If a step fails, `undo` reverts the steps before it.
@@ -432,11 +428,13 @@ class Engine:
             if self._given_system is None:
                 await undo.enter_async_context(self.system)
             offer_for_tracing(self.system)
+            self._engine_state.blocking_flows = BlockingFlows(self.system)
             self._supervisor = Component(
                 self.system,
                 EngineSupervisor,
                 self,
                 self._engine_state,
+                self._on_supervisor_stopped,
                 name="engine" if self._given_system is None else None,
                 strategy=OneForOne(),
                 supervision=OneForOne(max_restarts=20, window=10.0),
@@ -445,6 +443,14 @@ class Engine:
             undo.callback(self._supervisor.kill)
             await self._engine_state.is_up.wait()
             undo.pop_all()
+        self._submitter = Submitter(
+            self.system,
+            self._engine_state,
+            self._isolations,
+            self._monitor,
+            timeout=self._timeout,
+            retries=self._retries,
+        )
         self.system.add_metrics(self._read_metrics)
 
     async def prepare(self, *flows: Flow[Any, Any]) -> None:
@@ -455,15 +461,15 @@ class Engine:
         Servers do this before they report ready. Otherwise the engine does it at the first call.
         Raises `ResourceError`, and `EngineClosed` if the engine is not running.
         """
-        self._check_open()
+        isolations = self._open_submitter().isolations
         for flow in flows:
             with suppress(WrongIsolation):  # each call gets that error
-                placement = self._isolations.placement_of(flow, None)
+                placement = isolations.placement_of(flow, None)
                 await preparation.prepare(self._engine_state, flow.meta.name, placement)
 
     def _read_metrics(self, readings: Readings) -> None:
         read_engine(self.name, self.stats(), readings)
-        for server in self._servers:
+        for server in self._monitor.servers:
             server.read_metrics(readings)
 
     def _wake(self) -> None:
@@ -547,6 +553,14 @@ class Engine:
         if self._releasing is None and preparation.has_to_release(self._engine_state):
             self._releasing = self._loop.create_task(self._release())
 
+    def _on_supervisor_stopped(self) -> Awaitable[Any] | None:
+        """Fail all remaining executions. Returns the closing of the resources, if there is one."""
+        self._collapse()
+        # `shutdown` itself waits for the resources to close, without a time limit.
+        if self._releasing is None or self._closing is not None:
+            return None
+        return asyncio.wait([self._releasing])
+
     async def _release(self) -> list[BaseException]:
         """Stop the worker processes and close the resources. Returns the errors of closing."""
         errors = await preparation.release(self._engine_state, self._kill_grace_s + _LAST_GRACE_S)
@@ -616,10 +630,10 @@ class Engine:
         Raises `FlowInputError`, `EngineOverloaded` (with `.retry_after`), `EngineClosed`,
         `WrongThread`, `WrongIsolation`, `ConfigError`.
         """
-        self._check_open()
+        submitter = self._open_submitter()
         if timeout is None and self._timeout is not None:
-            timeout = default_timeout_s(self, flow)
-        execution = make_execution(self, flow, value, timeout, priority, isolation, trace)
+            timeout = submitter.default_timeout_s(flow)
+        execution = submitter.make_execution(flow, value, timeout, priority, isolation, trace)
         self._workload.accept(execution, execution.submitted)
         return execution
 
@@ -661,14 +675,6 @@ class Engine:
         self._check_started()
         return snapshot(self._state, self._workload, self._engine_state, self._loop.time())
 
-    def _watch_flow(self, execution: Execution[Any]) -> None:
-        """Report a new execution to the `FlowWatch`, or drop the watch if its clients are gone."""
-        assert self._flow_watch is not None
-        if self._flow_watch.is_over:
-            self._flow_watch = self._calls.watch = None
-        else:
-            self._flow_watch.begins(execution)
-
     @property
     def ref(self) -> ActorRef[Any]:
         """A reference to the engine's actor. Other actors can send it `Execute` and `GetStats`."""
@@ -681,11 +687,12 @@ class Engine:
         if self._state in ("new", "starting"):
             raise EngineClosed(self.name, self._state)
 
-    def _check_open(self) -> None:
-        """Raise `EngineClosed` or `WrongThread` if no flow can be submitted here and now."""
+    def _open_submitter(self) -> Submitter:
+        """See `submitter_of`."""
         if self._state != "running":
             raise EngineClosed(self.name, self._state)
         self._check_thread()
+        return self._submitter
 
     def _check_thread(self) -> None:
         try:

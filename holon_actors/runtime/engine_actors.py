@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -34,7 +34,7 @@ from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.runtime.executor import Executor
 from holon_actors.runtime.messages import AddExecutors, RemoveExecutor, RunGrant, Wake
-from holon_actors.runtime.monitoring.flow_watch import FlowWatch
+from holon_actors.runtime.monitoring.engine_monitor import monitor_of
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.stats import EngineStats
 from holon_actors.util.wire_names import wire_named
@@ -192,10 +192,11 @@ class EngineActor(Actor):
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
+        self._monitor = monitor_of(engine)
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         """Run a flow, or return the statistics."""
-        calls = self._engine._calls
+        calls = self._monitor.calls
         match message:
             case Execute() if self.system is self._engine.system:
                 self._execute(message)
@@ -205,7 +206,7 @@ class EngineActor(Actor):
             case WatchFlows():
                 return self._watch_flows()
             case ReadCalls(since=since):
-                self._watch()
+                self._monitor.keep_watching(self.system.clock)
                 return calls.read(since) | {"running": self._running()}
             case ListCalls(flow=flow):
                 return calls.samples(flow)
@@ -215,29 +216,18 @@ class EngineActor(Actor):
             case _:
                 return self.unhandled(message)
 
-    def _watch(self) -> FlowWatch:
-        """Start to measure the engine's flows, or keep measuring them, and return the watch."""
-        engine = self._engine
-        if engine._flow_watch is None:
-            engine._flow_watch = FlowWatch(self.system.clock)
-        calls = engine._calls
-        calls.is_on = True
-        calls.watch = engine._flow_watch
-        engine._flow_watch.keep()
-        return engine._flow_watch
-
     def _running(self) -> dict[str, int]:
         return dict(Counter(execution.flow.meta.name for execution in self._engine._workload.live))
 
     def _watch_flows(self) -> dict[str, Any]:
         engine = self._engine
-        flows = self._watch().describe(self._running())
+        flows = self._monitor.keep_watching(self.system.clock).describe(self._running())
         return {
             "name": engine.name,
             "stats": asdict(engine.stats()),
             "flows": flows,
-            "calls": engine._calls.id,
-            "served": engine._calls.is_served,
+            "calls": self._monitor.calls.id,
+            "served": self._monitor.calls.is_served,
         }
 
     def _execute(self, request: Execute) -> None:
@@ -267,7 +257,13 @@ def _send_reply(reply: DeferredReply, execution: asyncio.Future[Any]) -> None:
 class EngineSupervisor(Actor):
     """Keeps the engine actor, the scheduler and the executors alive."""
 
-    def __init__(self, engine: Engine, engine_state: EngineState) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        engine_state: EngineState,
+        on_stopped: Callable[[], Awaitable[Any] | None],
+    ) -> None:
+        self._on_stopped = on_stopped
         self._engine = engine
         self._engine_state = engine_state
         self._executors = 0  # how many were ever started, for their names
@@ -300,12 +296,7 @@ class EngineSupervisor(Actor):
 
     def stopped(self) -> Awaitable[Any] | None:
         """Fail all remaining executions, as none can run any more, and close the resources."""
-        engine = self._engine
-        engine._collapse()
-        # `Engine.shutdown` itself waits for the resources to close, without a time limit.
-        if engine._releasing is None or engine._closing is not None:
-            return None
-        return asyncio.wait([engine._releasing])
+        return self._on_stopped()
 
     def _start(self, cls: type[Actor], name: str, *args: Any) -> ActorRef[Any]:
         ref = self.spawn(cls, *args, name=name)

@@ -28,6 +28,7 @@ from holon_actors.runtime.workload import Workload
 from holon_actors.util.loops.loop_clock import precise_clock
 
 if TYPE_CHECKING:
+    from holon_actors.runtime.monitoring.engine_monitor import BlockingFlows
     from holon_actors.runtime.processes.worker_slot import WorkerSlot
 
 
@@ -142,21 +143,16 @@ class EngineState:
         self.spawning = 0  # executors that were requested and are not ready yet
         self.completions = Completions(workload.loop, self._settle)
         self.is_up = asyncio.Event()  # the supervisor has started the first actors
+        self.blocking_flows: BlockingFlows  # set by the engine, once its system runs
         self.engine_actor: ActorRef[Any]  # set by the supervisor, like the scheduler
         self.scheduler: ActorRef[Any] | None = None
         self.waking = False  # the scheduler has an unread Wake
         # What keeps executions waiting although a slot is free: the rate limit, or the limits on
         # memory and CPU ("admission").
         self.held_by: Literal["rate", "admission"] | None = None
-        # `submit_now` may run a flow directly in its caller, but many such runs in a row would hold
-        # up the event loop. So each run moves this loop time forward by twice the run's duration.
-        # While the time is far ahead of the clock, flows go through the scheduler.
-        self.at_once_until = 0.0
         self.threads: dict[WorkerThread, None] = {}
         # For each executor that has a thread: its method `Executor.start_in_thread`.
         self.thread_starters: dict[ActorRef[Any], Callable[[AnyGrant], None]] = {}
-        # Whether the engine was idle at the previous `submit_now` of a flow that runs in a thread.
-        self.was_idle = True
         self.worker_pids: dict[int, None] = {}
         self.flow_codes: FlowCodes | None = None  # made by the first worker slot
         self.processes = ProcessPools(executors_max + _STAGE_PROCESSES, self._new_worker_slot)

@@ -149,7 +149,7 @@ class Executor(Actor):
         clock = engine_state.workload.loop.time
         now = clock()
         slice_end = now + SLICE_S
-        slow_s = self.system._dispatcher._slow_s
+        slow_s = engine_state.blocking_flows.limit_s
         ended = 0
         while jobs and now < slice_end:
             execution = jobs.popleft()
@@ -168,7 +168,7 @@ class Executor(Actor):
             started = now
             now = clock()
             if now - started > slow_s:
-                self.system._log.blocking_flow(execution.flow.meta.name, now - started)
+                engine_state.blocking_flows.report(execution, now - started)
         self._finished(grant, ended)
 
     async def _run_on_loop(self, grant: AnyGrant) -> None:

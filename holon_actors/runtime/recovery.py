@@ -149,11 +149,12 @@ class RetryLedger:
     Invariant: at any time, the retries in the window are within the budget for its starts.
     """
 
-    __slots__ = ("_budget", "_part_s", "_parts", "_retries", "_starts")
+    __slots__ = ("_budget", "_part_s", "_parts", "_retries", "_starts", "_window_s")
 
     def __init__(self, budget: RetryBudget) -> None:
         self._budget = budget
-        self._part_s = budget._window_s / 10
+        self._window_s = budget._window_s
+        self._part_s = self._window_s / 10
         self._parts: deque[list[int]] = deque()  # [number of the part, starts, retries]
         self._starts = 0
         self._retries = 0
@@ -166,9 +167,7 @@ class RetryLedger:
     def take(self, now: float) -> bool:
         """Count a retry and return True, if the budget allows one more."""
         part = self._part(now)
-        allowed = (
-            self._starts * self._budget.ratio + self._budget.per_second * self._budget._window_s
-        )
+        allowed = self._starts * self._budget.ratio + self._budget.per_second * self._window_s
         if self._retries + 1 > allowed:
             return False
         part[2] += 1

@@ -55,9 +55,11 @@ from holon_actors.util.libraries import has_orm
 from holon_actors.util.loops.eager_tasks import steps_in
 
 if TYPE_CHECKING:
+    from holon_actors.actors import ActorSystem
     from holon_actors.runtime.engine import Engine
     from holon_actors.runtime.engine_state import EngineState
-    from holon_actors.runtime.isolation.resolver import Placement
+    from holon_actors.runtime.isolation.resolver import IsolationResolver, Placement
+    from holon_actors.runtime.monitoring.engine_monitor import EngineMonitor
 
 
 T = TypeVar("T")
@@ -68,15 +70,287 @@ _NO_CONTEXT = Context()
 _STEP_LEVEL = 1_000_000
 
 
-def default_timeout_s(engine: Engine, flow: Flow[Any, Any]) -> float | None:
-    """Return the engine's time limit for a call whose caller has passed none. Return None if the
-    flow has a timeout, or inherits the deadline of the flow that calls it.
+def submitter_of(engine: Engine) -> Submitter:
+    """Return the submitter of an engine. Raises `EngineClosed` or `WrongThread` if no flow can be
+    submitted here and now, so do not keep the result.
     """
-    if engine._timeout is None or _has_timeout(flow):
-        return None
-    parent = current_execution.get()
-    deadline = inherited_deadline.get() if parent is None or parent.done() else parent.deadline
-    return to_seconds("timeout", engine._timeout) if deadline is None else None
+    return engine._open_submitter()
+
+
+class Submitter:
+    """The way into one running engine. `timeout` is its default time limit for a call, and
+    `retries` says whether it retries failed flows.
+    """
+
+    def __init__(
+        self,
+        system: ActorSystem,
+        state: EngineState,
+        isolations: IsolationResolver,
+        monitor: EngineMonitor,
+        *,
+        timeout: Duration | None,
+        retries: bool,
+    ) -> None:
+        self.isolations = isolations
+        self.offloader = state.offloader
+        self.common_resources = state.workload.common_resources
+        self.timeout = timeout
+        self.retries = retries
+        self._system = system
+        self._clock = system._dispatcher.clock
+        self._state = state
+        self._workload = state.workload
+        self._planner = state.workload.planner
+        self._loop = state.workload.loop
+        self._monitor = monitor
+        self._number = 0  # the number of the latest execution
+        # `submit_now` may run a flow directly in its caller, but many such runs in a row would hold
+        # up the event loop. So each run moves this loop time forward by twice the run's duration.
+        # While the time is far ahead of the clock, flows go through the scheduler.
+        self._at_once_until = 0.0
+        # Whether the engine was idle at the previous `submit_now` of a flow that runs in a thread.
+        self._was_idle = True
+
+    def enqueue(self, execution: Execution[Any]) -> None:
+        """Queue an execution that `make_execution` has returned."""
+        self._workload.accept(execution, execution.submitted)
+
+    def default_timeout_s(self, flow: Flow[Any, Any]) -> float | None:
+        """Return the engine's time limit for a call whose caller has passed none. Return None if
+        the flow has a timeout, or inherits the deadline of the flow that calls it.
+        """
+        if self.timeout is None or _has_timeout(flow):
+            return None
+        parent = current_execution.get()
+        deadline = inherited_deadline.get() if parent is None or parent.done() else parent.deadline
+        return to_seconds("timeout", self.timeout) if deadline is None else None
+
+    def make_execution(
+        self,
+        flow: Flow[Any, T],
+        value: Any,
+        timeout: Duration | None,
+        priority: PriorityLevel = "normal",
+        isolation: Isolation | None = None,
+        trace: bool = False,
+        placement: Placement | None = None,
+    ) -> Execution[T]:
+        """Check what `Engine.submit` was given, and return the execution, which is in no queue
+        yet. A flow that stands for another one comes with its `placement`.
+        """
+        placement = placement or self.isolations.placement_of(flow, isolation)
+        if timeout is not None:
+            timeout = to_seconds("timeout", timeout)
+            check_seconds("timeout", timeout)
+        try:  # before validation, which would use up an iterator that the caller submits again
+            self._workload.planner.check_capacity(self._loop.time(), placement.limits)
+        except EngineOverloaded:
+            self._workload.counters.rejected += 1
+            raise
+        value = coerce_input(flow, value)
+        now = self._loop.time()
+        execution = self._new(flow, value, placement, now, timeout)
+        if priority != "normal":
+            execution.level = level_of(priority)
+        if trace and type(execution.trace) is not Trace:  # `NodeTimings` keep only some spans
+            execution.trace = Trace(flow.meta.name)
+        parent = current_execution.get()
+        # A parent that is done but still has a grant is cleaning up after a cancellation.
+        if parent is not None and parent.done() and parent.grant is None:
+            parent = None  # this is a task that the flow left behind
+        if parent is not None or inherited_deadline.get() is not None:
+            inherit(execution, parent, now)
+        return execution
+
+    def _new(
+        self,
+        flow: Flow[Any, T],
+        value: Any,
+        placement: Placement,
+        now: float,
+        timeout: float | None,
+    ) -> Execution[T]:
+        """Return a new execution for a checked input, set up for retries and for monitoring."""
+        self._number += 1
+        isolation = placement.isolation
+        execution: Execution[T] = Execution(
+            self._workload, self._number, flow, value, isolation, copy_context(), now, self._loop
+        )
+        execution.placement = placement
+        execution.limits = placement.limits
+        if timeout is not None:
+            execution.timeout = timeout
+            execution.deadline = now + timeout
+            # A server gives every call a timeout, so the note would be logged for each sync flow.
+            if isolation == "thread" and not self._monitor.servers:
+                self.isolations.warn_unstoppable(flow)
+
+        execution.may_retry = execution.retried_above = self.retries
+        if retried_elsewhere.get():
+            execution.may_retry = False
+            execution.retried_above = True
+        # A worker process reads a copy of the input, so its retries need no readers.
+        if execution.may_retry and isolation != "process":
+            execution.readers = readers_of(value, flow.label, flow)
+            if execution.readers is not None:
+                execution.value = execution.readers.next()
+
+        self._monitor.note_new(execution)
+        tracer = self._system._tracer
+        if tracer is not None:
+            trace_execution(execution, tracer)
+        return execution
+
+    def submit_now(
+        self,
+        flow: Flow[Any, T],
+        value: Any,
+        *,
+        timeout: float | None = None,
+        priority: PriorityLevel = "normal",
+        placement: Placement | None = None,
+    ) -> Execution[T]:
+        """Like `Engine.submit`, but the flow may have started, and ended, when this returns."""
+        placement = placement or self.isolations.placement_of(flow, None)
+        isolation = placement.isolation
+        now = self._clock()
+        is_plain = placement.limits is None and priority == "normal"
+        if is_plain and self._may_start(isolation, now, timeout):
+            execution = self._new(flow, coerce_input(flow, value), placement, now, timeout)
+            self._start(execution, self._planner.grants.issue(isolation, deque(), now))
+        elif is_plain and isolation == "thread" and self._comes_alone() and self._is_open(timeout):
+            execution = self._new(flow, coerce_input(flow, value), placement, now, timeout)
+            self._start_in_thread(execution)
+        else:
+            execution = self.make_execution(flow, value, timeout, priority, placement=placement)
+            execution.is_quick = placement.pace.is_quick
+            self._workload.accept(execution, execution.submitted)
+        return execution
+
+    def submit_valid(
+        self,
+        flow: Flow[Any, T],
+        value: Any,
+        isolation: Isolation | None,
+        placement: Placement | None = None,
+        *,
+        has_time: bool = False,
+    ) -> Execution[T]:
+        """Like `submit_now`, for a step of a durable job. As in a composition, its input is not
+        validated. It is neither rejected for a full queue nor retried by the engine. With
+        `has_time`, the caller itself limits how long it keeps the event loop busy.
+        """
+        self._monitor.calls.serve()
+        placement = placement or self.isolations.placement_of_step(flow, isolation)
+        now = self._clock()
+        execution = self._new(flow, value, placement, now, None)
+        execution.may_retry = False
+        if has_orm():
+            from holon_actors.runtime.result_reading import copy_rows_of  # noqa: PLC0415  # few need it
+
+            execution.context.run(copy_rows_of, flow)
+        if has_time and not self._monitor.servers:
+            self._at_once_until = now
+        if placement.limits is None and self._may_start(placement.isolation, now, None):
+            self._start(execution, self._planner.grants.issue(placement.isolation, deque(), now))
+        else:
+            execution.level = _STEP_LEVEL if self._monitor.servers else 0
+            self._workload.accept(execution, now)
+        return execution
+
+    def _may_start(self, isolation: str, now: float, timeout: float | None) -> bool:
+        """Return whether a flow may start in its caller."""
+        state = self._state
+        if isolation == "loop":
+            if (
+                state.executor_pool.idle_count <= 0
+            ):  # an executor has to take over if the flow waits
+                return False
+        elif isolation != "inline":
+            return False
+        return self._at_once_until - now <= SLICE_S and self._is_open(timeout)
+
+    def _is_open(self, timeout: float | None) -> bool:
+        """Return whether a new execution needs no decision of the planner."""
+        return (
+            self._planner.is_open
+            and self._state.limits is None
+            and (timeout is None or timeout > 0)
+            and current_execution.get() is None
+            and inherited_deadline.get() is None
+        )
+
+    def _comes_alone(self) -> bool:
+        """Return whether the engine is idle now, and was idle at the previous such check.
+
+        Only then does a flow go straight to a thread. Calls that arrive in a burst go through the
+        planner instead, which lets quick ones share a thread.
+        """
+        state = self._state
+        was_idle = self._was_idle
+        self._was_idle = not self._workload.live
+        return was_idle and self._was_idle and state.executor_pool.idle_count > 0
+
+    def _start_in_thread(self, execution: Execution[Any]) -> None:
+        """Issue a grant, and give it to an idle executor without asking the scheduler."""
+        state = self._state
+        workload = self._workload
+        now = execution.submitted
+        workload.enter(execution, now)
+        workload.watch_deadline(execution)
+        # The execution needs a rank, because a crash of its executor may put it in the queue.
+        workload.planner.queue.give_rank(execution, execution.level, now)
+        grant = workload.planner.grants.issue("thread", deque((execution,)), now)
+        executor = grant.executor = state.executor_pool.assign("thread", grant)
+        assert executor is not None
+        start = state.thread_starters.get(executor)
+        if start is None:
+            executor.tell(RunGrant(grant))
+        else:
+            start(grant)
+
+    def _start(self, execution: Execution[Any], grant: AnyGrant) -> None:
+        """Run a flow in its caller until it ends or waits."""
+        state = self._state
+        workload = self._workload
+        clock = self._clock
+        started = execution.submitted
+        workload.enter(execution, started)
+        begin(execution, grant, started)
+        task = None
+        try:
+            if grant.isolation == "inline":
+                _run_inline(state, execution)
+            else:
+                task = self._system._handlers.start(_run_on_loop(state, execution, grant))
+        finally:
+            ended = clock()
+            if task is None:
+                workload.finish_first_step(grant, ended)
+
+        took_s = ended - started
+        # Charge this run, so that many runs in their callers cannot hold up the event loop.
+        self._at_once_until = max(self._at_once_until, started) + 2 * took_s
+        placement = execution.placement
+        has_reported_stage = placement is not None and placement.blocking_stages
+        if took_s > state.blocking_flows.limit_s and not has_reported_stage:
+            state.blocking_flows.report(execution, took_s)
+
+        if not execution.done():
+            workload.watch_deadline(execution)  # it waits, or will be retried
+        elif task is None:
+            # The execution and its context refer to each other, so only the garbage collector would
+            # free them.
+            execution.context = _NO_CONTEXT
+        if task is not None:
+            _hand_over(state, execution, grant, task)
+
+    def refund_time(self, seconds: float) -> None:
+        """Take back the charge for a part of a run that its caller would otherwise have done,
+        such as encoding the result. That part must not send the next calls through the planner.
+        """
+        self._at_once_until -= 2 * seconds
 
 
 def _has_timeout(flow: object) -> bool:
@@ -87,247 +361,6 @@ def _has_timeout(flow: object) -> bool:
     if body.kind == "timeout":
         return True
     return isinstance(body, WrappingBody | HandledBody) and _has_timeout(body.flow)
-
-
-def make_execution(
-    engine: Engine,
-    flow: Flow[Any, T],
-    value: Any,
-    timeout: Duration | None,
-    priority: PriorityLevel = "normal",
-    isolation: Isolation | None = None,
-    trace: bool = False,
-    placement: Placement | None = None,
-) -> Execution[T]:
-    """Check what `Engine.submit` was given, and return the execution, which is in no queue yet.
-    A flow that stands for another one comes with its `placement`.
-    """
-    placement = placement or engine._isolations.placement_of(flow, isolation)
-    if timeout is not None:
-        timeout = to_seconds("timeout", timeout)
-        check_seconds("timeout", timeout)
-    try:  # before validation, which would use up an iterator that the caller submits again
-        engine._workload.planner.check_capacity(engine._loop.time(), placement.limits)
-    except EngineOverloaded:
-        engine._workload.counters.rejected += 1
-        raise
-    value = coerce_input(flow, value)
-    now = engine._loop.time()
-    execution = _new(engine, flow, value, placement, now, timeout)
-    if priority != "normal":
-        execution.level = level_of(priority)
-    if trace and type(execution.trace) is not Trace:  # `NodeTimings` keep only some spans
-        execution.trace = Trace(flow.meta.name)
-    parent = current_execution.get()
-    # A parent that is done but still has a grant is cleaning up after a cancellation.
-    if parent is not None and parent.done() and parent.grant is None:
-        parent = None  # this is a task that the flow left behind
-    if parent is not None or inherited_deadline.get() is not None:
-        inherit(execution, parent, now)
-    return execution
-
-
-def _new(
-    engine: Engine,
-    flow: Flow[Any, T],
-    value: Any,
-    placement: Placement,
-    now: float,
-    timeout: float | None,
-) -> Execution[T]:
-    """Return a new execution for a checked input, set up for retries and for monitoring."""
-    engine._number += 1
-    isolation = placement.isolation
-    execution: Execution[T] = Execution(
-        engine._workload, engine._number, flow, value, isolation, copy_context(), now, engine._loop
-    )
-    execution.placement = placement
-    execution.limits = placement.limits
-    if timeout is not None:
-        execution.timeout = timeout
-        execution.deadline = now + timeout
-        # A server gives every call a timeout, so the note would be logged for each sync flow.
-        if isolation == "thread" and not engine._servers:
-            engine._isolations.warn_unstoppable(flow)
-
-    execution.may_retry = execution.retried_above = engine._retries
-    if retried_elsewhere.get():
-        execution.may_retry = False
-        execution.retried_above = True
-    # A worker process reads a copy of the input, so its retries need no readers.
-    if execution.may_retry and isolation != "process":
-        execution.readers = readers_of(value, flow.label, flow)
-        if execution.readers is not None:
-            execution.value = execution.readers.next()
-
-    if engine._calls.is_on:
-        execution.timed_from = engine._calls.clock()
-    if engine._flow_watch is not None:
-        engine._watch_flow(execution)
-    elif engine._calls.failing:
-        engine._calls.begins(execution)
-    tracer = engine.system._tracer
-    if tracer is not None:
-        trace_execution(execution, tracer)
-    return execution
-
-
-def submit_now(
-    engine: Engine,
-    flow: Flow[Any, T],
-    value: Any,
-    *,
-    timeout: float | None = None,
-    priority: PriorityLevel = "normal",
-    placement: Placement | None = None,
-) -> Execution[T]:
-    """Like `Engine.submit`, but the flow may have started, and ended, when this returns."""
-    engine._check_open()
-    placement = placement or engine._isolations.placement_of(flow, None)
-    isolation = placement.isolation
-    now = engine.system._dispatcher.clock()
-    is_plain = placement.limits is None and priority == "normal"
-    if is_plain and _may_start(engine, isolation, now, timeout):
-        execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
-        _start(engine, execution, engine._planner.grants.issue(isolation, deque(), now))
-    elif is_plain and isolation == "thread" and _comes_alone(engine) and _is_open(engine, timeout):
-        execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
-        _start_in_thread(engine, execution)
-    else:
-        execution = make_execution(engine, flow, value, timeout, priority, placement=placement)
-        execution.is_quick = placement.pace.is_quick
-        engine._workload.accept(execution, execution.submitted)
-    return execution
-
-
-def submit_valid(
-    engine: Engine,
-    flow: Flow[Any, T],
-    value: Any,
-    isolation: Isolation | None,
-    placement: Placement | None = None,
-    *,
-    has_time: bool = False,
-) -> Execution[T]:
-    """Like `submit_now`, for a step of a durable job. As in a composition, its input is not
-    validated. It is neither rejected for a full queue nor retried by the engine. With `has_time`,
-    the caller itself limits how long it keeps the event loop busy.
-    """
-    engine._check_open()
-    engine._calls.serve()
-    placement = placement or engine._isolations.placement_of_step(flow, isolation)
-    now = engine.system._dispatcher.clock()
-    execution = _new(engine, flow, value, placement, now, None)
-    execution.may_retry = False
-    if has_orm():
-        from holon_actors.runtime.result_reading import copy_rows_of  # noqa: PLC0415  # few need it
-
-        execution.context.run(copy_rows_of, flow)
-    if has_time and not engine._servers:
-        engine._engine_state.at_once_until = now
-    if placement.limits is None and _may_start(engine, placement.isolation, now, None):
-        _start(engine, execution, engine._planner.grants.issue(placement.isolation, deque(), now))
-    else:
-        execution.level = _STEP_LEVEL if engine._servers else 0
-        engine._workload.accept(execution, now)
-    return execution
-
-
-def _may_start(engine: Engine, isolation: str, now: float, timeout: float | None) -> bool:
-    """Return whether a flow may start in its caller."""
-    state = engine._engine_state
-    if isolation == "loop":
-        if state.executor_pool.idle_count <= 0:  # an executor has to take over if the flow waits
-            return False
-    elif isolation != "inline":
-        return False
-    return state.at_once_until - now <= SLICE_S and _is_open(engine, timeout)
-
-
-def _is_open(engine: Engine, timeout: float | None) -> bool:
-    """Return whether a new execution needs no decision of the planner."""
-    return (
-        engine._planner.is_open
-        and engine._engine_state.limits is None
-        and (timeout is None or timeout > 0)
-        and current_execution.get() is None
-        and inherited_deadline.get() is None
-    )
-
-
-def _comes_alone(engine: Engine) -> bool:
-    """Return whether the engine is idle now, and was idle at the previous call of this function.
-
-    Only then does a flow go straight to a thread. Calls that arrive in a burst go through the
-    planner instead, which lets quick ones share a thread.
-    """
-    state = engine._engine_state
-    was_idle = state.was_idle
-    state.was_idle = not engine._workload.live
-    return was_idle and state.was_idle and state.executor_pool.idle_count > 0
-
-
-def _start_in_thread(engine: Engine, execution: Execution[Any]) -> None:
-    """Issue a grant, and give it to an idle executor without asking the scheduler."""
-    state = engine._engine_state
-    workload = engine._workload
-    now = execution.submitted
-    workload.enter(execution, now)
-    workload.watch_deadline(execution)
-    # The execution needs a rank, because a crash of its executor may put it in the queue.
-    workload.planner.queue.give_rank(execution, execution.level, now)
-    grant = workload.planner.grants.issue("thread", deque((execution,)), now)
-    executor = grant.executor = state.executor_pool.assign("thread", grant)
-    assert executor is not None
-    start = state.thread_starters.get(executor)
-    if start is None:
-        executor.tell(RunGrant(grant))
-    else:
-        start(grant)
-
-
-def _start(engine: Engine, execution: Execution[Any], grant: AnyGrant) -> None:
-    """Run a flow in its caller until it ends or waits."""
-    state = engine._engine_state
-    workload = engine._workload
-    clock = engine.system._dispatcher.clock
-    started = execution.submitted
-    workload.enter(execution, started)
-    begin(execution, grant, started)
-    task = None
-    try:
-        if grant.isolation == "inline":
-            _run_inline(state, execution)
-        else:
-            task = engine.system._handlers.start(_run_on_loop(state, execution, grant))
-    finally:
-        ended = clock()
-        if task is None:
-            workload.finish_first_step(grant, ended)
-
-    took_s = ended - started
-    # Charge this run, so that many runs in their callers cannot hold up the event loop.
-    state.at_once_until = max(state.at_once_until, started) + 2 * took_s
-    placement = execution.placement
-    has_reported_stage = placement is not None and placement.blocking_stages
-    if took_s > engine.system._dispatcher._slow_s and not has_reported_stage:
-        engine.system._log.blocking_flow(execution.flow.meta.name, took_s)
-
-    if not execution.done():
-        workload.watch_deadline(execution)  # it waits, or will be retried
-    elif task is None:
-        # The execution and its context refer to each other, so only the garbage collector would
-        # free them.
-        execution.context = _NO_CONTEXT
-    if task is not None:
-        _hand_over(state, execution, grant, task)
-
-
-def refund_time(engine: Engine, seconds: float) -> None:
-    """Take back the charge for a part of a run that its caller would otherwise have done itself,
-    such as encoding the result. That part must not send the next calls through the planner.
-    """
-    engine._engine_state.at_once_until -= 2 * seconds
 
 
 def _run_inline(state: EngineState, execution: Execution[Any]) -> None:

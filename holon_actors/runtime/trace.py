@@ -14,7 +14,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
@@ -54,23 +54,57 @@ class Span:
     attempt: int = 1  # the number of the attempt, from 1
 
 
+@dataclass(slots=True, eq=False)
+class GlobalSpans:
+    """The place of one execution in a distributed trace. `above` is the span that encloses it."""
+
+    above: TraceContext
+    seed: int  # The global ids are computed from this.
+    unfinished: dict[int, Span] = field(default_factory=dict)  # by id
+
+    def context_of(self, span_id: int) -> TraceContext:
+        """Return the context of a span."""
+        above = self.above
+        global_id = (self.seed + (span_id + 1) * _STRIDE) % 2**64 or 1
+        return TraceContext(
+            above.trace_id, f"{global_id:016x}", above.sampled, above.state, above.baggage
+        )
+
+    def shifted(self, base: int) -> GlobalSpans:
+        """Return a place whose span `n` has the global id of span `base + n` here."""
+        return GlobalSpans(self.above, self.seed + base * _STRIDE)
+
+    def with_unfinished(self, trace: Trace, now_s: float, error: str) -> list[Span]:
+        """Return all spans. Open ones are included as failed, because they may have children."""
+        unfinished = dict(self.unfinished)  # copied first, as a thread may still end some spans
+        spans = list(trace.spans)
+        for span in spans:
+            unfinished.pop(span.id, None)
+        return spans + [
+            replace(span, duration=now_s - span.start, error=error) for span in unfinished.values()
+        ]
+
+
+def join_distributed(trace: Trace, above: TraceContext, seed: int) -> GlobalSpans:
+    """Join a distributed trace, so that a node's remote calls are recorded below its span."""
+    global_spans = GlobalSpans(above, seed)
+    trace._global = global_spans
+    return global_spans
+
+
 class Trace:
     """The timings that `Engine.submit(..., trace=True)` records: a `Span` for each function and
     combinator, in the order in which they finished.
     """
 
-    __slots__ = ("_above", "_open", "_seed", "_spans", "flow", "submitted_ns")
+    __slots__ = ("_global", "_spans", "flow", "submitted_ns")
 
     def __init__(self, flow: str, wall_ns: Callable[[], int] = time.time_ns) -> None:
         self.flow = flow
         # Wall time, used only as the origin of exported spans.
         self.submitted_ns = wall_ns()
         self._spans: list[Span] = []
-        # Only in a distributed trace: the context of the span that encloses this execution.
-        self._above: TraceContext | None = None
-        self._seed = 0  # the global ids are computed from this
-        # Only in a distributed trace: the spans that have not ended, by id.
-        self._open: dict[int, Span] = {}
+        self._global: GlobalSpans | None = None  # only in a distributed trace
 
     @property
     def spans(self) -> tuple[Span, ...]:
@@ -83,39 +117,15 @@ class Trace:
     def __len__(self) -> int:
         return len(self._spans)
 
-    def _start_global(self, above: TraceContext, seed: int) -> None:
-        """Join a distributed trace, so that a node's remote calls are recorded below its span."""
-        self._above = above
-        self._seed = seed
-
     def _parts(self) -> tuple[str, str, str, str, int] | None:
         """Return what a worker process needs to go on with the trace, in built-in types. The seed
         is shifted, so the worker's spans keep their global ids when `_add_from` renumbers them.
         """
-        above = self._above
-        if above is None:
+        if self._global is None:
             return None
-        seed = self._seed + self._next_id() * _STRIDE
+        above = self._global.above
+        seed = self._global.shifted(self._next_id()).seed
         return above.trace_id, above.span_id, above.state, above.baggage, seed
-
-    def _context_of(self, span_id: int) -> TraceContext:
-        """Return the context of a span. Needs `_start_global`."""
-        above = self._above
-        assert above is not None
-        global_id = (self._seed + (span_id + 1) * _STRIDE) % 2**64 or 1
-        return TraceContext(
-            above.trace_id, f"{global_id:016x}", above.sampled, above.state, above.baggage
-        )
-
-    def _with_unfinished(self, now_s: float, error: str) -> list[Span]:
-        """Return all spans. Open ones are included as failed, because they may have children."""
-        unfinished = dict(self._open)  # copied first, as a thread may still end some spans
-        spans = list(self._spans)
-        for span in spans:
-            unfinished.pop(span.id, None)
-        return spans + [
-            replace(span, duration=now_s - span.start, error=error) for span in unfinished.values()
-        ]
 
     def _add(self, span: Span) -> None:
         """Append a span of this process. The span's id must be `_next_id()` or higher."""
@@ -126,8 +136,8 @@ class Trace:
         as span `base + n` of this trace.
         """
         branch = Trace(self.flow, lambda: self.submitted_ns)
-        branch._above = self._above
-        branch._seed = self._seed + base * _STRIDE
+        if self._global is not None:
+            branch._global = self._global.shifted(base)
         return branch
 
     def _add_from(
@@ -205,12 +215,13 @@ class SpanRecorder:
     time of submission on that clock.
     """
 
-    __slots__ = ("_attempt", "_branches", "_clock", "_ids", "_origin", "_trace")
+    __slots__ = ("_attempt", "_branches", "_clock", "_global", "_ids", "_origin", "_trace")
 
     def __init__(
         self, trace: Trace, clock: Callable[[], float], origin: float, attempt: int = 1
     ) -> None:
         self._trace = trace
+        self._global = trace._global
         self._clock = clock
         self._origin = origin
         self._attempt = attempt
@@ -242,13 +253,13 @@ class SpanRecorder:
         number = next(self._ids)
         span = _OpenSpan(number, self._clock() - self._origin, _innermost.get())
         _innermost.set(span)
-        if self._trace._above is not None:
+        if self._global is not None:
             span.outer = current_trace.get()
-            context = self._trace._context_of(number)
+            context = self._global.context_of(number)
             current_trace.set(context)
             span.previous_shown = show_span(context)
             parent = None if span.enclosing is None else span.enclosing.id
-            self._trace._open[number] = Span(
+            self._global.unfinished[number] = Span(
                 number, parent, path, flow.label, span.start, 0.0, "failed", None, self._attempt
             )
         return value
@@ -279,7 +290,7 @@ class SpanRecorder:
                 attempt=self._attempt,
             )
         )
-        if self._trace._above is not None:
+        if self._global is not None:
             current_trace.set(span.outer)
             restore_span(span.previous_shown)
-            self._trace._open.pop(span.id, None)
+            self._global.unfinished.pop(span.id, None)

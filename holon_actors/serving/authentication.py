@@ -16,7 +16,8 @@ from holon_actors.flows import Flow, FlowOutputError, flow
 from holon_actors.flows.running import Origin, current_caller, current_origin
 from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded
-from holon_actors.runtime.submission import submit_now
+from holon_actors.runtime.monitoring.engine_monitor import monitor_of
+from holon_actors.runtime.submission import submitter_of
 from holon_actors.serving.call import Answer, Code
 from holon_actors.serving.errors import AuthenticationFailed, ServerDraining
 from holon_actors.serving.jobs import Jobs
@@ -106,8 +107,8 @@ class Authenticator:
         origin_token = current_origin.set(origin)
         durable_token = None if self._jobs is None else self._jobs.current.set(self._jobs.durable)
         try:
-            engine._calls.secret.add(self.flow.meta.name)
-            execution = submit_now(engine, self.flow, credentials, timeout=limit_s)
+            monitor_of(engine).calls.secret.add(self.flow.meta.name)
+            execution = submitter_of(engine).submit_now(self.flow, credentials, timeout=limit_s)
         finally:
             current_caller.reset(caller_token)
             current_origin.reset(origin_token)

@@ -21,9 +21,7 @@ from holon_actors.util.tracebacks import short_text
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
-    from holon_actors.runtime.result_changes import EncodedResult
-    from holon_actors.runtime.result_reading import EarlyEncoder
-    from holon_actors.serving.statistics import FlowStatistics
+    from holon_actors.serving.delivery import Delivery
 
 
 @wire_named("holon_actors.serving.call.Call")
@@ -76,18 +74,9 @@ class Call:
     # The remaining attributes are for Holon's own protocols. They are no fields, so that a call
     # takes no longer to create.
     if TYPE_CHECKING:
-        _encode: Callable[[Any], EncodedResult | None] | None = field(init=False)
-        _early_encoder: EarlyEncoder | None = field(init=False)
-        _uncounted: tuple[FlowStatistics, float] | None = field(init=False)
+        _delivery: Delivery | None = field(init=False)
         _span_attributes: dict[str, str | int] | None = field(init=False)
-    # Encodes the result. The server may call it while the flow's resources are open, and then
-    # `_early_encoder` has the outcome.
-    _encode = None
-    _early_encoder = None
-    # If True, a success is counted only by `FlowServer._count_delivery`, as the protocol may yet
-    # fail to encode the result. Until then, `_uncounted` has the statistics and the start time.
-    _awaits_delivery = False
-    _uncounted = None
+    _delivery = None  # see `delivery_of`
     # True if the server has chosen `version`, and not the client.
     _takes_any_version = False
     # True for a GET. It runs without its idempotency key if that belongs to another request,
@@ -103,10 +92,6 @@ class Call:
         if execution is None:
             return False
         return execution.has_begun is False or (execution.withdrawn and not execution.attempts)
-
-    def _encoded_early(self, result: Any) -> Any:
-        """Return what `_encode` has made of the result, or None. Raises its error."""
-        return None if self._early_encoder is None else self._early_encoder.take(result)
 
     def _when_input_is_unused(self, callback: Callable[[], object]) -> None:
         """Call `callback` once nothing reads the input of this finished call any more. Its flow may

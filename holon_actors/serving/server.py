@@ -28,21 +28,22 @@ from weakref import WeakSet
 
 from holon_actors.flows import Context, Flow, FlowInputError, coerce_input, running
 from holon_actors.flows.calling.engine_hooks import PLAIN_CALLS
-from holon_actors.flows.calling.result_hook import ResultReader, result_reader
+from holon_actors.flows.calling.result_hook import result_reader
 from holon_actors.flows.signatures.json_input import InputTypes
-from holon_actors.flows.signatures.last_functions import LastFunctions, last_functions
+from holon_actors.flows.signatures.last_functions import last_functions
 from holon_actors.flows.signatures.schema import ExternalInput, prepare_input
 from holon_actors.flows.signatures.text_input import read_named_texts
 from holon_actors.flows.stages import is_durable
 from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded, Execution, WrongIsolation
 from holon_actors.runtime.isolation.resolver import Placement
+from holon_actors.runtime.monitoring.engine_monitor import monitor_of
 from holon_actors.runtime.monitoring.flow_spans import follow_call, tracer_of
 from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.outcomes import is_stop_request
 from holon_actors.runtime.result_changes import EncodedResult
-from holon_actors.runtime.result_reading import EarlyEncoder, RowCopier
+from holon_actors.runtime.result_reading import EarlyEncoder
 from holon_actors.runtime.streaming import submit_stream
-from holon_actors.runtime.submission import default_timeout_s, refund_time, submit_now
+from holon_actors.runtime.submission import Submitter, submitter_of
 from holon_actors.serving.call import (
     Answer,
     Call,
@@ -52,6 +53,7 @@ from holon_actors.serving.call import (
     log_failure,
 )
 from holon_actors.serving.catalog import Catalog, ServedFlow
+from holon_actors.serving.delivery import delivery_of
 from holon_actors.serving.each import each
 from holon_actors.serving.errors import (
     FlowNotServed,
@@ -158,8 +160,8 @@ class FlowServer:
         self._detached: dict[asyncio.Task[Answer], None] = {}
         self._in_flight = 0
         self._idle = asyncio.Event()  # set when the last call ends during a drain
-        engine._servers.add(self)
-        engine._calls.serve()
+        self._monitor = monitor_of(engine)
+        self._monitor.add_server(self)
         # Validators are built now. Otherwise the first call would do that, and delay all others.
         for served in catalog:
             prepare_input(served.flow, external=external)
@@ -202,24 +204,18 @@ class FlowServer:
         """Count a call for which the flow has not run, and which the engine has thus not seen."""
         is_failed = code in _SERVER_ERRORS
         is_rejected = not is_failed and code is not Code.OK
-        self.engine._calls.not_run(
+        self._monitor.calls.not_run(
             self._own_name(name), is_failed=is_failed, is_rejected=is_rejected
         )
 
     def _count_delivery(self, call: Call, code: Code) -> None:
-        """Count a call with `_awaits_delivery` whose flow has succeeded, by what its caller gets.
-        A call that is still running is counted when it finishes. No call is counted twice.
-        """
-        call._awaits_delivery = False
-        if call._uncounted is not None:
-            statistics, started = call._uncounted
-            call._uncounted = None
-            statistics.count(code, self._clock() - started)
+        """See `Delivery.count`."""
+        delivery_of(call).count(code, self._clock)
 
     def _count_unsendable(self, call: Call, error: Exception) -> None:
         """Count a call as failed, because its result cannot be encoded."""
         self._count_delivery(call, Code.FAILED)
-        self.engine._calls.undelivered(self._own_name(call.flow), error)
+        self._monitor.calls.undelivered(self._own_name(call.flow), error)
 
     def _recount(self, name: str, code: Code, *, unsendable: Exception | None = None) -> None:
         """Correct a success that was counted in this iteration of the event loop, and that no
@@ -232,7 +228,7 @@ class FlowServer:
         statistics.calls -= Counter([Code.OK])
         statistics.calls[code] += 1
         if unsendable is not None:
-            self.engine._calls.undelivered(self._own_name(name), unsendable)
+            self._monitor.calls.undelivered(self._own_name(name), unsendable)
 
     def _own_name(self, served_name: str) -> str:
         """Return a flow's name on the dashboard, given the name under which it is served."""
@@ -240,9 +236,9 @@ class FlowServer:
         return next(names, served_name)
 
     def _leave_uncounted(self, call: Call) -> None:
-        """Do not count a call with `_awaits_delivery`, as another one continues its request."""
-        call._uncounted = None
-        self.engine._calls.take_back_success(self._own_name(call.flow))
+        """Do not count a call that awaits its delivery, as another one continues its request."""
+        delivery_of(call).uncounted = None
+        self._monitor.calls.take_back_success(self._own_name(call.flow))
 
     def _logged(self, call: Call, answer: Answer) -> Answer:
         """Log a failure, unless the call is nested: the calling flow then gets the exception."""
@@ -392,8 +388,9 @@ class FlowServer:
     def _leave(self, call: Call, counting: tuple[FlowStatistics, float], code: Code) -> None:
         statistics, started = counting
         statistics.in_flight -= 1
-        if call._awaits_delivery and code is Code.OK:
-            call._uncounted = counting
+        delivery = call._delivery
+        if delivery is not None and delivery.is_awaited and code is Code.OK:
+            delivery.uncounted = counting
         else:
             statistics.count(code, self._clock() - started)
         self._in_flight -= 1
@@ -482,7 +479,7 @@ class FlowServer:
             return answer
         result = answer.value
         try:
-            early: Answer | None = call._encoded_early(result)
+            early: Answer | None = delivery_of(call).encoded_early(result)
             if early is not None:
                 return early
             if self._external and is_large(result):
@@ -499,8 +496,6 @@ class FlowServer:
         timeout_s = self._timeout_s if call.timeout is None else max(0.0, call.timeout)
         if timeout_s == 0 and not self._may_drop(served):
             timeout_s = self._timeout_s
-        if self.engine._timeout is not None:
-            timeout_s = self._with_engine_default(call, served, timeout_s)
         parent = call.trace
         tracer = tracer_of(self.engine)
         trace = call.span = self._span_of(call, tracer)
@@ -518,8 +513,6 @@ class FlowServer:
                 call.on_span(trace)
         if not execution.done():
             self._running[execution] = None
-        elif call._early_encoder is not None:
-            refund_time(self.engine, call._early_encoder.took_s)
         return execution
 
     def _submit_as_caller(
@@ -541,21 +534,29 @@ class FlowServer:
         if self.jobs is not None:
             self.jobs.current.set(self.jobs.durable)
         last = last_functions(served.flow)
-        self.engine._check_open()
+        submitter = submitter_of(self.engine)
+        if submitter.timeout is not None:
+            timeout_s = _with_engine_default(submitter, call, served, timeout_s)
         # The engine may open something around each function, as it does for Django.
-        function_calls = self.engine._workload.common_resources.function_calls()
+        function_calls = submitter.common_resources.function_calls()
+        reader = None
         if last.close_resources or function_calls is not PLAIN_CALLS:
-            result_reader.set(_reader_for(call, last, self._clock))
-        if not call.context:
-            return self._submitted(call, served, put, timeout_s)
-        with Context(call.context).active():
-            return self._submitted(call, served, put, timeout_s)
+            reader = delivery_of(call).new_reader(last, self._clock)
+            result_reader.set(reader)
+        if call.context:
+            with Context(call.context).active():
+                execution = self._submitted(submitter, call, served, put, timeout_s)
+        else:
+            execution = self._submitted(submitter, call, served, put, timeout_s)
+        if type(reader) is EarlyEncoder and execution.done():
+            submitter.refund_time(reader.took_s)
+        return execution
 
     def _rejected(self, served: ServedFlow, error: Exception) -> Answer:
         answer = _not_started(error)
         by_caller = answer.code not in (Code.FAILED, Code.OVERLOADED)
         if answer.code is not Code.DRAINING:
-            self.engine._calls.refused(served.flow.meta.name, error, by_caller=by_caller)
+            self._monitor.calls.refused(served.flow.meta.name, error, by_caller=by_caller)
         return answer
 
     def _span_of(self, call: Call, tracer: Tracer | None) -> TraceContext:
@@ -568,27 +569,21 @@ class FlowServer:
                 span.baggage = valid_baggage(call.baggage)
         return span
 
-    def _with_engine_default(self, call: Call, served: ServedFlow, timeout_s: float) -> float:
-        """Return the engine's timeout for a call that has no chosen one, and else `timeout_s`."""
-        is_unset = timeout_s == inf or (call.timeout is None and timeout_s == TIMEOUT_S)
-        default_s = default_timeout_s(self.engine, served.flow) if is_unset else None
-        if default_s is None:
-            return timeout_s
-        if call.each:  # The last input that the batch starts needs its whole time too.
-            batch = call.input
-            return float(min(default_s + batch.seconds, default_s * len(batch.inputs)))
-        return default_s
-
     def _submitted(
-        self, call: Call, served: ServedFlow, put: Put | None, timeout_s: float
+        self,
+        submitter: Submitter,
+        call: Call,
+        served: ServedFlow,
+        put: Put | None,
+        timeout_s: float,
     ) -> Execution[Any]:
         flow, placement = self._each_of(served.flow) if call.each else (served.flow, None)
         data = self._input_of(call, served)
         timeout = None if timeout_s == inf else timeout_s
         if put is not None:
             return self._stream_submitted(flow, data, put, timeout, call.caller)
-        return submit_now(
-            self.engine, flow, data, timeout=timeout, priority=call.priority, placement=placement
+        return submitter.submit_now(
+            flow, data, timeout=timeout, priority=call.priority, placement=placement
         )
 
     def _input_of(self, call: Call, served: ServedFlow) -> Any:
@@ -617,8 +612,7 @@ class FlowServer:
         """Return the flow that runs `served` on a batch of inputs, and how the engine runs it."""
         cached = self._each.get(served)
         if cached is None:
-            self.engine._check_open()
-            placement = self.engine._isolations.placement_of(served, None)
+            placement = submitter_of(self.engine).isolations.placement_of(served, None)
             wrapper = each(served, placement, external=self._external)
             if len(self._each) >= _EACH_MAX:
                 self._each.clear()
@@ -671,12 +665,18 @@ def _converted_answer(convert: Callable[[Any], Any], result: Any) -> Answer:
     return answer
 
 
-def _reader_for(call: Call, last: LastFunctions, clock: Callable[[], float]) -> ResultReader:
-    """Return what reads the result of a call before the resources of its last functions close."""
-    if call._encode is None or not last.return_whole_result:
-        return RowCopier(last.names)
-    call._early_encoder = EarlyEncoder(last.names, call._encode, is_large, clock)
-    return call._early_encoder
+def _with_engine_default(
+    submitter: Submitter, call: Call, served: ServedFlow, timeout_s: float
+) -> float:
+    """Return the engine's timeout for a call that has no chosen one, and else `timeout_s`."""
+    is_unset = timeout_s == inf or (call.timeout is None and timeout_s == TIMEOUT_S)
+    default_s = submitter.default_timeout_s(served.flow) if is_unset else None
+    if default_s is None:
+        return timeout_s
+    if call.each:  # The last input that the batch starts needs its whole time too.
+        batch = call.input
+        return float(min(default_s + batch.seconds, default_s * len(batch.inputs)))
+    return default_s
 
 
 def _rejection() -> Answer:

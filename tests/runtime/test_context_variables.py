@@ -8,7 +8,7 @@ import pytest
 
 from holon_actors import Engine, blocking, flow, flows, needs, resource
 from holon_actors.runtime import ErrorRecovery
-from holon_actors.runtime.submission import submit_now
+from holon_actors.runtime.submission import submitter_of
 from tests.support.visits import VISITS, visit, visit_and_wait, visit_async, visitors
 
 PROCESS = pytest.param("process", marks=pytest.mark.system)
@@ -29,7 +29,7 @@ async def test_executions_in_one_slot_see_only_the_variables_of_their_caller(fun
         queued = [engine.submit(visiting, name) for name in "bc"]
         assert await asyncio.gather(*queued) == ["caller b", "caller c"]
         for name in "de":
-            assert await submit_now(engine, visiting, name) == f"caller {name}"
+            assert await submitter_of(engine).submit_now(visiting, name) == f"caller {name}"
     assert visitors.get() == "caller"
 
 

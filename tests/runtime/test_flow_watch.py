@@ -79,10 +79,10 @@ async def test_a_flow_that_waits_for_another_in_its_engine_frees_its_slot_as_eve
 async def test_nothing_is_measured_once_nobody_asks() -> None:
     now = 0.0
     async with Engine() as engine:
-        engine._flow_watch = FlowWatch(lambda: now)
+        engine._monitor.calls.watch = FlowWatch(lambda: now)
         now = IDLE_S + 1
         execution = engine.submit(echo, 1)
-        assert engine._flow_watch is None
+        assert engine._monitor.calls.watch is None
         assert execution.trace is None
         await execution
 

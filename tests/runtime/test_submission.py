@@ -23,7 +23,7 @@ from holon_actors.runtime import (
     ResourceLimits,
 )
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.submission import submit_now
+from holon_actors.runtime.submission import submitter_of
 from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_flows import echo
 
@@ -88,7 +88,7 @@ async def test_a_flow_that_does_not_wait_has_ended_at_once(
     engine: Engine, quick: Flow[int, int]
 ) -> None:
     before = engine.stats()
-    execution = submit_now(engine, quick, 1, timeout=30.0)
+    execution = submitter_of(engine).submit_now(quick, 1, timeout=30.0)
     assert execution.done()
     assert await execution == 2
     assert execution.status == "succeeded"
@@ -99,12 +99,12 @@ async def test_a_flow_that_does_not_wait_has_ended_at_once(
 
 async def test_a_flow_that_waits_holds_its_slot_under_an_executor(engine: Engine) -> None:
     gate = Gate()
-    execution = submit_now(engine, flow(gate.wait), 7, timeout=30.0)
+    execution = submitter_of(engine).submit_now(flow(gate.wait), 7, timeout=30.0)
     assert gate.seen == ["begun"]
     (grant,) = engine.stats().leases
     assert "executor" in grant.executor
     assert engine.stats().running == 1
-    behind = submit_now(engine, on_loop, 1)
+    behind = submitter_of(engine).submit_now(on_loop, 1)
     assert not behind.done()
     assert engine.stats().queued == 1
     gate.let_go.set()
@@ -117,7 +117,7 @@ async def test_each_step_has_the_context_of_its_own_submission(
 ) -> None:
     gate = Gate()
     SETTING.set("outside")
-    execution = submit_now(engine, flow(gate.wait), 7)
+    execution = submitter_of(engine).submit_now(flow(gate.wait), 7)
     assert SETTING.get() == "outside"
     gate.let_go.set()
     await execution
@@ -130,7 +130,7 @@ async def test_each_step_has_the_context_of_its_own_submission(
         return seen, current_execution.get()
 
     for _ in range(3):
-        seen = submit_now(engine, leaky, None)
+        seen = submitter_of(engine).submit_now(leaky, None)
         assert await seen == ("outside", seen)
     assert current_execution.get() is None
 
@@ -142,7 +142,7 @@ async def test_a_parent_that_began_at_once_frees_its_slot_for_its_children(engin
             return 1
         return sum([await engine.execute(tree, depth - 1) for _ in range(2)])
 
-    assert await submit_now(engine, tree, 3, timeout=30.0) == 8
+    assert await submitter_of(engine).submit_now(tree, 3, timeout=30.0) == 8
 
 
 async def test_what_an_inline_flow_submits_runs_after_it(engine: Engine) -> None:
@@ -150,10 +150,10 @@ async def test_what_an_inline_flow_submits_runs_after_it(engine: Engine) -> None
 
     @flow(isolation="inline")
     def submit(value: int) -> None:
-        submitted.append(submit_now(engine, inline, value))
+        submitted.append(submitter_of(engine).submit_now(inline, value))
         assert not submitted[0].done()
 
-    await submit_now(engine, submit, 1)
+    await submitter_of(engine).submit_now(submit, 1)
     assert await submitted[0] == 2
 
 
@@ -169,13 +169,13 @@ async def test_timeouts_and_the_tasks_of_groups_work_in_the_first_step(engine: E
             return task.result()
         return "no timeout"
 
-    assert await submit_now(engine, limited, None) == "grouped"
+    assert await submitter_of(engine).submit_now(limited, None) == "grouped"
 
 
 @pytest.mark.parametrize("steps", [0, 1, 5])
 async def test_a_cancelled_flow_cleans_up_and_frees_its_slot(engine: Engine, steps: int) -> None:
     gate = Gate()
-    execution = submit_now(engine, flow(gate.wait), 7)
+    execution = submitter_of(engine).submit_now(flow(gate.wait), 7)
     for _ in range(steps):
         await asyncio.sleep(0)
     assert execution.cancel()
@@ -198,7 +198,7 @@ async def test_a_flow_that_cancels_itself_in_its_first_step_is_stopped(engine: E
         finally:
             seen.append("stopped")
 
-    assert submit_now(engine, give_up, None).cancelled()
+    assert submitter_of(engine).submit_now(give_up, None).cancelled()
     assert await engine.execute(on_loop, 1) == 2
     assert seen == ["stopped"]
 
@@ -207,7 +207,7 @@ async def test_a_flow_that_waits_beyond_its_time_limit_is_stopped(
     engine: Engine, clock: LoopClock
 ) -> None:
     gate = Gate()
-    execution = submit_now(engine, flow(gate.wait), 7, timeout=HOUR_S)
+    execution = submitter_of(engine).submit_now(flow(gate.wait), 7, timeout=HOUR_S)
     clock.skip(HOUR_S)
     with pytest.raises(ExecutionTimeout):
         await execution
@@ -218,7 +218,7 @@ async def test_a_flow_that_waits_beyond_its_time_limit_is_stopped(
 async def test_a_flow_without_time_left_does_not_begin(engine: Engine) -> None:
     gate = Gate()
     with pytest.raises(ExecutionTimeout):
-        await submit_now(engine, flow(gate.wait), 7, timeout=0.0)
+        await submitter_of(engine).submit_now(flow(gate.wait), 7, timeout=0.0)
     assert gate.seen == []
 
 
@@ -227,7 +227,7 @@ async def test_a_flow_whose_executor_is_killed_is_cancelled_once(
     engine: Engine, steps: int
 ) -> None:
     gate = Gate()
-    execution = submit_now(engine, flow(gate.wait), 7)
+    execution = submitter_of(engine).submit_now(flow(gate.wait), 7)
     for _ in range(steps):
         await asyncio.sleep(0)
     executor = engine.system.lookup(engine.stats().leases[0].executor)
@@ -252,7 +252,7 @@ async def test_a_flow_that_kills_the_idle_executor_keeps_its_slot_until_it_ends(
         executor.kill()
         return await gate.wait(value)
 
-    execution = submit_now(engine, kill, 7)
+    execution = submitter_of(engine).submit_now(kill, 7)
     behind = engine.submit(on_loop, 1)
     gate.let_go.set()
     assert [await execution, await behind] == [7, 2]
@@ -274,7 +274,9 @@ async def test_a_flow_that_fails_is_tried_again(isolation: Any) -> None:
     tried = fail_once if isolation == "inline" else fail_once_on_loop
     async with Engine(error_recovery=ErrorRecovery(delay=0.0)) as engine:
         await engine.execute(on_loop, 0)
-        execution = submit_now(engine, flow(tried, isolation=isolation), 3, timeout=30.0)
+        execution = submitter_of(engine).submit_now(
+            flow(tried, isolation=isolation), 3, timeout=30.0
+        )
         assert attempts == [3]
         assert await execution == 3
         assert engine.stats().retries == 1
@@ -289,7 +291,7 @@ async def test_an_exit_of_a_flow_ends_the_flow_alone(engine: Engine, isolation: 
         raise SystemExit(3)
 
     leaving = leave if isolation == "inline" else leave_on_loop
-    execution = submit_now(engine, flow(leaving, isolation=isolation), None)
+    execution = submitter_of(engine).submit_now(flow(leaving, isolation=isolation), None)
     assert isinstance(execution.exception(), FlowExited)
 
 
@@ -299,25 +301,24 @@ async def test_an_exit_of_a_flow_ends_the_flow_alone(engine: Engine, isolation: 
 )
 async def test_a_limited_engine_plans_each_flow(limits: dict[str, Any]) -> None:
     async with Engine(**limits) as engine:
-        execution = submit_now(engine, inline, 1)
+        execution = submitter_of(engine).submit_now(inline, 1)
         assert not execution.done()
         assert await execution == 2
 
 
 async def test_a_flow_in_a_thread_begins_through_the_scheduler(engine: Engine) -> None:
-    execution = submit_now(engine, echo, 1)
+    execution = submitter_of(engine).submit_now(echo, 1)
     assert not execution.done()
     assert await execution == 1
 
 
 async def test_many_slow_flows_in_a_row_let_the_event_loop_run(engine: Engine) -> None:
-    state = engine._engine_state
-    state.at_once_until = asyncio.get_running_loop().time() + HOUR_S
-    execution = submit_now(engine, inline, 1)
+    submitter_of(engine)._at_once_until = asyncio.get_running_loop().time() + HOUR_S
+    execution = submitter_of(engine).submit_now(inline, 1)
     assert not execution.done()
     assert await execution == 2
-    state.at_once_until = 0.0
-    assert submit_now(engine, inline, 1).done()
+    submitter_of(engine)._at_once_until = 0.0
+    assert submitter_of(engine).submit_now(inline, 1).done()
 
 
 async def test_a_caller_at_the_limit_can_submit_again_as_soon_as_it_has_its_result() -> None:
@@ -325,7 +326,7 @@ async def test_a_caller_at_the_limit_can_submit_again_as_soon_as_it_has_its_resu
     waits = flow(go.wait)
     async with Engine(max_concurrency=1, queue_size=1) as engine:
         await engine.execute(on_loop, 0)
-        first, _ = submit_now(engine, waits, None), engine.submit(on_loop, 0)
+        first, _ = submitter_of(engine).submit_now(waits, None), engine.submit(on_loop, 0)
         go.set()
         await first
         again = engine.submit(on_loop, 1)
@@ -347,7 +348,7 @@ class Blocker:
 
     def start(self, engine: Engine) -> Execution[int]:
         """Return once the flow runs, without an iteration of the event loop."""
-        execution = submit_now(engine, flow(self.wait), 0)
+        execution = submitter_of(engine).submit_now(flow(self.wait), 0)
         assert self.entered.wait(30)
         return execution
 
@@ -369,7 +370,7 @@ async def test_a_sync_flow_starts_at_once_in_the_thread_of_an_idle_engine_and_ta
     engine: Engine, thread_id: int
 ) -> None:
     blocker = Blocker()
-    first, second = blocker.start(engine), submit_now(engine, inline, 1)
+    first, second = blocker.start(engine), submitter_of(engine).submit_now(inline, 1)
     assert second.status == "queued"
     blocker.let_go.set()
     assert await asyncio.gather(first, second) == [thread_id, 2]
@@ -408,5 +409,5 @@ async def test_a_sync_flow_outlives_an_executor_that_was_killed_just_before(
     engine: Engine, thread_id: int, until: Until
 ) -> None:
     only_executor(engine).kill()
-    assert await submit_now(engine, flow(lambda value: value), 7) == 7
+    assert await submitter_of(engine).submit_now(flow(lambda value: value), 7) == 7
     await until(lambda: not engine.stats().leases)

@@ -21,6 +21,7 @@ from holon_actors.cli.servers.served_flows import (
 )
 from holon_actors.durable import DurableEngine, Entity, Schedule
 from holon_actors.durable.admin import is_same_flow, job_name_of
+from holon_actors.durable.admin.worker_engine import WorkerEngine
 from holon_actors.durable.client import check_can_be_job
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -94,9 +95,7 @@ class DurableFile:
             resources=self.resources,
             **settings,
         )
-        engine._registry.worker_sources = list(self.sources)
-        for flow in self.imported:
-            engine._registry.add_imported(flow)
+        WorkerEngine(engine).declare(self.sources, self.imported)
         return engine
 
 

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.served_process import ServedProcess
     from holon_actors.cli.servers.server_group import ServerGroup
     from holon_actors.durable import DurableEngine
+    from holon_actors.durable.admin.worker_engine import WorkerEngine
 
 
 def serve_file(
@@ -111,7 +112,7 @@ class _ServedFile:
 
     @property
     def entities(self) -> list[str]:
-        return [] if self.durable is None else sorted(self.durable._entities.types)
+        return [] if self.durable is None else _worker_engine(self.durable).entity_types()
 
     @asynccontextmanager
     async def host(self) -> AsyncIterator[ActorHost]:
@@ -204,14 +205,15 @@ class _ServedFile:
         durable = self.durable
         if durable is None or options.has_mesh or not (self.entities or options.is_protected):
             return nullcontext()
-        durable._given_system = ActorSystem(
+        system = ActorSystem(
             options.name if options.key else "server",
             bind=socket_endpoint() if self.entities else None,
             security=curve_of(options.key, options.authorized),
             insecure=options.insecure,
             heartbeat=options.heartbeat,
         )
-        return durable._given_system
+        _worker_engine(durable).run_on(system)
+        return system
 
     def _node(self, engine: Engine, store: IdempotencyStore | None) -> mesh.MeshNode:
         options = self.options
@@ -241,7 +243,7 @@ class _ServedFile:
         if options.labels:
             node.system.labels = frozenset(options.labels)
         if self.durable is not None and (self.entities or options.is_protected):
-            self.durable._given_system = node.system
+            _worker_engine(self.durable).run_on(node.system)
         return node
 
 
@@ -275,3 +277,10 @@ def rejections_of_node() -> Iterator[None]:
             yield
     except InvalidAddress as error:  # `--name` is not valid in an address
         raise click.UsageError(str(error)) from error
+
+
+def _worker_engine(engine: DurableEngine) -> WorkerEngine:
+    # A server without durable flows starts faster without this import.
+    from holon_actors.durable.admin.worker_engine import WorkerEngine  # noqa: PLC0415
+
+    return WorkerEngine(engine)

@@ -20,6 +20,7 @@ from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.cli.servers.interface import Announcement
 from holon_actors.durable import DurableEngine
+from holon_actors.durable.admin.worker_engine import WorkerEngine
 from holon_actors.serving.lifecycle import DRAIN_S, STARTING, Lifecycle
 from holon_actors.serving.metrics import readings_of
 
@@ -46,29 +47,21 @@ class StoreWorker(Lifecycle):
 
     def __init__(self, file: DurableFile, system: ActorSystem, **settings: Any) -> None:
         self.engine = file.engine(system=system, **settings)
-        self.engine._prepares = True  # open the resources of the flows before any job runs
-        # A second engine has slots of its own, and shares the connections of the first.
+        self._worker_engine = WorkerEngine(self.engine)
+        self._worker_engine.prepare_at_start()
         self._punctual_engine: DurableEngine | None = None
         if file.punctual_flows and not settings.get("exclusive"):
-            self._punctual_engine = DurableEngine(
-                self.engine._store,
-                file.punctual_flows,
-                max_concurrency=1,
-                lease=self.engine._lease_s,
-                retention=self.engine._retention_s,
-            )
+            self._punctual_engine = self._worker_engine.companion(file.punctual_flows)
         self._system = system
-        self._connection = self.engine._jobs.connection
+        self._connection = self._worker_engine.connection()
         self._schedules = sorted(schedule.name for schedule in file.schedules)
         self._stack = AsyncExitStack()
 
     @property
     def why_not_ready(self) -> str | None:
         """Why the worker runs no jobs now, or None."""
-        runner = self.engine._runner
         state = self.engine.state
-        connection = self._connection if runner is None else runner.connection
-        failure = connection.failure
+        failure = self._worker_engine.store_failure(self._connection)
         if failure is not None:
             return f"the store {self._connection.store.name} is unavailable: {failure}"
         return {"running": None, "new": STARTING, "starting": STARTING}.get(state, "draining")
@@ -130,15 +123,14 @@ class StoreWorker(Lifecycle):
             text += f" at {address}"
         if registry.imported:
             text += f"; imported: {_listing(sorted(registry.imported))}"
-        entities = sorted(self.engine._entities.types)
+        entities = self._worker_engine.entity_types()
         if entities:
             text += f"; entities: {', '.join(entities)}"
         if self._schedules:
             text += f"; schedules: {', '.join(self._schedules)}"
         for name, labels in sorted(registry.missing_labels.items()):
             text += f"; {name} requires --label {','.join(labels)}"
-        runner = self.engine._runner
-        engine_id = None if runner is None else runner.fleet.engine_id
+        engine_id = self._worker_engine.engine_id()
         if engine_id is not None:
             text += f"; engine {engine_id}"
         fields: dict[str, Any] = {
@@ -169,7 +161,8 @@ class SupervisedWorker(StoreWorker):
         **settings: Any,
     ) -> None:
         super().__init__(file, system, **settings)
-        self.engine._max_jobs = max_jobs
+        self._max_jobs = max_jobs
+        self._worker_engine.limit_jobs(max_jobs)
         self._process = process
         self._last_readings: Readings | None = None
 
@@ -179,7 +172,7 @@ class SupervisedWorker(StoreWorker):
         await super().start()
         self._process.group = self
         # Save the metrics when the engine starts to stop its parts, for the last report.
-        self.engine._parts.callback(self._keep_readings)
+        self._worker_engine.before_stop(self._keep_readings)
 
     def _keep_readings(self) -> None:
         self._last_readings = self.readings()
@@ -212,7 +205,7 @@ class SupervisedWorker(StoreWorker):
         No step is interrupted. A step that waits for another job does not delay the new process.
         """
         runner = self.engine._runner
-        if runner is None or self.engine._max_jobs is None:
+        if runner is None or self._max_jobs is None:
             return
         capacity = runner.capacity
         waited_s = 0.0

@@ -38,7 +38,7 @@ from holon_actors.durable.rows import Head, JobInput, JobRecord, keys
 from holon_actors.flows import Flow, FlowInputError, active_probe
 from holon_actors.flows.running import StepInfo, current_step
 from holon_actors.runtime import Engine
-from holon_actors.runtime.submission import submit_valid
+from holon_actors.runtime.submission import submitter_of
 from holon_actors.storage.store import Row
 
 # Fewer records than this are fetched by one read, and so are consistent. More take several reads,
@@ -165,7 +165,8 @@ class _DryRun:
         step = call.subject
         context.run(active_probe.set, None)
         context.run(current_step.set, StepInfo(self._head.id, call.key.text, self._head.key))
-        execution = context.run(submit_valid, self._engine, step.flow, call.value, step.isolation)
+        submitter = submitter_of(self._engine)
+        execution = context.run(submitter.submit_valid, step.flow, call.value, step.isolation)
         return values.dump(await execution)
 
 

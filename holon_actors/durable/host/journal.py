@@ -40,6 +40,7 @@ from holon_actors.durable.rows import (
     life_cycle,
 )
 from holon_actors.jobs import JobStatus
+from holon_actors.runtime.monitoring.engine_monitor import monitor_of
 from holon_actors.runtime.trace import Span
 from holon_actors.storage.store import Write
 
@@ -425,7 +426,7 @@ def count_job(
 ) -> None:
     """Add a job to the engine's `CallLog`. `now` is on the store's clock."""
     spans = _spans(head, records, now)
-    engine._calls.add(head.flow, now - head.created_at, value, error, spans, head.id)
+    monitor_of(engine).calls.add(head.flow, now - head.created_at, value, error, spans, head.id)
 
 
 def _spans(head: Head, records: Iterable[JobRecord], now: float) -> Iterator[Span]:

@@ -31,7 +31,7 @@ from holon_actors.durable.rows import JobInput, JobRows, Outcome
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
 from holon_actors.runtime.errors import WrongIsolation
-from holon_actors.runtime.submission import submit_valid
+from holon_actors.runtime.submission import submitter_of
 
 T = TypeVar("T")
 
@@ -126,8 +126,8 @@ class SingleStepRun:
         sink = StepOutput(self._output, call, 1)
         current_sink.set(sink)
         has_time = not services.time_slice.is_over()
-        execution = submit_valid(
-            services.steps.engine, step.flow, call.value, step.isolation, has_time=has_time
+        execution = submitter_of(services.steps.engine).submit_valid(
+            step.flow, call.value, step.isolation, has_time=has_time
         )
         self._step = StartedStep(call, self._record, execution, sink, self._free_slot, self._permit)
         self._state = "running"

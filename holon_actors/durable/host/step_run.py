@@ -59,7 +59,7 @@ from holon_actors.runtime.errors import (
 )
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.processes.worker_process import WorkerDied
-from holon_actors.runtime.submission import submit_valid
+from holon_actors.runtime.submission import submitter_of
 from holon_actors.serving.errors import OutcomeUnknown
 
 # Calls of these kinds do not start the timer of a `timeout` around them.
@@ -657,7 +657,9 @@ class StepRun:
         current_sink.set(self._output)
         steps = self._services.steps
         if steps.stand_in is None:
-            self._execution = submit_valid(steps.engine, step.flow, self.call.value, step.isolation)
+            self._execution = submitter_of(steps.engine).submit_valid(
+                step.flow, self.call.value, step.isolation
+            )
         else:
             self._execution = steps.stand_in.submit(steps.engine, run.head, self.call)
         return self._execution

@@ -29,7 +29,7 @@ from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.runtime import Engine, WrongIsolation
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.isolation.resolver import Placement
-from holon_actors.runtime.submission import submit_valid
+from holon_actors.runtime.submission import submitter_of
 
 T = TypeVar("T")
 
@@ -188,7 +188,9 @@ class Attempt:
                     self._apply_step = staged.apply
         elif not keeps_isolation:
             placement = Placement("thread", self._run_in_thread)
-        self.execution = submit_valid(engine, step.flow, self.call.value, step.isolation, placement)
+        self.execution = submitter_of(engine).submit_valid(
+            step.flow, self.call.value, step.isolation, placement
+        )
         self.execution.add_done_callback(lambda _: self._on_change())
 
     @property

@@ -42,6 +42,7 @@ from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, Served
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.call import log_failure
+from holon_actors.serving.delivery import delivery_of
 from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
 from holon_actors.serving.server import answer_encoding
@@ -296,7 +297,7 @@ class _Method:
     async def call(self, data: bytes, context: Context) -> bytes:
         """Serve a call that has one result."""
         call = await self._call_of(data, context)
-        call._awaits_delivery = True
+        delivery_of(call).is_awaited = True
         try:
             return await self._reply_to(call, context)
         finally:
@@ -304,11 +305,11 @@ class _Method:
 
     async def _reply_to(self, call: Call, context: Context) -> bytes:
         if call.idempotency_key is None:
-            call._encode = self._encoding_of
+            delivery_of(call).encode = self._encoding_of
             answer = await self._started(call)
         else:
             call.convert = self._as_sent
-            call._encode = partial(answer_encoding, self._as_sent)
+            delivery_of(call).encode = partial(answer_encoding, self._as_sent)
             # Only the methods of older versions have the version in their name.
             call._takes_any_version = self._flows.catalog.find(call.flow) is self._served
             # A call with a key goes on even if its caller leaves.
@@ -317,7 +318,7 @@ class _Method:
             try:
                 value = answer.value
                 encode = self._reply_with if call.idempotency_key is None else self._encoded
-                reply: bytes | None = call._encoded_early(value)
+                reply: bytes | None = delivery_of(call).encoded_early(value)
                 if reply is None and is_large(value):
                     reply = await asyncio.to_thread(encode, value)
                 elif reply is None:

@@ -66,6 +66,7 @@ from holon_actors.integrations.http.routes import Endpoint, RouteTable
 from holon_actors.jobs import FINISHED
 from holon_actors.runtime.result_changes import EncodedResult
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
+from holon_actors.serving.delivery import delivery_of
 from holon_actors.serving.jobs import JobState
 from holon_actors.serving.large_results import is_large
 from holon_actors.serving.server import answer_encoding
@@ -205,7 +206,7 @@ class FlowApp:
                 call.sent_input = None if call.key_input is None else _NOTHING_SENT
             elif files is not None and call.idempotency_key is not None:
                 call.key_input = await with_digests(call.input)
-            call._awaits_delivery = not endpoint.served.streams
+            delivery_of(call).is_awaited = not endpoint.served.streams
             try:
                 return await self._respond(endpoint, request, call, writing, files)
             finally:
@@ -297,12 +298,12 @@ class FlowApp:
         if self.server.jobs is not None and is_durable(endpoint.served.flow):
             return await self._respond_with_job(endpoint, request, call, writing)
         if call.idempotency_key is None:
-            call._encode = partial(_body_of, endpoint, writing)
+            delivery_of(call).encode = partial(_body_of, endpoint, writing)
             answer = await self.server.answer(call)
             results = endpoint.results
         else:
             call.convert = partial(_to_store, endpoint)
-            call._encode = partial(answer_encoding, call.convert)
+            delivery_of(call).encode = partial(answer_encoding, call.convert)
             running = self.server.detach(call)
             if files is not None:
                 owned = files.pop_all()
@@ -393,7 +394,7 @@ class FlowApp:
         try:
             if isinstance(value, FileResponse):
                 return download(value, request, status, flow_response)
-            body = call._encoded_early(flow_response or value)
+            body = delivery_of(call).encoded_early(flow_response or value)
             if body is None and is_large(value):
                 body = await asyncio.to_thread(writing.write, results, value)
             elif body is None:

@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.trace import Trace
+from holon_actors.runtime.trace import GlobalSpans, Trace, join_distributed
 from holon_actors.telemetry.application_spans import (
     innermost_span,
     show_span,
@@ -65,33 +65,35 @@ def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
         return
     context.run(current_tracer.set, tracer)
     trace = execution.trace = Trace(execution.flow.meta.name)
-    trace._start_global(parent, tracer.rng.getrandbits(64))
+    global_spans = join_distributed(trace, parent, tracer.rng.getrandbits(64))
 
     def end(ended: Future[Any]) -> None:
-        _record_nodes(execution, trace, parent, tracer)
+        _record_nodes(execution, trace, global_spans, tracer)
 
     _add_done_callback(execution, end)
 
 
 def _record_nodes(
-    execution: Execution[Any], trace: Trace, parent: TraceContext, tracer: Tracer
+    execution: Execution[Any], trace: Trace, global_spans: GlobalSpans, tracer: Tracer
 ) -> None:
-    """Pass the spans of an execution that has ended to the tracer, below `parent`."""
+    """Pass the spans of an execution that has ended to the tracer."""
+    parent = global_spans.above
     spans = trace.spans
-    if trace._open:
+    if global_spans.unfinished:
         now_s = tracer.clock() - execution.submitted
-        spans = (*trace._with_unfinished(now_s, error_text_of(execution) or "unfinished"),)
+        error = error_text_of(execution) or "unfinished"
+        spans = tuple(global_spans.with_unfinished(trace, now_s, error))
     if not spans:  # the flow never started, or its process was lost
-        _record_whole(execution, trace._context_of(0), parent.span_id, "node", tracer)
+        _record_whole(execution, global_spans.context_of(0), parent.span_id, "node", tracer)
         return
     for span in spans:
         started = execution.submitted + span.start
         if span.parent is None:
             parent_id = parent.span_id
         else:
-            parent_id = trace._context_of(span.parent).span_id
+            parent_id = global_spans.context_of(span.parent).span_id
         tracer.record(
-            trace._context_of(span.id),
+            global_spans.context_of(span.id),
             parent_id,
             span.name,
             "node",

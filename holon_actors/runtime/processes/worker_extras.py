@@ -66,7 +66,7 @@ def surrounded(
             yield flow.apply
             return
         from holon_actors.flows.probe import active_probe  # noqa: PLC0415
-        from holon_actors.runtime.trace import SpanRecorder, Trace  # noqa: PLC0415
+        from holon_actors.runtime.trace import SpanRecorder, Trace, join_distributed  # noqa: PLC0415
 
         before = active_probe.get()
         stack.callback(active_probe.set, before)
@@ -81,7 +81,9 @@ def surrounded(
             stack.callback(lambda: spans.extend(trace.spans))
         if request.trace is not None:
             trace_id, span_id, state, baggage, seed = request.trace
-            trace._start_global(TraceContext(trace_id, span_id, state=state, baggage=baggage), seed)
+            join_distributed(
+                trace, TraceContext(trace_id, span_id, state=state, baggage=baggage), seed
+            )
         recorder = SpanRecorder(trace, clock, now, request.attempt)
         yield lambda value: recorder.run(flow, value)
 

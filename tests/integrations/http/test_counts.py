@@ -4,6 +4,7 @@ import pytest
 
 from holon_actors import Engine, Unauthenticated, flow
 from holon_actors.runtime.monitoring.call_log import CallCounts
+from holon_actors.runtime.monitoring.engine_monitor import monitor_of
 from tests.integrations.http.kit import in_process
 
 
@@ -43,7 +44,7 @@ async def test_two_requests_are_two_calls(function, headers, code):
         for _ in range(2):
             await http.post("/it", headers=headers)
         assert http.server.statistics["it"].calls == {code: 2}
-        on_dashboard = engine._calls.read(None)["flows"]
+        on_dashboard = monitor_of(engine).calls.read(None)["flows"]
 
     assert list(on_dashboard) == [function.__name__]
     intervals = on_dashboard[function.__name__]["counts"].values()
