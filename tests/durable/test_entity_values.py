@@ -21,6 +21,7 @@ from holon_actors.durable.entities.owner import inbox
 from holon_actors.durable.entities.sends import digest_of
 from holon_actors.durable.entities.state import codec
 from holon_actors.durable.entities.state.codec import EntityType
+from holon_actors.durable.entities.state.stored_fields import plain_state
 from holon_actors.durable.rows import UsedId, pack, unpack
 from holon_actors.serving.errors import KeyReused
 from tests.durable.kit import simulated
@@ -339,7 +340,7 @@ def test_earlier_releases_and_operators_see_only_the_fields_of_a_state_with_a_sh
     shared, copied = (orders(latest=line, a=each)[1] for each in (line, [1]))
     assert unpack(shared)[3:] == unpack(copied)
     assert unpack(shared)[0] == unpack(copied)[0]
-    assert codec.plain_state(shared) == codec.plain_state(copied)
+    assert plain_state(shared) == plain_state(copied)
 
 
 def test_an_upgrade_that_renames_or_removes_a_field_keeps_shared_objects():

@@ -15,7 +15,8 @@ from holon_actors.actors.admin._plain import plain as attached
 from holon_actors.durable import Entity
 from holon_actors.durable.admin import plain_result, plain_value
 from holon_actors.durable.codec import OutputCodec, values
-from holon_actors.durable.entities.state.codec import EntityType, plain_state
+from holon_actors.durable.entities.state.codec import EntityType
+from holon_actors.durable.entities.state.stored_fields import plain_state
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.runtime.monitoring.call_log import input_text

@@ -22,7 +22,8 @@ from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, field_validator
 from holon_actors import ConfigError
 from holon_actors.durable import Entity, EntityRef, StateUnreadable
 from holon_actors.durable.entities.owner import turns
-from holon_actors.durable.entities.state.codec import EntityType, plain_state
+from holon_actors.durable.entities.state.codec import EntityType
+from holon_actors.durable.entities.state.stored_fields import plain_state
 from holon_actors.durable.rows.entity_layouts import Name
 from tests.durable.kit import simulated
 

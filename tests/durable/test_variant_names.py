@@ -10,7 +10,7 @@ import pytest
 from holon_actors import DurableEngine, flow, flows
 from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.durable import Schedule
-from holon_actors.durable.host.operations import Children
+from holon_actors.durable.host.children import Children
 from holon_actors.durable.rows import Head, keys
 from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue, backlog_row
 from holon_actors.serving.errors import KeyReused

@@ -4,8 +4,9 @@ import logging
 
 import pytest
 
+from holon_actors.durable.host.children import Children
 from holon_actors.durable.host.job_run import JobRun
-from holon_actors.durable.host.operations import Children, Operations
+from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.replay import tasks
 from holon_actors.durable.replay.calls import JobCall

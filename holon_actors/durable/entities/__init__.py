@@ -34,7 +34,9 @@ if TYPE_CHECKING:
     )
     from holon_actors.durable.entities.router import client_system
     from holon_actors.durable.entities.sends import start_send_of_task
-    from holon_actors.durable.entities.state.codec import EntityType, allow_classes_of, plain_state
+    from holon_actors.durable.entities.state.codec import EntityType
+    from holon_actors.durable.entities.state.declarations import allow_classes_of
+    from holon_actors.durable.entities.state.stored_fields import plain_state
 else:
     __getattr__, __dir__ = on_first_use(__name__)
 

@@ -36,6 +36,8 @@ from holon_actors.actors import (
 )
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.durable.entities.ask_deadlines import Deadlines
+from holon_actors.durable.entities.closing_waits import ClosingWaits
 from holon_actors.durable.entities.effects import asking_entity
 from holon_actors.durable.entities.histories import read_events
 from holon_actors.durable.entities.messages import (
@@ -51,10 +53,10 @@ from holon_actors.durable.entities.owner.host import EntityHost
 from holon_actors.durable.entities.owner.used_ids import reused
 from holon_actors.durable.entities.placement import HostInfo, Hosts
 from holon_actors.durable.entities.refs import CallOptions, EntityEngine, load_with_refs
+from holon_actors.durable.entities.remote_calls import RemoteCalls
 from holon_actors.durable.entities.sends import RecentSends, SendMark, stored_message
 from holon_actors.durable.entities.state.codec import EntityType
 from holon_actors.durable.entities.unhosted import UnhostedTypes
-from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import EntityHead, Lease, Name, Stored, UsedId, entity_layouts, keys
 from holon_actors.flows.running import current_origin

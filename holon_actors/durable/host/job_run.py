@@ -22,14 +22,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import weakref
-from typing import Any, Literal, Protocol
+from typing import Any, Literal
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.client import read_job
 from holon_actors.durable.connection import Cancellable
 from holon_actors.durable.host.crash_guard import CrashGuard
+from holon_actors.durable.host.inbox import LINGER_S, Inbox
 from holon_actors.durable.host.journal import (
     Journal,
     LargeResults,
@@ -42,11 +42,10 @@ from holon_actors.durable.host.services import JobServices, Runner
 from holon_actors.durable.host.step_run import (
     RECORDS_TO_REPLAY,
     LimitWait,
-    RunningJob,
     StartedStep,
     StepRun,
 )
-from holon_actors.durable.host.waits import WaitResult, Waits
+from holon_actors.durable.host.waits import WaitResult
 from holon_actors.durable.replay import Finished, JobCall, Pause, Permit, Program, ReadResult, Start
 from holon_actors.durable.rows import (
     JobInput,
@@ -58,8 +57,6 @@ from holon_actors.durable.rows import (
     life_cycle,
 )
 from holon_actors.flows import Flow
-
-LINGER_S = 50.0  # A job that only waits stays in memory for this long.
 
 _EXIT_S = 1.0  # Steps that a shutdown has stopped get this long to exit.
 _RESULTS_IN_A_ROW = 200  # After this many rounds of `_run_code`, other jobs get the event loop.
@@ -83,106 +80,6 @@ _TRANSITIONS: dict[_State, dict[_Event, _State]] = {
 }
 
 _log = logging.getLogger("holon_actors.durable")
-
-
-class _Recipient(RunningJob, Protocol):
-    def terminate(self) -> None: ...
-
-
-class Inbox:
-    """Reads a job's inbox, and gives `waits` its rows and the store's time. At most one read is in
-    flight.
-    """
-
-    def __init__(self, run: _Recipient, services: JobServices, waits: Waits) -> None:
-        # True until the first read, if the inbox may have rows from before this run.
-        self.is_unread = False
-        self.reading: asyncio.Task[None] | None = None  # The read in flight.
-        # The reference is weak, so that a job is freed without the garbage collector.
-        self._run: _Recipient = weakref.proxy(run)
-        self._services = services
-        self._waits = waits
-        # The keys of the inbox markers that have announced new rows.
-        self._markers: dict[bytes, None] = {}
-        self._must_read = False  # True if a marker or the timer has come since the last read.
-        self._timer: Cancellable | None = None
-        # What `_timer` is set for: "due" with the time of the job's next timer, or "lingering" with
-        # the time since which the job has been waiting.
-        self._timer_for: tuple[str, float | None] = ("due", None)
-
-    @property
-    def is_behind(self) -> bool:
-        """True if something may have happened that no read has shown yet."""
-        is_outdated = self.is_unread or self._must_read or self._waits.needs_read
-        return is_outdated or self.reading is not None
-
-    def add_marker(self, key: bytes) -> bool:
-        """Note a marker, which is deleted after the next read. Returns whether it is new."""
-        if key in self._markers:
-            return False
-        self._markers[key] = None
-        self._must_read |= not self._run.is_closing
-        return True
-
-    def catch_up(self) -> None:
-        """Start a read if one is needed."""
-        if self.reading is None and self.is_behind:
-            self.reading = self._services.tasks.spawn(self._read(self._run))
-
-    async def _read(self, run: _Recipient) -> None:
-        """Read the inbox, act on requests to stop the job, and delete the markers."""
-        waits = self._waits
-        # The deletions of rows that were taken must be committed first, or the read would find
-        # them.
-        if not await run.journal.durable():
-            return
-        self._must_read = False
-        markers = list(self._markers)
-        names, ranges = waits.plan_read()
-        waits.take_read(names, await self._services.reads.read(*ranges))
-        self.reading = None
-        self.is_unread = False
-        if run.is_closing:
-            return
-        if waits.is_terminated:
-            run.terminate()
-        if waits.is_cancelled and not run.head.stopping:
-            run.head.stopping = "cancelled"
-        for key in markers:
-            del self._markers[key]
-            run.journal.rows.put(key, None)
-        run.wake()
-
-    def set_timer(self, due: float | None, waiting_since: float | None) -> None:
-        """Plan the next read. It is made when a timer is `due`, so that the store's clock decides.
-        If a waiting job would leave memory before that, the read is made just before it leaves.
-        """
-        connection = self._services.connection
-        lingers = False
-        if waiting_since is not None:
-            lingers = due is None or due > connection.now() + LINGER_S
-        purpose = ("lingering", waiting_since) if lingers else ("due", due)
-        if self._timer is not None:
-            if purpose == self._timer_for:
-                return
-            self._timer.cancel()
-        self._timer = None
-        self._timer_for = purpose
-        if self.reading is None and lingers:
-            self._timer = connection.call_later(LINGER_S, self._on_timer, self._services.context)
-        elif self.reading is None and due is not None:
-            self._timer = connection.call_at(due, self._on_timer, self._services.context)
-
-    def _on_timer(self) -> None:
-        self._timer = None
-        self._must_read = True
-        self._run.wake()
-
-    def close(self) -> None:
-        """Stop reading."""
-        self.set_timer(None, None)
-        if self.reading is not None:
-            self.reading.cancel()
 
 
 class JobRun:

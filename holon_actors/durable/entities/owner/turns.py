@@ -38,7 +38,8 @@ from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.owner.turn_services import TurnServices
 from holon_actors.durable.entities.refs import allow_reply, bound_ref
 from holon_actors.durable.entities.state.attributes import AttributeValues
-from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX, EntityType, Fields, Loaded
+from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX, EntityType, Loaded
+from holon_actors.durable.entities.state.stored_fields import Fields
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
 from holon_actors.flows.calling.engine_hooks import (

@@ -1,0 +1,54 @@
+"""The checksum of a type hint, which shows whether a stored field has to be validated again."""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from types import UnionType
+from typing import Annotated, Any, Union, get_args, get_origin
+from zlib import crc32
+
+from holon_transports.codec.registry import hinted_classes
+
+from holon_actors.durable.codec import (
+    hints_by_field,
+)
+
+# Modules and addresses in the text of a hint, which change without the hint changing.
+_INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
+
+
+def checksum_of(hint: Any) -> int:
+    """Return a number that changes with a hint, and with the fields of the classes that it
+    names.
+    """
+    classes = []
+    for cls in hinted_classes([hint]):
+        fields = [
+            f"{name}: {text_of(field_hint)}" for name, field_hint in hints_by_field(cls).items()
+        ]
+        classes.append(" ".join([cls.__name__, *fields, *getattr(cls, "__members__", ())]))
+    description = ";".join([text_of(hint), *sorted(classes)])
+    return crc32(description.encode()) or 1  # 0 is `_NO_HINT`.
+
+
+def may_reorder(hint: Any) -> bool:
+    """Return whether a hint is that of a sequence with a validator of its own."""
+    if get_origin(hint) is not Annotated:
+        return False
+    annotated, *notes = get_args(hint)
+    is_sequence = get_origin(annotated) in (list, tuple, deque)
+    return is_sequence and any(hasattr(note, "func") for note in notes)
+
+
+def text_of(hint: Any) -> str:
+    """Return a hint as a string that depends neither on its spelling nor on the version of
+    Python.
+    """
+    origin = get_origin(hint)
+    if origin is None:
+        return hint.__name__ if isinstance(hint, type) else _INCIDENTAL.sub("", repr(hint))
+    parts = [*map(text_of, get_args(hint))]
+    if origin in (Union, UnionType):
+        return "|".join(sorted(parts))
+    return f"{text_of(origin)}[{','.join(parts)}]"

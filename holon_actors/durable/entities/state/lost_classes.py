@@ -1,0 +1,115 @@
+"""Finds out whether validating or upgrading a stored field has lost or guessed a class."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import Counter, deque
+from collections.abc import Iterator
+from contextlib import suppress
+from enum import Enum
+from itertools import product
+from typing import Any
+
+from holon_transports.codec.registry import hinted_classes
+from holon_transports.codec.stored import stored_name
+from holon_transports.errors import CodecError
+
+from holon_actors.durable.codec import (
+    choices_of,
+    hints_by_field,
+    hints_within,
+    values,
+)
+from holon_actors.durable.entities.state.hint_checksums import text_of
+from holon_actors.durable.entities.state.revalidation import (
+    loaded_form,
+)
+from holon_actors.durable.entities.state.stored_fields import (
+    Fields,
+)
+from holon_actors.durable.entities.state.upgraded_dicts import (
+    parts_of,
+)
+
+_BASE_CLASS = (
+    "the upgrade has returned new dicts in the field {!r}, so objects of {} may have become their"
+    " base class: change or copy the stored dicts, or return objects"
+)
+
+
+def has_fewer_classes(value: Any, stored: bytes) -> bool:
+    """Return True if objects have become dicts, as they do where a hint is `Any`."""
+    data = values.dump(value, any_class=True)
+    return values.classes_defined(data) < values.classes_defined(stored)
+
+
+def guessed_classes(hint: Any, validated: Any, stored: Any) -> str | None:
+    """Return the names of two classes of a union that have the same fields, if the value has one of
+    them. It was validated without its stored classes, so that one may be the wrong one.
+    """
+    if not has_classes(stored):
+        return None
+    data = values.dump(validated, any_class=True)
+    for first, cls in alike_classes(hint):
+        if any(stored_name(candidate).encode() in data for candidate in (first, cls)):
+            return f"{first.__name__} and {cls.__name__}"
+    return None
+
+
+def has_classes(stored: Any) -> bool:
+    return type(stored) is bytes and bool(values.classes_defined(stored))
+
+
+def classes_in(value: Any) -> Counter[type]:
+    """Return the number of objects of each class in a value, at any depth."""
+    parts = [value]
+    # The list grows while the loop runs.
+    for part in parts:
+        if isinstance(part, dict):
+            parts += [*part, *part.values()]
+        elif isinstance(part, list | tuple | set | frozenset | deque):
+            parts += part
+        else:
+            cls: Any = type(part)
+            declared = dataclasses.fields(cls) if dataclasses.is_dataclass(cls) else ()
+            fields = getattr(cls, "model_fields", None) or [field.name for field in declared]
+            parts += parts_of(part, fields).values()
+    return Counter(map(type, parts))
+
+
+def stored_classes(stored: Any) -> Counter[type]:
+    with suppress(CodecError):  # a class is unknown here, or has changed
+        return classes_in(loaded_form(stored, values.load_exact))
+    return Counter()
+
+
+def lost_subclass(name: str, old: Fields, upgraded: Any, validated: Any) -> str | None:
+    """Return a problem if an upgrade has removed objects of a class from a field, and validation
+    has made others from dicts, of a base class with the same fields.
+    """
+    classes = classes_in(validated)
+    bases = [cls for cls in classes if cls in hinted_classes([cls]) and cls.__subclasses__()]
+    if not bases or name not in old:
+        return None
+    added = classes - stored_classes(upgraded)
+    removed = stored_classes(old[name].stored) - classes
+    for cls, base in product(removed, bases):
+        if base in added and issubclass(cls, base) and hints_by_field(cls) == hints_by_field(base):
+            return _BASE_CLASS.format(name, cls.__name__)
+    return None
+
+
+def alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
+    """Yield the pairs of classes in a union that have the same fields, at any depth of a hint."""
+    classes = hinted_classes([hint])
+    for part in hints_within(hint):
+        by_fields: dict[frozenset[tuple[str, str]], type] = {}
+        for cls in choices_of(part):
+            if cls not in classes or issubclass(cls, Enum):
+                continue
+            fields = frozenset(
+                (name, text_of(field_hint)) for name, field_hint in hints_by_field(cls).items()
+            )
+            first = by_fields.setdefault(fields, cls)
+            if first is not cls:
+                yield first, cls

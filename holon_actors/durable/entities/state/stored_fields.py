@@ -1,0 +1,80 @@
+"""Reads the stored state of an entity without its class.
+
+A stored state is a row (see `layouts.pack`) with three items for each field: its name, a checksum
+of its type hint, and its value. A number, a string, a bool and None stand for themselves, and any
+other value is the bytes of `values.dump`. The name of the state's class is not stored.
+
+A field is *hidden* if its class keeps it out of `repr` or of dumps, or serializes it in its own
+way. `plain_state` masks such a field. To mark it, its checksum is stored as a float, which version
+0.3.0 takes for the equal integer. A negative checksum is read as hidden too.
+
+Up to two *notes* come before the fields. A note has three items too: the name of the first field, a
+label, and a value. Earlier releases drop a note, as the field's own items follow under the same
+name. The note "shared/1" has the paths of the objects that the state refers to more than once. The
+note "unset/1" comes second, and has the names of the fields that a pydantic model has not set, with
+spaces between them.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from holon_transports.errors import CodecError
+
+from holon_actors.durable.codec import (
+    values,
+)
+from holon_actors.durable.entities.state.revalidation import (
+    loaded_form,
+)
+from holon_actors.durable.rows import unpack
+from holon_actors.errors import ConfigError
+from holon_actors.util.values.secret_types import MASK
+
+SHARED_NOTE = "shared/1"
+UNSET_NOTE = "unset/1"
+
+
+class StoredField(NamedTuple):
+    """A field in the row of a state."""
+
+    checksum: float  # of its type hint
+    stored: Any  # see `stored_form`
+
+
+Fields = dict[str, StoredField]  # by name
+
+
+def plain_state(data: bytes) -> Any:
+    """Return a stored state as JSON data, without any of the user's classes. NaN and the
+    infinities stay. Raises `CodecError`.
+    """
+    fields, _ = fields_and_notes(data)
+    plain = {}
+    for name, (checksum, stored) in fields.items():
+        if _is_hidden(checksum):
+            plain[name] = MASK
+        else:
+            plain[name] = loaded_form(stored, values.load_for_operator)
+    return plain
+
+
+def _is_hidden(checksum: float) -> bool:
+    return type(checksum) is float or checksum < 0
+
+
+def fields_and_notes(data: bytes) -> tuple[Fields, dict[str, Any]]:
+    """Return the fields of a stored state, and the notes before them by their labels.
+
+    The first two triples are taken for notes without a check. If one is an ordinary field, its
+    entry has a checksum for its label, and is never looked up.
+    """
+    try:
+        items = unpack(data)
+        triples = zip(items[::3], items[1::3], items[2::3], strict=True)
+        fields = {name: StoredField(checksum, stored) for name, checksum, stored in triples}
+        return fields, dict(zip(items[1:6:3], items[2:6:3], strict=True))
+    except ConfigError as error:
+        raise CodecError(str(error)) from error
+    except (ValueError, TypeError) as error:
+        raise CodecError("the stored bytes are damaged") from error
