@@ -67,19 +67,27 @@ def test_filters_select_jobs_by_error_retry_and_end(admin_client, finished, stor
     assert admin_client.get(LIST, {"finished_since": "soon"}).status_code == 400
 
 
-def test_the_manuals_asgi_file_admits_only_users_with_the_permission(admin_client):
+@pytest.mark.parametrize("root", ["", "/shop"])
+def test_the_manuals_asgi_file_admits_only_users_with_the_permission(admin_client, client, root):
     page = (Path(__file__).parents[4] / "docs" / "dashboard.md").read_text()
     code = re.search(r"(?s)from io import BytesIO.*?(?=```)", page)[0]
     names = {}
     exec(code.replace("postgresql:///shop", ":memory:"), names)
 
-    async def get(**cookies):
-        transport = httpx.ASGITransport(names["application"])
+    async def get(page="/control", **cookies):
+        transport = httpx.ASGITransport(names["application"], root_path=root)
         async with httpx.AsyncClient(transport=transport, cookies=cookies) as client:
-            return await client.get("http://testserver/ops/jobs/control")
+            return await client.get(f"http://testserver{root}/ops/jobs{page}", follow_redirects=True)
 
     assert asyncio.run(get()).status_code == 403
     assert asyncio.run(get(sessionid=admin_client.cookies["sessionid"].value)).json()["allowed"]
+
+    reader = User.objects.create(username="reader")
+    reader.user_permissions.add(Permission.objects.get(codename="view_job"))
+    client.force_login(reader)
+    session = client.cookies["sessionid"].value
+    assert asyncio.run(get("", sessionid=session)).status_code == 200
+    assert not asyncio.run(get(sessionid=session)).json()["allowed"]
 
 
 def test_pages_have_each_job_once(admin_client):
