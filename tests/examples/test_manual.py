@@ -23,6 +23,7 @@ ALL_PAGES = [
     *PAGES,
     *sorted(reference.DIRECTORY.glob("*.md")),
     *(REPOSITORY / name for name in ("ARCHITECTURE.md", "CONTRIBUTING.md", "benchmarks/README.md")),
+    REPOSITORY / "CHANGELOG.md",
 ]
 
 
