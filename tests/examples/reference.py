@@ -23,6 +23,7 @@ from typing import Any, NamedTuple, Protocol, Union, get_args, get_origin
 from holon_actors.flows import Flow
 from tests.examples import command_reference
 from tests.examples.metrics_table import metrics_page
+from tests.examples.reference_index import INTRODUCTION, MAIN_NAMES, TASKS, TESTING
 
 __all__ = ["DIRECTORY", "PACKAGES", "examples", "written"]
 
@@ -133,48 +134,6 @@ ALIASES = {
 # What signatures show in place of private names.
 PRIVATE_TYPES = {"_Options": "Mapping[str, Any]", "_Task": "django.tasks.Task"}
 
-# The names that most programs need: the page of each, and what it is for.
-MAIN_NAMES = {
-    "flow": ("flows", "Turn a function into a flow."),
-    "Flow": ("flows", "A typed function that you can compose, inspect and serve."),
-    "context": ("flows", "Pass values to every stage of a call."),
-    "FlowInputError": ("flows", "An input does not match the flow's type hints."),
-    "Engine": ("runtime", "Run flows concurrently, with limits and timeouts."),
-    "ErrorRecovery": ("runtime", "Let an engine retry failed executions."),
-    "ResourceLimits": ("runtime", "Limit the CPU and memory that an engine uses."),
-    "DurableEngine": ("durable", "Run flows as jobs that survive their process."),
-    "Schedule": ("durable", "Create a job at each time of a cron expression."),
-    "Entity": ("durable", "An actor that is addressed by key, with state in a store."),
-    "Actor": ("actors", "The base class of your actors."),
-    "ActorSystem": ("actors", "Spawn actors, and connect to other nodes."),
-    "ActorRef": ("actors", "Send messages to an actor with `tell` and `ask`."),
-    "message": ("actors", "Define a message that can be sent to other nodes."),
-    "handler": ("actors", "Make a method of an actor or an entity a message."),
-    "Request": ("actors", "Declare the type of a message's reply."),
-    "Supervisor": ("actors", "Restart child actors that fail."),
-    "HttpServer": ("http", "Serve flows over HTTP."),
-    "HttpClient": ("http", "Call flows over HTTP."),
-    "GrpcServer": ("grpc", "Serve flows over gRPC."),
-    "KafkaRunner": ("kafka", "Run a flow on the records of a topic."),
-    "RedisStreamConsumer": ("redis", "Run a flow on the entries of a stream."),
-    "MeshNode": ("mesh", "Offer flows as services."),
-    "Router": ("mesh", "Call services, with load balancing and retries."),
-    "Coordinator": ("distributed", "Distribute jobs across workers."),
-    "CoordinatorClient": ("distributed", "Submit jobs from another process."),
-    "Worker": ("distributed", "Run the tasks of a coordinator."),
-    "RaftGroup": ("consensus", "Replicate a state machine."),
-    "HolonError": ("errors", "The base class of Holon's errors."),
-}
-INTRODUCTION = """# API reference
-
-These pages have the signatures and docstrings of all public names, by package.
-Times are in seconds, and a [`Duration`](#duration) may also be a string such as "5s".
-
-## Main names
-
-Most programs need only the following names. You can import all of them from `holon_actors`,
-along with [`flows`](flows.md), which has combinators such as `flows.map` and `flows.retry`.
-"""
 GENERATED = "<!-- `make reference` writes this page from the docstrings. Do not edit it. -->"
 WIDTH = 120
 _SECTION = re.compile(r"(Args|Returns|Raises|Yields|Attributes):")
@@ -253,11 +212,15 @@ def examples() -> dict[str, str]:
 
 def _index() -> Iterator[str]:
     yield INTRODUCTION
-    rows = [
-        f"| [`{name}`]({page}.md#{_anchor(_headings(page)[PACKAGES[page][0], name])}) | {use} |"
-        for name, (page, use) in MAIN_NAMES.items()
-    ]
-    yield "\n".join(["| Name | Use |", "|---|---|", *rows])
+    rows = ["| To | Name | Use |", "|---|---|---|"]
+    for task, names in TASKS.items():
+        label = task
+        for name, (page, use) in names.items():
+            anchor = _anchor(_headings(page)[PACKAGES[page][0], name])
+            rows.append(f"| {label} | [`{name}`]({page}.md#{anchor}) | {use} |")
+            label = ""
+    yield "\n".join(rows)
+    yield TESTING
     yield "## Packages"
     yield "Import any other name from the package under which it is listed."
     yield "\n".join(
