@@ -319,7 +319,7 @@ READERS = {
         "flows/signatures/contract.py",
         "actors/remote/error_classes.py",  # of an exception's constructor
         "integrations/openai_agents/tools.py",  # of a tool, which is no flow
-        "durable/entities/state/codec.py",  # of an entity's handler
+        "durable/entities/state/declarations.py",  # of an entity's handler
     },
     "with_real_defaults": {"flows/signatures/contract.py"},
     "field_defaults": {

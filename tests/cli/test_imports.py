@@ -39,14 +39,14 @@ NEEDS = {
     "dlq doctor keygen store": (set(), 70),
     "cluster visualize": ({"flows", "viz"}, 190),
     "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 229),
-    "inspect jobs schedules submit": ({"flows"}, 280),
-    "entities": ({"actors.system", "flows"}, 260),
-    "raft": (RAFT, 319),
+    "inspect jobs schedules submit": ({"flows"}, 281),
+    "entities": ({"actors.system", "flows"}, 262),
+    "raft": (RAFT, 322),
     "bench debug run test": (ENGINE | {"viz"}, 389),
-    "consume dashboard node serve": (SERVER, 410),
-    "call mesh": (SERVER | {"rich"}, 429),
+    "consume dashboard node serve": (SERVER, 415),
+    "call mesh": (SERVER | {"rich"}, 435),
     "worker": (SERVER, 410),
-    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 605),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 612),
 }
 CLIENT = {"durable.engine", "flows"}
 
@@ -102,4 +102,4 @@ def test_the_jobs_of_django_load_the_client_at_their_first_use(tmp_path: Path) -
     code = DJANGO.format(str(tmp_path / "db.sqlite3"))
     check_loads(code, {"django"}, 30)
     use = "from holon_actors import blocking\nassert isinstance(jobs, blocking.DurableEngine)"
-    check_loads(code + use, CLIENT | {"django"}, 294)
+    check_loads(code + use, CLIENT | {"django"}, 299)

@@ -16,7 +16,7 @@ FOR_TOOLS = {DURABLE, f"{DURABLE}.admin", f"{DURABLE}.client"}
 ALLOWED = {
     "": {DURABLE},
     "blocking": FOR_TOOLS,
-    "cli": FOR_TOOLS | {f"{DURABLE}.testing"},
+    "cli": FOR_TOOLS | {f"{DURABLE}.testing", f"{DURABLE}.worker_engine"},
     # An agent stores the results of its tools, and Celery's worker consumes jobs.
     "integrations": FOR_TOOLS | {f"{DURABLE}.codec", f"{DURABLE}.consumer"},
     "viz": FOR_TOOLS | {f"{DURABLE}.testing"},  # the debugger runs a job on a store in memory

@@ -21,8 +21,8 @@ from holon_actors.cli.servers.served_flows import (
 )
 from holon_actors.durable import DurableEngine, Entity, Schedule
 from holon_actors.durable.admin import is_same_flow, job_name_of
-from holon_actors.durable.admin.worker_engine import WorkerEngine
 from holon_actors.durable.client import check_can_be_job
+from holon_actors.durable.worker_engine import WorkerEngine
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.served_process import ServedProcess
     from holon_actors.cli.servers.server_group import ServerGroup
     from holon_actors.durable import DurableEngine
-    from holon_actors.durable.admin.worker_engine import WorkerEngine
+    from holon_actors.durable.worker_engine import WorkerEngine
 
 
 def serve_file(
@@ -281,6 +281,6 @@ def rejections_of_node() -> Iterator[None]:
 
 def _worker_engine(engine: DurableEngine) -> WorkerEngine:
     # A server without durable flows starts faster without this import.
-    from holon_actors.durable.admin.worker_engine import WorkerEngine  # noqa: PLC0415
+    from holon_actors.durable.worker_engine import WorkerEngine  # noqa: PLC0415
 
     return WorkerEngine(engine)

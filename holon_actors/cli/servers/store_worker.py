@@ -20,7 +20,7 @@ from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.cli.servers.interface import Announcement
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.admin.worker_engine import WorkerEngine
+from holon_actors.durable.worker_engine import WorkerEngine
 from holon_actors.serving.lifecycle import DRAIN_S, STARTING, Lifecycle
 from holon_actors.serving.metrics import readings_of
 

@@ -17,9 +17,7 @@ from typing import NamedTuple
 
 from holon_actors.durable.client.job_trees import find_job
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, keys
-from holon_actors.durable.rows.key_queues import QueueState
-from holon_actors.durable.rows.layouts import pack, unpack
+from holon_actors.durable.rows import Head, JobRows, QueueState, keys, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.storage.store import Row, Write

@@ -77,7 +77,9 @@ def test_the_manuals_asgi_file_admits_only_users_with_the_permission(admin_clien
     async def get(page="/control", **cookies):
         transport = httpx.ASGITransport(names["application"], root_path=root)
         async with httpx.AsyncClient(transport=transport, cookies=cookies) as client:
-            return await client.get(f"http://testserver{root}/ops/jobs{page}", follow_redirects=True)
+            return await client.get(
+                f"http://testserver{root}/ops/jobs{page}", follow_redirects=True
+            )
 
     assert asyncio.run(get()).status_code == 403
     assert asyncio.run(get(sessionid=admin_client.cookies["sessionid"].value)).json()["allowed"]
