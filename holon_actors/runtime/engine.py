@@ -428,7 +428,6 @@ class Engine:
             if self._given_system is None:
                 await undo.enter_async_context(self.system)
             offer_for_tracing(self.system)
-            self._engine_state.blocking_flows = BlockingFlows(self.system)
             self._supervisor = Component(
                 self.system,
                 EngineSupervisor,
@@ -441,6 +440,8 @@ class Engine:
                 on_end=lambda _: self._collapse(),
             )
             undo.callback(self._supervisor.kill)
+            # A system that nobody has entered starts only with its first actor.
+            self._engine_state.blocking_flows = BlockingFlows(self.system)
             await self._engine_state.is_up.wait()
             undo.pop_all()
         self._submitter = Submitter(

@@ -841,3 +841,12 @@ async def test_a_program_that_goes_on_forgets_the_engines_that_have_ended() -> N
 
     ended = await run()
     await until(lambda: gc.collect() is not None and ended() is None)
+
+
+async def test_an_engine_starts_on_a_system_that_nobody_has_entered() -> None:
+    system = ActorSystem("shop")
+    try:
+        async with Engine(system=system) as engine:
+            assert await engine.execute(flow(str.upper), "tea") == "TEA"
+    finally:
+        await system.shutdown()
