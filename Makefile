@@ -24,7 +24,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help demo services test test-system test-services test-all soak check format lint types imports
-.PHONY: docs snippets names reference pages pictures lock bench clean
+.PHONY: docs snippets names reference pages pictures lock bench figures clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-14s %s\n", $$1, $$2}' Makefile
@@ -99,6 +99,9 @@ lock: $(VENV)/.installed-dev ## pin the development dependencies; ARGS=--upgrade
 
 bench: $(VENV)/.installed-bench ## measure against peers
 	$(BIN)/python -m benchmarks $(ARGS)
+
+figures: $(VENV)/.installed-bench ## measure and write the tables of the README and the manual
+	$(BIN)/python -m benchmarks.publish
 
 clean: ## remove the virtual environment and everything generated
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

@@ -1,4 +1,4 @@
-"""The benchmarks accept the commands on the two pages of figures.
+"""The benchmarks accept the commands on the pages of figures.
 
 Nothing is measured here, as that takes minutes.
 """
@@ -13,16 +13,14 @@ from benchmarks import cli
 from benchmarks.table import WORKS
 from tests.examples.pages import REPOSITORY
 
-PAGE = (REPOSITORY / "docs" / "performance.md").read_text()
+WITH_PEERS = (REPOSITORY / "benchmarks" / "against-peers.md").read_text()
 WITHOUT_PEERS = (REPOSITORY / "benchmarks" / "against-itself.md").read_text()
 PROGRAM = "python -m benchmarks"
 COMMAND = re.compile(rf"^\$ ({PROGRAM}(?: .*)?)$", re.MULTILINE)
-BENCHMARKS = COMMAND.findall(PAGE)
-MAKE = "make bench"
-COMMANDS = [MAKE, *BENCHMARKS]
+COMMANDS = {"make bench": PROGRAM, "make figures": f"{PROGRAM}.publish"}
 
 
-@pytest.mark.parametrize("command", [*BENCHMARKS, *COMMAND.findall(WITHOUT_PEERS)])
+@pytest.mark.parametrize("command", [PROGRAM, *COMMAND.findall(WITH_PEERS + WITHOUT_PEERS)])
 def test_a_command_runs_the_benchmarks_that_it_names(command, monkeypatch, tmp_path, capsys):
     arguments = command.removeprefix(PROGRAM)
     monkeypatch.chdir(tmp_path)
@@ -37,8 +35,9 @@ def test_a_command_runs_the_benchmarks_that_it_names(command, monkeypatch, tmp_p
 
 
 @pytest.mark.system
-def test_make_runs_all_benchmarks():
+@pytest.mark.parametrize("make", COMMANDS)
+def test_make_runs_the_benchmarks(make):
     recipe = subprocess.check_output(
-        [*MAKE.split(), "--dry-run", "--no-print-directory", "ARGS="], cwd=REPOSITORY, text=True
+        [*make.split(), "--dry-run", "--no-print-directory", "ARGS="], cwd=REPOSITORY, text=True
     )
-    assert recipe.strip().endswith(f"/bin/{PROGRAM}")
+    assert recipe.strip().endswith(f"/bin/{COMMANDS[make]}")

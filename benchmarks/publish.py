@@ -1,0 +1,71 @@
+"""Measures the rows of the manual and the README in one run, and writes their tables.
+
+Run `python -m benchmarks.publish` on an idle machine. A page marks the place of a table with a
+comment such as `<!-- figures: actors -->`. If a measurement fails, no page is changed.
+"""
+
+import re
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+from benchmarks.presence import absent
+from benchmarks.process import measure
+from benchmarks.published_rows import TABLES, Row
+from benchmarks.running import run_work
+from benchmarks.table import WORKS
+from benchmarks.work import OURS
+
+PAGES = ("README.md", "docs/performance.md")
+_REPEAT = 3
+_HEAD = "| Benchmark | Holon | Compared with | Its result | Ratio |\n|---|---|---|---|---|\n"
+_MARKED_TABLE = re.compile(r"<!-- figures: (\w+) -->\n\n(?:\|.*\n)+")
+
+
+def _measure_row(row: Row) -> list[str]:
+    """Return a line of the table for each peer of a row."""
+    work = next(work for work in WORKS if work.name == row.work)
+    ours, *others = work.entrants
+    rivals = [entrant for entrant in others if entrant.is_among(row.peers)]
+    work = replace(work, entrants=(ours, *rivals))
+    outcomes = run_work(work, repeat=_REPEAT, quick=False, measure=measure, absent=absent)
+    medians = {}
+    for system, outcome in outcomes.items():
+        if outcome.value is None:
+            reason = outcome.failure or f"{outcome.absent} is not installed"
+            sys.exit(f"{row.work} has no result for {system}: {reason}")
+        medians[system] = outcome.value
+
+    unit = work.unit
+    lines = []
+    first_cells = f"{row.label} | {unit.show(medians[OURS])}"
+    for peer in row.peers:
+        setups = [entrant.system for entrant in rivals if entrant.is_among([peer])]
+        ratio, best = min((unit.ratio(medians[OURS], medians[setup]), setup) for setup in setups)
+        line = f"| {first_cells} | {best} | {unit.show(medians[best])} | {ratio:.2f}x |\n"
+        lines.append(line.replace(" us |", " µs |"))
+        first_cells = "|"
+    return lines
+
+
+def publish(root: Path) -> None:
+    """Measure all rows, and replace the tables of the pages below `root`."""
+    tables = dict.fromkeys([*TABLES, "headlines"], _HEAD)
+    for name, rows in TABLES.items():
+        for row in rows:
+            lines = _measure_row(row)
+            print("".join(lines), end="", flush=True)
+            tables[name] += "".join(lines)
+            if row.is_headline:
+                tables["headlines"] += lines[0]
+
+    def new_table(mark: re.Match[str]) -> str:
+        return f"<!-- figures: {mark[1]} -->\n\n{tables[mark[1]]}"
+
+    for page in PAGES:
+        path = root / page
+        path.write_text(_MARKED_TABLE.sub(new_table, path.read_text("utf-8")), "utf-8")
+
+
+if __name__ == "__main__":
+    publish(Path(__file__).parents[1])

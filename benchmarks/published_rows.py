@@ -1,0 +1,50 @@
+"""The comparisons that the manual and the README show: those by which people choose."""
+
+from typing import NamedTuple
+
+
+class Row(NamedTuple):
+    """One benchmark, and the peers that Holon is compared with in it."""
+
+    work: str
+    label: str
+    # A name stands for all setups of that peer, of which the best counts.
+    peers: tuple[str, ...]
+    is_headline: bool = False  # The README has this row too, with its first peer.
+
+
+TABLES = {
+    "actors": (
+        Row("ping-pong", "Ping-pong between two actors", ("Thespian",), is_headline=True),
+        Row("ask-actor", "Asks between async actors", ("xoscar",)),
+        Row("thread-ask", "Asks of a thread actor", ("Pykka",), is_headline=True),
+        Row("thread-ping-pong", "Ping-pong between thread actors", ("Pykka",)),
+        Row("process-ask", "Asks of a process actor", ("xoscar",)),
+        Row("remote-ask-order", "Remote asks with an order", ("xoscar",)),
+    ),
+    "clusters": (
+        Row("cluster-jobs-order", "Cluster jobs with an order", ("Ray",), is_headline=True),
+        Row("cluster-tasks", "Empty tasks, batched on both sides", ("Ray",)),
+        Row("raft-commit-1000", "Raft, 1,000 commands in flight", ("PySyncObj, no sync",)),
+        Row("raft-commit", "Raft, median time of one command", ("PySyncObj, no sync",)),
+    ),
+    "http": (
+        Row("http-order-async", "An async function", ("FastAPI", "Litestar")),
+        Row("http-order", "A sync function", ("FastAPI", "Litestar")),
+    ),
+    "jobs": (
+        Row("queue-submit-many-order", "Submits of orders in batches", ("PgQueuer",)),
+        Row("queue-drain-2-order", "Two workers drain orders", ("PgQueuer",), is_headline=True),
+        Row("slots-process", "Eight processes drain empty jobs", ("Celery",), is_headline=True),
+        Row("durable-postgres-1-order", "Durable steps with an order, one job", ("DBOS",)),
+        Row(
+            "durable-postgres-64-order",
+            "Durable steps with an order, 64 jobs",
+            ("DBOS",),
+            is_headline=True,
+        ),
+    ),
+    "celery": (
+        Row("celery-drain", "Unchanged, empty Celery tasks", ("Celery",), is_headline=True),
+    ),
+}

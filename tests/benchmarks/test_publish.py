@@ -1,0 +1,43 @@
+"""One command measures the published rows, and writes their tables."""
+
+import shutil
+
+import pytest
+
+from benchmarks import publish
+from benchmarks.published_rows import TABLES
+from tests.examples.pages import REPOSITORY
+
+VALUES = {"holon": 3000.0, "DBOS, threads": 2000.0, "FastAPI on Granian": 300.0}
+
+
+@pytest.fixture
+def root(tmp_path, monkeypatch):
+    (tmp_path / "docs").mkdir()
+    for page in publish.PAGES:
+        shutil.copy(REPOSITORY / page, tmp_path / page)
+    monkeypatch.setattr(publish, "measure", lambda _, entrant, __: VALUES.get(entrant.system, 1e3))
+    monkeypatch.setattr(publish, "absent", lambda *_: None)
+    return tmp_path
+
+
+def texts(root):
+    return [(root / page).read_text() for page in publish.PAGES]
+
+
+def test_each_row_is_written_once_with_the_best_setup_of_its_peer(root):
+    publish.publish(root)
+    readme, performance = texts(root)
+    assert "64 jobs | 3.00 k/s | DBOS, threads | 2.00 k/s | 1.50x |" in readme
+    assert "| FastAPI on Granian | 300,000,000 µs | 0.10x |" in performance
+    for rows in TABLES.values():
+        for row in rows:
+            assert performance.count(f"| {row.label} |") == 1
+            assert readme.count(f"| {row.label} |") == row.is_headline
+
+
+def test_a_missing_peer_leaves_the_pages_as_they_are(root, monkeypatch):
+    monkeypatch.setattr(publish, "absent", lambda worker, _: "Ray" if "ray" in worker else None)
+    with pytest.raises(SystemExit, match="Ray is not installed"):
+        publish.publish(root)
+    assert texts(root) == texts(REPOSITORY)
