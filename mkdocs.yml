@@ -162,6 +162,7 @@ nav:
       - Jobs and entities:
           - Durable jobs: durable.md
           - Limits and keys: job-limits.md
+          - job-workers.md
           - Cancellation: cancellation.md
           - Code changes: code-changes.md
           - Entities: entities.md

@@ -21,6 +21,7 @@ pytestmark = [pytest.mark.system, pytest.mark.matrix]
 
 PAGE = (Path(__file__).parents[2] / "docs" / "store.md").read_text()
 HOW_TO = (Path(__file__).parents[2] / "docs" / "how-to" / "postgres.md").read_text()
+(GRANTS,) = re.findall(r"```sql\n(GRANT.*?)```", PAGE, re.DOTALL)
 
 
 @flow(durable=True)
@@ -117,8 +118,7 @@ def shop(request, postgres):
 async def test_a_postgres_store_returns_to_its_backup(shop, database, has_view, tmp_path):
     shop.create()
     async with DurableEngine(shop.address("shop_owner")):
-        (grants,) = re.findall(r"```sql\n(GRANT.*?)```", PAGE, re.DOTALL)
-        shop.sql(grants)
+        shop.sql(GRANTS)
     if not has_view:  # as in 0.3.0
         shop.sql("DROP VIEW holon_jobs")
     async with DurableEngine(shop.address("shop"), flows=[order]) as engine:
@@ -138,9 +138,10 @@ async def test_a_postgres_store_returns_to_its_backup(shop, database, has_view, 
 @pytest.mark.services("postgres")
 @pytest.mark.parametrize("shop", ["public"], indirect=True)
 async def test_the_roles_of_the_how_to_work_with_a_password_that_changes(shop, postgres, tmp_path):
-    grants, query = re.findall(r"```sql\n(.*?)```", HOW_TO, re.DOTALL)
+    query, report_grants = re.findall(r"```sql\n(.*?)```", HOW_TO, re.DOTALL)
     shop.create()
-    shop.sql(creation_script("jobs") + grants)
+    shop.sql(creation_script("jobs") + report_grants)
+    shop.sql(f"{quoted('SET search_path')}; {GRANTS} {quoted('GRANT USAGE')}")
     passfile = tmp_path / "pgpass"
     passfile.touch(0o600)
     options = f"schema=jobs&create=false&passfile={passfile}"
