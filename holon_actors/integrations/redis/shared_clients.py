@@ -7,16 +7,15 @@ connect, and in a cluster discover the nodes, which takes far longer than the lo
 from __future__ import annotations
 
 import asyncio
+import os
 from contextlib import suppress
 from contextvars import Context
 from functools import lru_cache
 
 from holon_actors.integrations.redis.connection import connect, disconnect
-from holon_actors.util.loops.loop_states import LoopStates
 
 IDLE_S = 30.0  # A client is closed after this long without a user, or else with its event loop.
 
-_by_loop: LoopStates[dict[str, SharedClient]] = LoopStates()
 _closing: set[asyncio.Task[None]] = set()  # The event loop does not keep its tasks alive.
 
 
@@ -39,9 +38,10 @@ class SharedClient:
     @classmethod
     def borrow(cls, url: str) -> SharedClient:
         """Return the client for a URL. Call `give_back` afterwards."""
-        by_url = _by_loop.get()
-        if by_url is None:
-            by_url = _by_loop.put({})
+        # The loop holds its clients. A global table would keep alive each loop that a program
+        # drops without closing it, together with its connections.
+        by_process = vars(asyncio.get_running_loop()).setdefault("holon_redis_clients", {})
+        by_url: dict[str, SharedClient] = by_process.setdefault(os.getpid(), {})
         if url not in by_url:
             by_url[url] = cls(url, by_url)
         shared = by_url[url]
