@@ -4,6 +4,9 @@ A message carries the attributes of its class, if that is sent as code. A progra
 as when it sets `Order.rate` between two messages. But the actor may keep its own state in the class
 too, such as a counter. So an attribute is replaced only if the program has changed it, and the
 actor has not. Both are decided by a *digest*, the hash of the attribute's pickle.
+
+An actor passes the program's changes on, as a troupe's leader must to its members. Its own changes
+stay in its process.
 """
 
 from __future__ import annotations
@@ -16,6 +19,9 @@ from weakref import WeakKeyDictionary
 
 from holon_actors.compat.thespian.actor import Actor
 from holon_actors.interprocess.context_parts import code_pickler
+
+# An actor keeps the program's changes in its copy of the class, so that its messages carry them.
+_CHANGES = "__holon_changes__"
 
 
 @dataclass
@@ -33,6 +39,13 @@ def remember(cls: type, attributes: dict[str, Any]) -> None:
     if cls not in _received and not issubclass(cls, Actor):
         of_attributes = {name: _digest(value) for name, value in attributes.items()}
         _received[cls] = _Digests(_digest(attributes), of_attributes)
+
+
+def follow_relayed(cls: type, attributes: dict[str, Any]) -> None:
+    """Take over the program's changes from the `attributes` that another actor has sent."""
+    remember(cls, attributes)
+    if _CHANGES in attributes:
+        follow(cls, attributes[_CHANGES])
 
 
 def follow(cls: type, attributes: dict[str, Any]) -> None:
@@ -53,6 +66,7 @@ def follow(cls: type, attributes: dict[str, Any]) -> None:
         here = _digest(vars(cls)[name]) if name in vars(cls) else None
         if here == before:
             setattr(cls, name, value)
+            setattr(cls, _CHANGES, {**vars(cls).get(_CHANGES, {}), name: value})
             digests.of_attributes[name] = in_program
 
 

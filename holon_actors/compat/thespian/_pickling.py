@@ -116,9 +116,14 @@ def packed_with_code(value: Any, inherited: frozenset[int]) -> bytes:
     return file.getvalue()
 
 
-def unpacked(data: bytes, *, is_from_program: bool = False) -> Any:
+def unpacked(data: bytes) -> Any:
     """Return the value that was packed. Raises any error of unpickling."""
-    on_class = _class_changes.follow if is_from_program else _class_changes.remember
+    return known_classes.loads(data, _class_changes.remember)
+
+
+def unpacked_in_actor(data: bytes, *, is_from_program: bool) -> Any:
+    """Like `unpacked`, and apply the program's changes to the classes of the message."""
+    on_class = _class_changes.follow if is_from_program else _class_changes.follow_relayed
     return known_classes.loads(data, on_class)
 
 

@@ -38,6 +38,7 @@ from holon_actors.compat.thespian._pickling import (
     returns_as_poison,
     sealed,
     unpacked,
+    unpacked_in_actor,
     unpacked_label,
 )
 from holon_actors.compat.thespian._surroundings import Inheritance
@@ -162,7 +163,7 @@ class Worker(HolonActor):
         original = sealed(envelope.label, message.content)
         exits = envelope.label.base is ActorExitRequest
         try:
-            value = unpacked(message.content, is_from_program=envelope.is_from_program)
+            value = unpacked_in_actor(message.content, is_from_program=envelope.is_from_program)
         except Exception as unreadable:  # noqa: BLE001  # raised by the message's own code
             details = f"{type(unreadable).__name__}: {unreadable}"
             self._reject(original, envelope.sender, details, unreadable)

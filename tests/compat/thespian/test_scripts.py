@@ -112,6 +112,33 @@ def test_an_actor_sees_what_the_program_changes_in_a_message_class(tmp_path: Pat
     run(tmp_path, code)
 
 
+def test_an_actor_passes_on_the_programs_changes_of_a_class_but_not_its_own(tmp_path: Path) -> None:
+    code = """
+        class Quote:
+            rate = 0
+            relayed = 0
+            def __call__(self):
+                return self.rate, self.relayed
+
+        class Relay(ActorTypeDispatcher):
+            child = None
+            def receiveMsg_Quote(self, quote, sender):
+                self.asker = sender
+                self.child = self.child or self.createActor(Caller)
+                self.send(self.child, quote)
+                Quote.relayed += 1
+            def receiveMsg_tuple(self, reply, sender):
+                self.send(self.asker, reply)
+
+        system = ActorSystem("multiprocTCPBase")
+        relay = system.createActor(Relay)
+        for rate in (1, 2, 3, 1):
+            Quote.rate = rate
+            assert system.ask(relay, Quote(), 30) == (rate, 0)
+    """
+    run(tmp_path, code)
+
+
 def test_forked_actors_have_the_program_as_it_was_when_the_system_started(tmp_path: Path) -> None:
     (tmp_path / "settings.py").write_text("mode = 'default'")
     code = """
