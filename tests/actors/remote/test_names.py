@@ -22,12 +22,15 @@ class Names:
     def __init__(self):
         self.addresses = {}
         self.silent = set()
+        self.drops_ipv6 = False
         self.look_ups = []
         self.is_over = threading.Event()
 
-    def __call__(self, host, port, **_):
-        self.look_ups.append(host)
-        if host in self.silent:
+    def __call__(self, host, port, family=socket.AF_UNSPEC, **_):
+        wants_ipv6 = family != socket.AF_INET
+        if wants_ipv6:
+            self.look_ups.append(host)
+        if host in self.silent or (wants_ipv6 and self.drops_ipv6):
             self.is_over.wait()
             raise socket.gaierror(socket.EAI_AGAIN, "no answer")
         if host not in self.addresses:
@@ -103,6 +106,13 @@ async def test_the_last_answer_serves_and_other_names_work_while_a_look_up_hangs
             shop._remote.hang_up(f"bank.test:{port}", "the test reconnects")
         assert (await shop.connect(f"tcp://other.test:{port}", 30)).name == "bank"
         assert names.look_ups.count("bank.test") == 2
+
+
+async def test_a_name_works_when_queries_for_ipv6_get_no_response(names, port):
+    names.addresses["bank.test"] = ["127.0.0.1"]
+    names.drops_ipv6 = True
+    async with node("bank", f"tcp://127.0.0.1:{port}"), node("shop") as shop:
+        assert (await shop.connect(f"tcp://bank.test:{port}", 30)).name == "bank"
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,9 @@
 libzmq would look a name up in its only thread, and all connections of the transport would wait for
 the name server. Here each look-up has a thread of its own. It is a daemon, unlike the threads of
 `loop.getaddrinfo`, because a look-up cannot be cancelled and must not delay the exit.
+
+Some name servers and firewalls drop queries for IPv6 addresses, and the system then withholds the
+IPv4 addresses for seconds. So a slow look-up also asks for those alone.
 """
 
 from __future__ import annotations
@@ -14,13 +17,17 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass, field
+from functools import partial
 
 # A look-up may take this long before the last answer is used. That answer may be out of date, but
 # a link has as little as a second to open.
 _FRESH_ANSWER_S = 0.6
+_IPV4_ALONE_S = 0.2  # A look-up that takes this long also asks for the IPv4 addresses alone.
 _NAMES_MAX = 16_384
 # The errors by which a name server says that a name has no address. FreeBSD lacks the second.
 _NO_ADDRESS = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
+
+_Answer = list[str] | Exception
 
 
 @dataclass(slots=True, eq=False)
@@ -48,7 +55,7 @@ class HostName:
         if is_silent and address in self.addresses:
             self.silent.append(address)
 
-    def note_answer(self, answer: list[str] | Exception) -> None:
+    def note_answer(self, answer: _Answer) -> None:
         """Record the outcome of a look-up. The addresses outlast a failure of the name server."""
         if isinstance(answer, list):
             self.addresses = answer
@@ -86,29 +93,34 @@ class Resolver:
         if name.is_looking_up:
             return
         name.is_looking_up = True
-        timer = self._loop.call_later(
-            _FRESH_ANSWER_S, _use_last_answer, name, context=self._context
-        )
+        call_later = partial(self._loop.call_later, context=self._context)
+        timers = [
+            call_later(_IPV4_ALONE_S, self._query, name, socket.AF_INET, partial(_use_ipv4, name)),
+            call_later(_FRESH_ANSWER_S, _use_last_answer, name),
+        ]
+        self._query(name, socket.AF_UNSPEC, partial(_finish, name, timers))
+
+    def _query(self, name: HostName, family: int, on_answer: Callable[[_Answer], None]) -> None:
         thread = threading.Thread(
-            target=self._run, args=(name, timer), name="holon-resolver", daemon=True
+            target=self._run, args=(name, family, on_answer), name="holon-resolver", daemon=True
         )
         try:
             thread.start()
         except RuntimeError as error:  # The process may start no more threads.
-            _finish(name, timer, error)
+            on_answer(error)
 
-    def _run(self, name: HostName, timer: asyncio.TimerHandle) -> None:
-        answer: list[str] | Exception
+    def _run(self, name: HostName, family: int, on_answer: Callable[[_Answer], None]) -> None:
+        answer: _Answer
         try:
-            answer = _addresses_of(name.text)
+            answer = _addresses_of(name.text, family)
         except (OSError, UnicodeError) as error:
             answer = error
         with suppress(RuntimeError):  # The event loop may have been closed meanwhile.
-            self._loop.call_soon_threadsafe(_finish, name, timer, answer, context=self._context)
+            self._loop.call_soon_threadsafe(on_answer, answer, context=self._context)
 
 
-def _addresses_of(host: str) -> list[str]:
-    entries = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+def _addresses_of(host: str, family: int) -> list[str]:
+    entries = socket.getaddrinfo(host, None, family=family, type=socket.SOCK_STREAM)
     addresses = dict.fromkeys(str(socket_address[0]) for *_, socket_address in entries)
     return sorted(addresses, key=lambda address: ":" in address)
 
@@ -119,8 +131,16 @@ def _use_last_answer(name: HostName) -> None:
         _release_waiters(name)
 
 
-def _finish(name: HostName, timer: asyncio.TimerHandle, answer: list[str] | Exception) -> None:
-    timer.cancel()
+def _use_ipv4(name: HostName, answer: _Answer) -> None:
+    if name.is_looking_up and isinstance(answer, list):
+        known_ipv6 = [address for address in name.addresses if ":" in address]
+        name.note_answer(answer + known_ipv6)
+        _use_last_answer(name)
+
+
+def _finish(name: HostName, timers: list[asyncio.TimerHandle], answer: _Answer) -> None:
+    for timer in timers:
+        timer.cancel()
     name.is_looking_up = False
     name.is_overdue = False
     name.note_answer(answer)
