@@ -163,6 +163,19 @@ def test_a_new_process_under_the_same_name_takes_no_loss_back():
     run_cluster(scenario, [train], workers=1, settings=ONE_DEATH)
 
 
+def test_a_crash_counts_as_soon_as_a_new_worker_listens_at_the_same_address():
+    async def scenario(sim):
+        sim.node("w1", start=working([train], join=[]))
+        async with Coordinator(["sim://w1"], system=sim.node("app"), settings=ONE_DEATH) as cluster:
+            job = await running(cluster, 100)
+            sim.crash("w1")
+            sim.restart("w1")
+            with pytest.raises(PoisonTask):
+                await asyncio.wait_for(job, 5)
+
+    Simulation(1).run(scenario)
+
+
 def test_a_task_that_may_run_only_once_is_cancelled_and_its_outcome_is_unknown():
     async def scenario(sim, cluster):
         job = await running(cluster, 100, train_once)

@@ -242,6 +242,7 @@ class CoordinatorActor(Actor):
                 runner.change_slots(sender, message)
             case messages.WorkerReady():
                 runner.add_worker(sender, message)
+                runner.note_successor(_place_of(sender))
             case messages.WorkerLeaving():
                 runner.drain_worker(sender)
 
@@ -269,7 +270,10 @@ class CoordinatorActor(Actor):
             self._runner.lose_worker(ref)
         else:
             self._runner.lose_worker(
-                ref, has_stalled=session.has_stalled, may_have_blocked=session.may_have_blocked
+                ref,
+                place=_place_of(ref),
+                has_stalled=session.has_stalled,
+                may_have_blocked=session.may_have_blocked,
             )
         self._runner.lose_client(ref)
 
@@ -296,3 +300,8 @@ class CoordinatorActor(Actor):
 
     def _send(self, ref: ActorRef[Any], message: Any) -> None:
         tell_always(ref, message, self.ref)
+
+
+def _place_of(worker: ActorRef[Any]) -> tuple[str | None, str]:
+    """Return the parts of a worker's address that a restart at the same endpoint keeps."""
+    return worker.address.endpoint, worker.address.path

@@ -16,7 +16,7 @@ A *code* is a string that identifies the source of a job's flows.
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -139,8 +139,17 @@ class JobRunner:
             text = f"worker {name} has returned, and continues its tasks"
             job.add_log(name, [LogLine(self._wall(), "INFO", LOGGER, text)])
 
+    def note_successor(self, place: Hashable) -> None:
+        """Stop waiting for the lost workers of a place. Call it after `add_worker`."""
+        self._scheduler.note_successor(place)
+
     def lose_worker(
-        self, ref: Ref, *, has_stalled: bool = False, may_have_blocked: bool = False
+        self,
+        ref: Ref,
+        *,
+        place: Hashable = None,
+        has_stalled: bool = False,
+        may_have_blocked: bool = False,
     ) -> None:
         """Give the tasks of a worker to others. See `Absence` for the options."""
         name = self._workers.remove(ref)
@@ -148,6 +157,7 @@ class JobRunner:
             assignments = list(self._scheduler.workers[name].assignments.values())
             absence = Absence(
                 identity=ref,
+                place=place,
                 lost_at=self._clock(),
                 has_stalled=has_stalled,
                 may_have_blocked=may_have_blocked,
