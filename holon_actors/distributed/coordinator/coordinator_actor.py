@@ -242,7 +242,7 @@ class CoordinatorActor(Actor):
                 runner.change_slots(sender, message)
             case messages.WorkerReady():
                 runner.add_worker(sender, message)
-                runner.note_successor(_place_of(sender))
+                runner.note_successor(_stable_address(sender))
             case messages.WorkerLeaving():
                 runner.drain_worker(sender)
 
@@ -271,7 +271,7 @@ class CoordinatorActor(Actor):
         else:
             self._runner.lose_worker(
                 ref,
-                place=_place_of(ref),
+                address=_stable_address(ref),
                 has_stalled=session.has_stalled,
                 may_have_blocked=session.may_have_blocked,
             )
@@ -302,6 +302,6 @@ class CoordinatorActor(Actor):
         tell_always(ref, message, self.ref)
 
 
-def _place_of(worker: ActorRef[Any]) -> tuple[str | None, str]:
+def _stable_address(worker: ActorRef[Any]) -> tuple[str | None, str]:
     """Return the parts of a worker's address that a restart at the same endpoint keeps."""
     return worker.address.endpoint, worker.address.path

@@ -139,15 +139,15 @@ class JobRunner:
             text = f"worker {name} has returned, and continues its tasks"
             job.add_log(name, [LogLine(self._wall(), "INFO", LOGGER, text)])
 
-    def note_successor(self, place: Hashable) -> None:
-        """Stop waiting for the lost workers of a place. Call it after `add_worker`."""
-        self._scheduler.note_successor(place)
+    def note_successor(self, address: Hashable) -> None:
+        """Stop waiting for the lost workers of an address. Call it after `add_worker`."""
+        self._scheduler.note_successor(address)
 
     def lose_worker(
         self,
         ref: Ref,
         *,
-        place: Hashable = None,
+        address: Hashable = None,
         has_stalled: bool = False,
         may_have_blocked: bool = False,
     ) -> None:
@@ -157,7 +157,7 @@ class JobRunner:
             assignments = list(self._scheduler.workers[name].assignments.values())
             absence = Absence(
                 identity=ref,
-                place=place,
+                address=address,
                 lost_at=self._clock(),
                 has_stalled=has_stalled,
                 may_have_blocked=may_have_blocked,

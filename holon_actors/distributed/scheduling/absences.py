@@ -23,7 +23,7 @@ class Absence:
     """The loss of one worker."""
 
     identity: Hashable  # Unlike the worker's name, this differs after a restart.
-    place: Hashable = None  # Where the worker ran. No two workers run there at the same time.
+    address: Hashable = None  # Where the worker ran. No two workers run there at the same time.
     lost_at: float
     has_stalled: bool  # Nothing shows that its process has exited.
     # A task may have caused the loss by blocking the worker, and would do so at each new start.
@@ -46,10 +46,10 @@ class Absences:
         """Remove and return the absence of a worker that has returned, or None."""
         return self._by_identity.pop(identity, None)
 
-    def note_successor(self, place: Hashable) -> None:
-        """Stop waiting for the workers that were lost at a place, as another runs there now."""
+    def note_successor(self, address: Hashable) -> None:
+        """Stop waiting for the workers that were lost at an address, as another runs there now."""
         for absence in self._by_identity.values():
-            if absence.place == place:
+            if absence.address == address:
                 absence.has_stalled = False
 
     def expire(self, now: float) -> None:

@@ -226,9 +226,9 @@ class Scheduler:
         self._absences.expire(now)
         return {job_id: self._decide(job) for job_id, job in list(self._undecided.items())}
 
-    def note_successor(self, place: Hashable) -> None:
+    def note_successor(self, address: Hashable) -> None:
         """See `Absences.note_successor`. The next `expire_absences` judges their tasks."""
-        self._absences.note_successor(place)
+        self._absences.note_successor(address)
 
     def take_back_loss(self, name: str, identity: Hashable, kept: Collection[int]) -> list[Lost]:
         """Undo `lose_worker` for a worker that was added again, and has `kept` some assignments.
