@@ -31,7 +31,7 @@ def zmq_settings(links: LinkSettings) -> ZmqSettings:
     connections_possible = max(defaults.connections_max, int(_FILES_SHARE * open_files_max()))
     return replace(
         defaults,
-        connections_max=min(connections_wanted, connections_possible),
+        connections_max=int(min(connections_wanted, connections_possible)),
         probe_s=min(defaults.probe_s, links.alive_s / 4),
         probe_patience_s=max(_UNRESPONSIVE_S, links.silence_s),
         unmeasured_patience_s=links.alive_s if links.busy_s else None,

@@ -507,6 +507,17 @@ async def test_links_are_kept_by_the_settings_that_are_given() -> None:
             await second.connect("inproc://crowded")
 
 
+@pytest.mark.system
+@pytest.mark.parametrize("links_max", [1e2, float("inf")])
+async def test_the_limit_of_links_may_be_a_float(links_max) -> None:
+    links = LinkSettings(links_max=links_max)
+    async with (
+        ActorSystem("bank", bind="tcp://127.0.0.1:0", links=links) as bank,
+        ActorSystem("shop") as shop,
+    ):
+        assert (await shop.connect(f"tcp://{bank.endpoint}", 30)).name == "bank"
+
+
 def test_a_heartbeat_that_contradicts_the_link_settings_is_refused() -> None:
     links = LinkSettings(heartbeat_s=0.25)
     assert ActorSystem("x", links=links, heartbeat=0.25).links is links
