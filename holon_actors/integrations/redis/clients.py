@@ -323,11 +323,15 @@ class _Client(_ClosedWithLoop, _Queueing, Redis):  # type: ignore[misc]
         self._note_loop()
         try:
             return await self._with_permit(super().execute_command, args, options)
-        except exceptions.MovedError as error:
-            error.args = (f"MOVED {error}: the server is in a cluster, so use redis+cluster://",)
-            raise
         except exceptions.NoPermissionError as error:
             name_command(error, args)
+            raise
+        except exceptions.ResponseError as error:
+            # In redis-py 5, only a cluster's client raises `MovedError`.
+            if isinstance(error, exceptions.MovedError) or str(error).startswith("MOVED "):
+                target = str(error).removeprefix("MOVED ")
+                advice = "the server is in a cluster, so use redis+cluster://"
+                error.args = (f"MOVED {target}: {advice}",)
             raise
 
 
