@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import gc
 import importlib
 import inspect
 import re
@@ -147,8 +148,14 @@ def test_importing_the_package_loads_no_part_of_it() -> None:
     assert done.stdout.strip() == "[]"
 
 
-def _calls(tree: ast.AST) -> set[str]:
-    return {ast.unparse(node.func) for node in ast.walk(tree) if isinstance(node, ast.Call)}
+class Source:
+    """What the tests read of a source file. It is walked once, as all files take seconds."""
+
+    def __init__(self, path: Path) -> None:
+        self.tree = ast.parse(path.read_text())
+        self.nodes = list(ast.walk(self.tree))
+        self.calls = [node for node in self.nodes if isinstance(node, ast.Call)]
+        self.called_names = {ast.unparse(call.func) for call in self.calls}
 
 
 BANNED = {
@@ -189,17 +196,21 @@ OUTSIDE = {
 
 
 @pytest.fixture(scope="module")
-def modules() -> dict[str, ast.Module]:
+def modules() -> dict[str, Source]:
     """The source files, parsed, by their path in the package."""
     package = ROOT / "holon_actors"
-    return {str(path.relative_to(package)): ast.parse(path.read_text()) for path in SOURCES}
+    gc.disable()  # The garbage collector would go through the growing trees again and again.
+    try:
+        return {str(path.relative_to(package)): Source(path) for path in SOURCES}
+    finally:
+        gc.enable()
 
 
 @pytest.mark.slow
 def test_simulated_code_takes_clocks_randomness_and_tasks_from_the_system(modules) -> None:
     found = {
-        path: _calls(tree) & BANNED
-        for path, tree in modules.items()
+        path: source.called_names & BANNED
+        for path, source in modules.items()
         if path.partition("/")[0] in SIMULATED and path not in OUTSIDE
     }
     assert found
@@ -221,9 +232,10 @@ def _length(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
 def test_functions_fit_on_a_screen(modules) -> None:
     too_long = [
         f"{path}: {node.name}"
-        for path, tree in modules.items()
-        for node in ast.walk(tree)
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and _length(node) > 60
+        for path, source in modules.items()
+        for node in source.nodes
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+        if node.end_lineno - node.lineno >= 60 and _length(node) > 60
     ]
     assert too_long == []
 
@@ -277,17 +289,17 @@ KNOW_INPUT_ERRORS = {
 }
 
 
-def _tests_for(name: str, tree: ast.Module) -> bool:
+def _tests_for(name: str, source: Source) -> bool:
     """Return whether a module uses a class other than to make an instance, or in a type hint."""
     uses = {
         node
-        for node in ast.walk(tree)
+        for node in source.nodes
         if (isinstance(node, ast.Name) and node.id == name)
         or (isinstance(node, ast.Attribute) and node.attr == name)
     }
     if not uses:
         return False
-    for node in ast.walk(tree):
+    for node in source.nodes:
         if isinstance(node, ast.Call):
             uses.discard(node.func)
         for hint in (getattr(node, "annotation", None), getattr(node, "returns", None)):
@@ -298,13 +310,13 @@ def _tests_for(name: str, tree: ast.Module) -> bool:
 @pytest.mark.slow
 def test_one_module_classifies_the_outcome_of_a_call(modules) -> None:
     others = {
-        path: tree
-        for path, tree in modules.items()
+        path: source
+        for path, source in modules.items()
         if not path.startswith("flows/") and path != "runtime/outcomes.py"
     }
-    testing = {path for path, tree in others.items() if _tests_for("FlowInputError", tree)}
+    testing = {path for path, source in others.items() if _tests_for("FlowInputError", source)}
     assert testing - KNOW_INPUT_ERRORS == set()
-    assert [path for path, tree in others.items() if _tests_for("by_validate", tree)] == []
+    assert [path for path, source in others.items() if _tests_for("by_validate", source)] == []
 
 
 # What reads a signature or a hint, and the modules that may. All others ask a flow's `Contract`.
@@ -346,15 +358,15 @@ READERS = {
 @pytest.mark.slow
 def test_the_function_of_a_flow_is_read_and_its_input_validated_in_one_place(modules) -> None:
     found: dict[str, set[str]] = {name: set() for name in READERS}
-    for path, tree in modules.items():
-        for name in {call.rpartition(".")[2] for call in _calls(tree)} & READERS.keys():
+    for path, source in modules.items():
+        for name in {call.rpartition(".")[2] for call in source.called_names} & READERS.keys():
             found[name].add(path)
     assert found == READERS
 
 
 @pytest.mark.slow
 def test_every_module_says_what_it_is_for(modules) -> None:
-    assert [path for path, tree in modules.items() if not ast.get_docstring(tree)] == []
+    assert [path for path, source in modules.items() if not ast.get_docstring(source.tree)] == []
 
 
 def test_every_directory_of_modules_is_a_package_so_that_its_imports_are_checked() -> None:
@@ -366,8 +378,8 @@ def test_every_directory_of_modules_is_a_package_so_that_its_imports_are_checked
 def test_commands_write_json_with_one_function(modules) -> None:
     writers = {
         path
-        for path, tree in modules.items()
-        if path.startswith("cli/") and {"json.dumps", "dump_json"} & set(_calls(tree))
+        for path, source in modules.items()
+        if path.startswith("cli/") and {"json.dumps", "dump_json"} & source.called_names
     }
     assert writers == {
         "cli/output/terminal_text.py",
@@ -381,10 +393,10 @@ def test_commands_write_json_with_one_function(modules) -> None:
 def test_a_stored_value_is_read_for_an_audience_unless_it_stays_in_the_process(modules) -> None:
     without_audience = {
         path
-        for path, tree in modules.items()
-        for node in ast.walk(tree)
-        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("load_plain")
-        if "audience" not in {each.arg for each in node.keywords}
+        for path, source in modules.items()
+        for call in source.calls
+        if ast.unparse(call.func).endswith("load_plain")
+        if "audience" not in {keyword.arg for keyword in call.keywords}
     }
     assert without_audience == {"durable/codec/values.py", "durable/client/new_jobs.py"}
 
