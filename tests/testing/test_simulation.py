@@ -6,6 +6,7 @@ import sys
 import threading
 import time
 import tracemalloc
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -611,10 +612,11 @@ async def troubled(sim: Simulation) -> None:
     async def start(system: ActorSystem) -> None:
         system.spawn(Register, name="register")
         file = sim.disk(system.name).open("log", create=True)
-        while system.spawn(Echo).is_alive:
-            file.append(b"entry")
-            await file.sync()
-            await asyncio.sleep(0.5)
+        with suppress(ActorStopped):  # The system may shut down during the sleep.
+            while system.spawn(Echo).is_alive:
+                file.append(b"entry")
+                await file.sync()
+                await asyncio.sleep(0.5)
 
     for name in "abc":
         sim.node(name, start=start)
