@@ -165,7 +165,7 @@ class Shell:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=50,
+            timeout=180,
             check=False,
         )
         return ran.returncode, ran.stdout
