@@ -391,6 +391,14 @@ class FlowServing(Lifecycle):
     async def _tell_end(self) -> None:
         """Notify the clients of the shutdown, so that they call other servers."""
 
+    def _start_closing_port(self) -> None:
+        """Start to close the port, as `drain_delay` is over. The calls in flight continue."""
+
+    async def _wait_for_transfers(self, deadline: float) -> None:
+        """Wait for the requests and responses that are still in transit after the last flow.
+        `deadline` is the time of the event loop at which the drain's timeout expires.
+        """
+
     async def drain(self, timeout: Duration = DRAIN_S) -> int:
         """Stop accepting calls, and wait up to `timeout` seconds for the calls in flight. Returns
         the number of calls that had to be cancelled.
@@ -403,11 +411,17 @@ class FlowServing(Lifecycle):
             return 0
         self._draining = self._draining or asyncio.Lock()
         async with self._draining:  # a second caller waits for the first
-            if not self._is_leaving:
-                self._is_leaving = True
-                await self._tell_end()
-                await asyncio.sleep(self._drain_delay_s)
-            return await self._drain_with_jobs(self._server.drain(timeout), timeout)
+            if self._is_leaving:
+                # `stop` drains again, which must not give the transfers a second timeout.
+                return await self._drain_with_jobs(self._server.drain(timeout), timeout)
+            self._is_leaving = True
+            await self._tell_end()
+            await asyncio.sleep(self._drain_delay_s)
+            deadline = asyncio.get_running_loop().time() + timeout
+            self._start_closing_port()
+            cancelled = await self._drain_with_jobs(self._server.drain(timeout), timeout)
+            await self._wait_for_transfers(deadline)
+            return cancelled
 
 
 class FlowHost(SystemUser, FlowServing):
