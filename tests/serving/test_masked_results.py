@@ -11,6 +11,7 @@ from pydantic import BaseModel, Field, RootModel, computed_field, field_serializ
 from holon_actors import flow, needs, resource
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import Response
+from tests.integrations.http.kit import in_process
 from tests.serving.test_returned_rows import post
 
 language = ContextVar("language", default="none")
@@ -102,6 +103,27 @@ async def test_a_mask_stays_when_a_resource_sets_another_field(shape, headers):
     response = await post(function, 1, headers)
     body = msgpack.unpackb(response.content) if "Accept" in headers else response.json()
     assert body == expected
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"Content-Type": "application/octet-stream"},
+        {"Content-Type": "application/octet-stream", "Accept": "*/*", "Idempotency-Key": "k"},
+        {"Content-Type": "application/octet-stream", "Accept": "application/octet-stream"},
+    ],
+)
+@pytest.mark.parametrize(("path", "body"), [("/scan", b"photo"), ("/issue", b"")])
+async def test_a_mask_stays_when_the_request_is_declared_as_a_file(path, body, headers):
+    def scan(photo: bytes, *, actions=needs(visit)) -> Card:
+        return issuing(Card)(1, actions=actions)
+
+    def issue(*, actions=needs(visit)) -> Card:
+        return issuing(Card)(1, actions=actions)
+
+    async with in_process({"/scan": scan, "/issue": issue}) as http:
+        response = await http.post(path, content=body, headers=headers)
+    assert response.json() == MASKED
 
 
 @pytest.mark.system

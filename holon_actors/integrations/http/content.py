@@ -53,6 +53,13 @@ def format_of(content_type: str) -> Format | None:
 @lru_cache(maxsize=64)
 def wanted_format(accept: str, default: Format) -> Format | None:
     """Return the format that a caller likes best, or None if it takes none of them."""
+    preferred = _preferred_format(accept, default)
+    # A response is read back when a resource has changed its result. `_FILE` would read it as
+    # bytes, in which the masked fields cannot be found.
+    return JSON if preferred is _FILE else preferred
+
+
+def _preferred_format(accept: str, default: Format) -> Format | None:
     if not accept.strip():
         return default
     best = None
