@@ -391,8 +391,8 @@ class FlowServing(Lifecycle):
     async def _tell_end(self) -> None:
         """Notify the clients of the shutdown, so that they call other servers."""
 
-    def _start_closing_port(self) -> None:
-        """Start to close the port, as `drain_delay` is over. The calls in flight continue."""
+    async def _stop_listening(self) -> None:
+        """Close the port, as `drain_delay` is over. Calls are accepted until this returns."""
 
     async def _wait_for_transfers(self, deadline: float) -> None:
         """Wait for the requests and responses that are still in transit after the last flow.
@@ -417,8 +417,8 @@ class FlowServing(Lifecycle):
             self._is_leaving = True
             await self._tell_end()
             await asyncio.sleep(self._drain_delay_s)
+            await self._stop_listening()
             deadline = asyncio.get_running_loop().time() + timeout
-            self._start_closing_port()
             cancelled = await self._drain_with_jobs(self._server.drain(timeout), timeout)
             await self._wait_for_transfers(deadline)
             return cancelled
