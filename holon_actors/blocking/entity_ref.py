@@ -26,7 +26,7 @@ from holon_actors.blocking.transactions import call_with
 from holon_actors.durable import ASK_TIMEOUT_S, refs_in, shared_system, start_send_of_task
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
-from holon_actors.flows.steps import in_durable_function
+from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.typed_values.setting_checks import check_integer, require
 
 if TYPE_CHECKING:
@@ -65,7 +65,8 @@ class EntityRef(durable.EntityRef):
 
     def _run(self, call: Callable[[], Coroutine[Any, Any, R]]) -> R:
         """Run `call()` on the reference's loop, and return its result."""
-        if in_durable_function():
+        recorder = active_probe.get()
+        if isinstance(recorder, Recorder) and recorder.is_job_code:
             raise ConfigError(
                 f"{self._name}: a blocking call in a durable function would not be a step; await"
                 f" {self.type}.ref(...) there"

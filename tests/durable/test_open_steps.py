@@ -1,6 +1,7 @@
 """An open step may do I/O or wait, and the flows that it calls run once either way."""
 
 import asyncio
+import io
 import threading
 
 import pytest
@@ -219,3 +220,23 @@ async def test_an_open_step_in_flight_needs_one_slot_and_repeats_no_flow(tmp_pat
     async with DurableEngine(store, [job]) as engine:
         assert await engine.job(handle.id) == "sent"
     assert effects == ["mail", "mail"]
+
+
+@flow
+async def download():
+    return io.StringIO("first\nsecond\n")
+
+
+@flow
+def count_lines(file) -> int:
+    return len(list(file))
+
+
+@pytest.mark.parametrize("wrap", [lambda stages: stages, flows.retry])
+def test_a_stage_may_take_an_input_that_cannot_be_stored(wrap):
+    async def tool():
+        return await wrap(download | count_lines)()
+
+    job = job_of(tool)
+    with testing.TestEngine([job]) as engine:
+        assert engine.execute(job) == 2

@@ -528,6 +528,73 @@ def test_a_tool_of_a_clone_may_wait_through_a_helper(server, helper, run):
     assert len(server.requests) == 2
 
 
+@both_ways
+@pytest.mark.parametrize("waits", [True, False])
+@pytest.mark.parametrize("inner_is_clone", [True, False])
+def test_an_agent_within_a_tool_of_a_clone_runs_once(server, inner_is_clone, waits, run):
+    seats = []
+
+    @agents.function_tool
+    async def reserve() -> str:
+        seats.append(len(seats) + 1)
+        return f"seat {seats[-1]}"
+
+    clerk = durable(agents.Agent("clerk", model=model_of(server), tools=[reserve]))
+    if inner_is_clone:
+        clerk = clerk.clone(tools=[reserve])
+
+    @agents.function_tool
+    async def ask_clerk() -> str:
+        reply = (await run(clerk, "A seat, please")).final_output
+        if waits:
+            await flows.sleep("1h")
+        return reply
+
+    clone = durable(agents.Agent("a", model=model_of(server))).clone(tools=[ask_clerk])
+
+    async def final_output():
+        return (await run(clone, "Hello")).final_output
+
+    assert in_job(final_output) == "got got seat 1"
+    assert (seats, len(server.requests)) == ([1], 4)
+
+
+def test_an_agent_within_a_tool_of_a_clone_may_use_a_session_and_an_mcp_server(server):
+    @agents.function_tool
+    async def ask_clerk() -> str:
+        session = agents.SQLiteSession("clerk")
+        async with MCPServerStreamableHttp({"url": counter.url}) as mcp:
+            clerk = durable(agents.Agent("clerk", model=model_of(server), mcp_servers=[mcp]))
+            await agents.Runner.run(clerk, "Count", session=session)
+        items = await session.get_items()
+        session.close()
+        return f"{len(items)} items"
+
+    clone = durable(agents.Agent("a", model=model_of(server))).clone(tools=[ask_clerk])
+
+    async def final_output():
+        return (await run_whole(clone, "Hello")).final_output
+
+    with CounterServer() as counter:
+        assert in_job(final_output) == "got 4 items"
+
+
+def test_a_sync_tool_of_a_clone_may_run_an_agent_in_its_thread(server):
+    clerk = durable(agents.Agent("clerk", model=model_of(server)))
+
+    @agents.function_tool
+    def ask_clerk() -> str:
+        return asyncio.run(run_whole(clerk, "Hello")).final_output
+
+    clone = durable(agents.Agent("a", model=model_of(server))).clone(tools=[ask_clerk])
+
+    async def final_output():
+        return (await run_whole(clone, "Hello")).final_output
+
+    assert in_job(final_output) == "got hello"
+    assert len(server.requests) == 3
+
+
 @pytest.mark.parametrize("is_clone", [True, False])
 def test_a_wait_within_a_step_pauses_the_job_and_does_not_reach_the_model(server, is_clone):
     @agents.function_tool
