@@ -3,6 +3,10 @@
 To find the descendants, psutil reads the table of all processes, so this is done once a second; in
 between only the known processes are measured. The CPU time of a process that ends is kept in
 the sum, as last measured, so the total never falls.
+
+Worker processes map the same libraries, whose pages are in memory only once. So of the memory that
+Linux reports as shared, only that of the process with the most counts. The exact figure, PSS, would
+need a walk through the page tables of each process.
 """
 
 from __future__ import annotations
@@ -36,18 +40,23 @@ class ProcessTree:
         if now - self._listed_at >= _RELIST_S:
             self._listed_at = now
             self._children = self._me.children(recursive=True)
-        memory = 0
+        own_bytes = 0
+        shared_bytes_max = 0
         cpu_s_by_process: dict[psutil.Process, float] = {}
         for process in (self._me, *self._children):
             try:
                 with process.oneshot():
                     times = process.cpu_times()
-                    memory += process.memory_info().rss
+                    memory = process.memory_info()
             except psutil.Error:  # it has ended, or macOS lets only its owner measure it
                 continue
             cpu_s_by_process[process] = times.user + times.system
+            shared_bytes = getattr(memory, "shared", 0)  # Only Linux has this field.
+            own_bytes += memory.rss - shared_bytes
+            shared_bytes_max = max(shared_bytes_max, shared_bytes)
         for process, used_s in self._cpu_s.items():
             if process not in cpu_s_by_process:
                 self._cpu_of_ended_s += used_s
         self._cpu_s = cpu_s_by_process
-        return Usage(sum(cpu_s_by_process.values()) + self._cpu_of_ended_s, memory)
+        cpu_s = sum(cpu_s_by_process.values()) + self._cpu_of_ended_s
+        return Usage(cpu_s, own_bytes + shared_bytes_max)

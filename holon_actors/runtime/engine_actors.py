@@ -19,6 +19,7 @@ grant with several short executions, which run one after another, is a *slice*.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass
@@ -44,6 +45,8 @@ if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.runtime.engine import Engine
 
+
+_log = logging.getLogger("holon_actors.runtime")
 
 # The `Wake` that the scheduler sends to itself, to look for slices with a slow execution.
 _CHECK_SLICES = Wake()
@@ -86,6 +89,10 @@ class Scheduler(Actor):
         for execution in plan.expired:
             workload.expired(execution)
         engine_state.unplaced.extend(plan.grants)
+        if plan.held_by == "admission" or engine_state.held_by == "admission":
+            warning = engine_state.admission.note_plan(now, holds_work=plan.held_by == "admission")
+            if warning is not None:
+                _log.warning(warning)
         engine_state.held_by = plan.held_by
         if plan.held_by is not None:
             delay_s = plan.wait_s
@@ -189,6 +196,8 @@ class EngineActor(Actor):
     """Represents the engine for other actors. In another system than the engine's, it only
     reports.
     """
+
+    _holon_name_prefix = "engine"
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine

@@ -16,7 +16,11 @@ from typing import Protocol
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.typed_values.setting_checks import check_number, invalid_setting, require
 from holon_actors.typed_values.units import parse_duration, parse_size
+from holon_actors.util.throttle import Throttle
 from holon_actors.util.wire_names import wire_named
+
+_WARN_AFTER_S = 10.0  # Memory may hold calls back for this long without a warning.
+_WARN_EVERY_S = 600.0
 
 
 @wire_named("holon_actors.runtime.resources.ResourceLimits")
@@ -36,7 +40,8 @@ class ResourceLimits:
 
     - While the whole process tree exceeds `memory` or `cpu`, the engine starts no *new* executions.
       This is called admission control. If nothing is running, the engine still starts one
-      execution.
+      execution. It warns once `memory` has held executions back for ten seconds.
+    - On Linux, memory that the processes share, such as that of libraries, counts once.
     - `cpu` is a fraction of the CPUs that the process is allowed to use. In a container, the CPU
       quota is taken into account.
     - With `isolation="process"`, the engine also enforces `memory` and `cpu_time` for each
@@ -109,7 +114,18 @@ class UsageProbe(Protocol):
 class AdmissionCheck:
     """Decides if new work has to wait. Measures no more often than the limits allow."""
 
-    __slots__ = ("_last", "_limits", "_measured_at", "_over", "_probe", "interval_s")
+    __slots__ = (
+        "_held_s",
+        "_holds_since",
+        "_is_over_memory",
+        "_last",
+        "_limits",
+        "_measured_at",
+        "_over",
+        "_probe",
+        "_warnings",
+        "interval_s",
+    )
 
     def __init__(self, limits: ResourceLimits | None, probe: UsageProbe | None) -> None:
         self._limits = limits
@@ -118,6 +134,10 @@ class AdmissionCheck:
         self._measured_at = -math.inf
         self._last: Usage | None = None
         self._over = False
+        self._is_over_memory = False
+        self._held_s = 0.0  # How long memory has held work back since it last was within its limit.
+        self._holds_since: float | None = None  # The time of the last plan, if it held work back.
+        self._warnings = Throttle(1, _WARN_EVERY_S)
 
     def is_over(self, now: float) -> bool:
         """Return True if the process tree exceeds a limit. The measurement is at most `interval_s`
@@ -132,6 +152,27 @@ class AdmissionCheck:
             self._measure(limits, now)
         return self._over
 
+    def note_plan(self, now: float, *, holds_work: bool) -> str | None:
+        """Record whether a plan has held work back. Returns a warning if memory has done so for
+        long. CPU gets no warning, because a busy engine is meant to reach that limit.
+        """
+        if self._holds_since is not None:
+            self._held_s += now - self._holds_since
+        self._holds_since = now if holds_work and self._is_over_memory else None
+        if self._holds_since is None or self._held_s < _WARN_AFTER_S:
+            return None
+        if not self._warnings.admit(now):
+            return None
+        assert self._last is not None
+        assert self._limits is not None
+        limit = self._limits.memory
+        limit_text = limit if isinstance(limit, str) else f"{limit} bytes"
+        return (
+            "the engine runs one call at a time, because its processes use"
+            f" {self._last.memory_bytes / 1e6:.0f}MB of memory and its limit is {limit_text}: raise"
+            " the limit, or use fewer worker processes"
+        )
+
     def _measure(self, limits: ResourceLimits, now: float) -> None:
         probe = self._probe
         assert probe is not None  # engines with limits have a probe
@@ -141,7 +182,10 @@ class AdmissionCheck:
         self._last = usage
         self._measured_at = now
         memory = limits.memory_bytes
-        self._over = memory is not None and usage.memory_bytes > memory
+        self._is_over_memory = memory is not None and usage.memory_bytes > memory
+        self._over = self._is_over_memory
+        if not self._is_over_memory:
+            self._held_s = 0.0
         # The first sample has no predecessor. After a long pause the average says little about the
         # present; if it lets too much work in, the next sample corrects that.
         if limits.cpu is not None and last is not None and elapsed_s > 0:

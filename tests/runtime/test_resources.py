@@ -79,3 +79,38 @@ def test_limits_out_of_range_are_refused_by_name(values: Any, name: str) -> None
 def test_limits_are_read_in_units() -> None:
     limits = ResourceLimits(memory="1MiB", cpu_time="250ms")
     assert (limits.memory_bytes, limits.cpu_time_s) == (2**20, 0.25)
+
+
+def list_warnings(check: AdmissionCheck, seconds: range) -> dict[int, str]:
+    """Plan once a second while work waits, and return the warnings by their times."""
+    warnings = {now: check.note_plan(now, holds_work=check.is_over(now)) for now in seconds}
+    return {now: warning for now, warning in warnings.items() if warning is not None}
+
+
+@pytest.mark.parametrize(("limit", "shown"), [("512MB", "512MB"), (512, "512 bytes")])
+def test_memory_that_holds_work_back_gets_a_warning_every_ten_minutes(limit, shown) -> None:
+    tree = FakeTree()
+    tree.usage = Usage(0.0, 600_000_000)
+    warnings = list_warnings(AdmissionCheck(ResourceLimits(memory=limit), tree), range(700))
+    assert list(warnings) == [10, 610]
+    assert f"use 600MB of memory and its limit is {shown}" in warnings[10]
+
+
+def test_short_peaks_of_memory_get_no_warning() -> None:
+    tree = FakeTree()
+    check = AdmissionCheck(ResourceLimits(memory=100), tree)
+    for start in range(0, 100, 10):
+        tree.usage = Usage(0.0, 200)
+        assert not list_warnings(check, range(start, start + 8))
+        tree.usage = Usage(0.0, 50)
+        assert not list_warnings(check, range(start + 8, start + 10))
+
+
+def test_the_limit_of_cpu_gets_no_warning() -> None:
+    tree = FakeTree()
+    check = AdmissionCheck(ResourceLimits(cpu=0.5, memory=100), tree)
+    check.is_over(0)
+    for now in range(1, 30):
+        tree.usage = Usage(2.0 * now, 0)
+        assert check.is_over(now)
+        assert check.note_plan(now, holds_work=True) is None

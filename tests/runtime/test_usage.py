@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from itertools import count
 
 import psutil
 import pytest
 
 from holon_actors.flows import flow
-from holon_actors.runtime import Engine, ResourceLimits
+from holon_actors.runtime import Engine, ResourceLimits, resources
 from holon_actors.runtime._usage import ProcessTree
 
 pytestmark = pytest.mark.system
@@ -52,3 +53,37 @@ async def test_a_process_that_only_its_owner_may_measure_is_left_out() -> None:
     limits = ResourceLimits(memory="100GB", cpu=1.0)
     async with Engine(resource_limits=limits) as engine:
         assert await engine.execute(flow(len), "abc") == 3
+
+
+READER = """
+import mmap, sys
+with open(sys.argv[1], "rb") as file:
+    table = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+print(sum(table[::4096]), flush=True)
+input()
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports shared memory")
+def test_a_file_that_several_processes_map_counts_once(tmp_path) -> None:
+    size = 200_000_000
+    with (tmp_path / "table").open("wb") as file:
+        file.truncate(size)
+    before = ProcessTree(count(0.0).__next__).sample().memory_bytes
+    command = [sys.executable, "-c", READER, str(tmp_path / "table")]
+    with ExitStack() as readers:
+        for _ in range(4):
+            reader = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            readers.enter_context(reader)
+            readers.callback(reader.kill)
+            reader.stdout.readline()
+        after = ProcessTree(count(0.0).__next__).sample().memory_bytes
+    assert after > size
+    assert after - before < 2 * size
+
+
+async def test_an_engine_warns_when_memory_has_held_calls_back(monkeypatch, caplog) -> None:
+    monkeypatch.setattr(resources, "_WARN_AFTER_S", 0.0)
+    async with Engine(resource_limits=ResourceLimits(memory=512)) as engine:
+        await asyncio.gather(*(engine.submit(flow(asyncio.sleep), [0]) for _ in range(5)))
+    assert caplog.text.count("its limit is 512 bytes") == 1
