@@ -14,7 +14,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
@@ -60,7 +60,6 @@ class GlobalSpans:
 
     above: TraceContext
     seed: int  # The global ids are computed from this.
-    unfinished: dict[int, Span] = field(default_factory=dict)  # by id
 
     def context_of(self, span_id: int) -> TraceContext:
         """Return the context of a span."""
@@ -73,16 +72,6 @@ class GlobalSpans:
     def shifted(self, base: int) -> GlobalSpans:
         """Return a place whose span `n` has the global id of span `base + n` here."""
         return GlobalSpans(self.above, self.seed + base * _STRIDE)
-
-    def with_unfinished(self, trace: Trace, now_s: float, error: str) -> list[Span]:
-        """Return all spans. Open ones are included as failed, because they may have children."""
-        unfinished = dict(self.unfinished)  # copied first, as a thread may still end some spans
-        spans = list(trace.spans)
-        for span in spans:
-            unfinished.pop(span.id, None)
-        return spans + [
-            replace(span, duration=now_s - span.start, error=error) for span in unfinished.values()
-        ]
 
 
 def join_distributed(trace: Trace, above: TraceContext, seed: int) -> GlobalSpans:
@@ -97,7 +86,7 @@ class Trace:
     combinator, in the order in which they finished.
     """
 
-    __slots__ = ("_global", "_spans", "flow", "submitted_ns")
+    __slots__ = ("_abandoned", "_global", "_open", "_spans", "flow", "submitted_ns")
 
     def __init__(self, flow: str, wall_ns: Callable[[], int] = time.time_ns) -> None:
         self.flow = flow
@@ -105,17 +94,34 @@ class Trace:
         self.submitted_ns = wall_ns()
         self._spans: list[Span] = []
         self._global: GlobalSpans | None = None  # only in a distributed trace
+        self._open: dict[int, _OpenSpan] = {}  # by id
+        # When and why the caller stopped waiting for the flow, if it has.
+        self._abandoned: tuple[float, str] | None = None
 
     @property
     def spans(self) -> tuple[Span, ...]:
-        """All spans so far."""
-        return tuple(self._spans)
+        """All spans so far. After a timeout or a cancellation, the nodes that still run are listed
+        as failed, until they end.
+        """
+        if self._abandoned is None:
+            return tuple(self._spans)
+        return self._list_with_open_spans(*self._abandoned)
 
     def __iter__(self) -> Iterator[Span]:
         return iter(self.spans)
 
     def __len__(self) -> int:
-        return len(self._spans)
+        return len(self._spans if self._abandoned is None else self.spans)
+
+    def _list_with_open_spans(self, now_s: float, error: str) -> tuple[Span, ...]:
+        """Return all spans. The open ones end at `now_s` with `error`, the innermost first."""
+        # The open spans are copied first, because a thread may end some of them meanwhile.
+        open_spans = dict(self._open)
+        spans = list(self._spans)
+        for span in spans:
+            open_spans.pop(span.id, None)
+        spans += [span.end(max(now_s, span.start), error) for span in reversed(open_spans.values())]
+        return tuple(spans)
 
     def _parts(self) -> tuple[str, str, str, str, int] | None:
         """Return what a worker process needs to go on with the trace, in built-in types. The seed
@@ -201,10 +207,27 @@ class _OpenSpan:
     """A span that has not ended."""
 
     id: int
+    path: str
+    name: str
+    attempt: int
     start: float
     enclosing: _OpenSpan | None
     outer: TraceContext | None = None  # `current_trace` before the span, if it changed
     previous_shown: object = None  # see `show_span`
+
+    def end(self, now_s: float, error: str | None) -> Span:
+        """Return the span as it is if it ends at this time."""
+        return Span(
+            id=self.id,
+            parent=None if self.enclosing is None else self.enclosing.id,
+            path=self.path,
+            name=self.name,
+            start=self.start,
+            duration=now_s - self.start,
+            status="succeeded" if error is None else "failed",
+            error=error,
+            attempt=self.attempt,
+        )
 
 
 _innermost: ContextVar[_OpenSpan | None] = ContextVar("holon_open_span", default=None)
@@ -251,46 +274,31 @@ class SpanRecorder:
     def enter(self, path: str, flow: Flow[Any, Any], value: Any) -> Any:
         """Open a span for a node."""
         number = next(self._ids)
-        span = _OpenSpan(number, self._clock() - self._origin, _innermost.get())
+        start_s = self._clock() - self._origin
+        span = _OpenSpan(number, path, flow.label, self._attempt, start_s, _innermost.get())
         _innermost.set(span)
+        self._trace._open[number] = span
         if self._global is not None:
             span.outer = current_trace.get()
             context = self._global.context_of(number)
             current_trace.set(context)
             span.previous_shown = show_span(context)
-            parent = None if span.enclosing is None else span.enclosing.id
-            self._global.unfinished[number] = Span(
-                number, parent, path, flow.label, span.start, 0.0, "failed", None, self._attempt
-            )
         return value
 
     def exit(self, path: str, flow: Flow[Any, Any], result: Any) -> None:
         """Close the span of a node that returned."""
-        self._close(path, flow, None)
+        self._close(None)
 
     def fail(self, path: str, flow: Flow[Any, Any], error: BaseException) -> None:
         """Close the span of a node that raised an error."""
-        self._close(path, flow, error_line(error))
+        self._close(error_line(error))
 
-    def _close(self, path: str, flow: Flow[Any, Any], error: str | None) -> None:
+    def _close(self, error: str | None) -> None:
         span = _innermost.get()
         assert span is not None
-        enclosing = span.enclosing
-        _innermost.set(enclosing)
-        self._trace._add(
-            Span(
-                id=span.id,
-                parent=None if enclosing is None else enclosing.id,
-                path=path,
-                name=flow.label,
-                start=span.start,
-                duration=self._clock() - self._origin - span.start,
-                status="succeeded" if error is None else "failed",
-                error=error,
-                attempt=self._attempt,
-            )
-        )
+        _innermost.set(span.enclosing)
+        self._trace._add(span.end(self._clock() - self._origin, error))
+        self._trace._open.pop(span.id, None)
         if self._global is not None:
             current_trace.set(span.outer)
             restore_span(span.previous_shown)
-            self._global.unfinished.pop(span.id, None)

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import threading
 from collections.abc import Iterator
 
 import pytest
@@ -17,6 +18,7 @@ from holon_actors.flows.probe import active_probe
 from holon_actors.runtime import Engine, ErrorRecovery, Trace
 from holon_actors.runtime.trace import SpanRecorder
 from tests.runtime.sample_flows import add, echo, fail, fail_until
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)
@@ -111,3 +113,24 @@ def test_exporting_without_opentelemetry_names_the_extra(monkeypatch: pytest.Mon
     monkeypatch.setitem(sys.modules, "opentelemetry.trace", None)
     with pytest.raises(MissingExtra, match="viz"):
         Trace("f").to_opentelemetry(None)
+
+
+async def test_the_stage_that_hangs_has_a_failed_span_until_its_thread_returns() -> None:
+    has_entered = threading.Event()
+    may_return = threading.Event()
+
+    def hang(value: int) -> int:
+        has_entered.set()
+        may_return.wait()
+        return value
+
+    async with Engine() as engine:
+        execution = engine.submit(flow(abs) | hang | str, 1, trace=True)
+        await asyncio.to_thread(has_entered.wait)
+        execution.cancel()
+        statuses = [(span.name, span.status) for span in execution.trace]
+        may_return.set()
+        await until(lambda: execution.status != "abandoned")
+    assert statuses == [("abs", "succeeded"), ("hang", "failed"), ("pipe", "failed")]
+    hang_spans = [span.status for span in execution.trace if span.name == "hang"]
+    assert hang_spans == ["succeeded"]

@@ -79,10 +79,10 @@ def _record_nodes(
     """Pass the spans of an execution that has ended to the tracer."""
     parent = global_spans.above
     spans = trace.spans
-    if global_spans.unfinished:
+    if trace._open:  # These spans are recorded too, because they may have children.
         now_s = tracer.clock() - execution.submitted
         error = error_text_of(execution) or "unfinished"
-        spans = tuple(global_spans.with_unfinished(trace, now_s, error))
+        spans = trace._list_with_open_spans(now_s, error)
     if not spans:  # the flow never started, or its process was lost
         _record_whole(execution, global_spans.context_of(0), parent.span_id, "node", tracer)
         return
