@@ -53,7 +53,7 @@ from holon_actors.mesh.messages import Answered, CallFlow, CancelCall, Offer
 from holon_actors.mesh.node_link import Check
 from holon_actors.mesh.service_table import BUSY, KnownNode, Service, ServiceTable
 from holon_actors.runtime import WrongThread, time_remaining
-from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.nesting import find_calling_execution, is_left_by_finished_flow
 from holon_actors.serving import Code, OutcomeUnknown
 from holon_actors.serving.errors import KeyInUse, KeyReused, StoreUnavailable, listed
 from holon_actors.serving.stored_answers import key_of_caller
@@ -318,7 +318,9 @@ class Caller:
             check_number("Router.call(timeout)", timeout)
             limit_s = 0.0 if math.isnan(timeout) else timeout
         inherited_s = time_remaining(now)
-        return limit_s if inherited_s is None else min(limit_s, inherited_s)
+        if inherited_s is None or is_left_by_finished_flow():
+            return limit_s
+        return min(limit_s, inherited_s)
 
     def _find(self, name: str, version: str | None, now: float) -> Service:
         service = self.table.service(name, version, now)
@@ -465,7 +467,7 @@ class Caller:
         """Return the message for a node."""
         trace = innermost_span()
         context = current_context()
-        execution = current_execution.get()
+        execution = find_calling_execution()
         timeout_s = None if left_s == math.inf else left_s
         key = state.key_for_node() if state.key else state.key
         context_values = dict(context) if context else None

@@ -39,6 +39,27 @@ inherited_deadline: ContextVar[float | None] = ContextVar("holon_inherited_deadl
 retried_elsewhere: ContextVar[bool] = ContextVar("holon_retried_elsewhere", default=False)
 
 
+def find_calling_execution() -> Execution[Any] | None:
+    """Return the execution whose flow runs here, or None in a task that a flow has left behind."""
+    execution = current_execution.get()
+    # An execution that is done but still has a grant is cleaning up after a cancellation.
+    if execution is not None and execution.done() and execution.grant is None:
+        return None
+    return execution
+
+
+def is_left_by_finished_flow() -> bool:
+    """Return whether this is a task that has outlived a flow which returned or raised by itself.
+
+    Such a task, like one that refreshes a cache, is not bound by that flow's deadline. What is left
+    of a flow that was cancelled or timed out still is, so that it stops.
+    """
+    execution = current_execution.get()
+    if execution is None or execution.withdrawn:
+        return False
+    return find_calling_execution() is None
+
+
 def time_remaining(now: float) -> float | None:
     """Return the seconds that the running flow has left, or None without a deadline. `now` is the
     time of the flow's event loop.

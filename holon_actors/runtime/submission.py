@@ -42,6 +42,7 @@ from holon_actors.runtime.messages import AnyGrant, RunGrant
 from holon_actors.runtime.monitoring.flow_spans import trace_execution
 from holon_actors.runtime.nesting import (
     current_execution,
+    find_calling_execution,
     inherit,
     inherited_deadline,
     retried_elsewhere,
@@ -156,9 +157,8 @@ class Submitter:
         if trace and type(execution.trace) is not Trace:  # `NodeTimings` keep only some spans
             execution.trace = Trace(flow.meta.name)
         parent = current_execution.get()
-        # A parent that is done but still has a grant is cleaning up after a cancellation.
-        if parent is not None and parent.done() and parent.grant is None:
-            parent = None  # this is a task that the flow left behind
+        if parent is not None:  # Most calls have no parent, and save the further call.
+            parent = find_calling_execution()
         if parent is not None or inherited_deadline.get() is not None:
             inherit(execution, parent, now)
         return execution
