@@ -178,11 +178,14 @@ async def stream(
             pick = await caller.pick_with_retries(state)
             attempt = _Attempt(caller, state, pick)
             first_at: float | None = None
+            last_at = pick.sent_at
             try:
                 async with aclosing(attempt.items()) as items:
                     async for item in items:
+                        last_at = caller.system.loop.time()
                         if first_at is None:
-                            first_at = caller.system.loop.time()
+                            first_at = last_at
+                            state.service.balancer.report_first_item(pick)
                         yield item
                 if _has_ended(attempt, state, pick):
                     return
@@ -194,16 +197,27 @@ async def stream(
             finally:
                 now = caller.system.loop.time()
                 latency_s = (first_at or now) - pick.sent_at
-                outcome = attempt.end.outcome
+                has_delivered_late = now - last_at < last_at - pick.sent_at
+                outcome = _judge_node(attempt, has_delivered_late=has_delivered_late)
                 pause_s = attempt.end.retry_after or 0.0
-                # A reader that stops after some items has got what it needed.
-                if outcome is HealthOutcome.CANCELLED and attempt.read:
-                    outcome = HealthOutcome.SUCCEEDED
                 state.service.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
             await caller.check_retry(state, pick, attempt.end)
     except Exception as error:
         state.correct(error)
         raise
+
+
+def _judge_node(attempt: _Attempt, *, has_delivered_late: bool) -> HealthOutcome:
+    """Return what an attempt says of its node. `has_delivered_late` is True if an item arrived in
+    the second half of the attempt's time.
+    """
+    # A reader that stops after some items has got what it needed.
+    if attempt.end.outcome is HealthOutcome.CANCELLED and attempt.read:
+        return HealthOutcome.SUCCEEDED
+    # A subscription ends by its timeout, although its node works.
+    if attempt.end.kind == "timed out" and has_delivered_late:
+        return HealthOutcome.SUCCEEDED
+    return attempt.end.outcome
 
 
 def _has_ended(attempt: _Attempt, state: CallState, pick: Pick) -> bool:

@@ -330,6 +330,16 @@ class Balancer:
         outcome = HealthOutcome.IGNORED if is_alive else HealthOutcome.FAILED
         self.report(pick, outcome, now)
 
+    def report_first_item(self, pick: Pick) -> None:
+        """Record that a stream has delivered an item. That ends a probe, because a stream may last
+        for hours. It is no success yet: an endpoint may send a header and then hang.
+        """
+        member = pick.member
+        if pick.is_probe and not member.removed and member.breaker.state == "probing":
+            member.breaker.close_on_trial()
+            self._apply_breaker_state(member, changed=True)
+        pick.is_probe = False
+
     def report(
         self,
         pick: Pick,
@@ -353,7 +363,7 @@ class Balancer:
             self._learn(member, outcome, took_s, now)
         breaker = member.breaker
         if outcome is HealthOutcome.SUCCEEDED and member.place >= 0:
-            breaker.failures = 0  # the common case
+            breaker.failures = breaker.ejections = 0  # the common case
         else:
             before = breaker.state
             breaker.on_outcome(

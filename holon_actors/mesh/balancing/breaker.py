@@ -6,7 +6,7 @@ An *ejected* endpoint gets no calls. A *probe* is the one call that finds out wh
     closed      open      it failed `failures_max` times in a row, was unreachable or overloaded
     open        due       its ejection is over
     due         probing   a call was sent to it: the only one
-    probing     closed    that call succeeded
+    probing     closed    that call succeeded, or it is a stream that has delivered an item
     probing     open      it failed; the next ejection is twice as long
     probing     open      its caller cancelled it; the ejection grows with the time it had waited
     probing     due       it was not sent; or it was a health check, which the endpoint passed
@@ -41,7 +41,7 @@ class Breaker:
     """
 
     _settings: BalancerSettings
-    _ejections: int = 0  # the ejections since the last success
+    ejections: int = 0  # the ejections since the last success
     failures: int = 0  # the failed calls in a row
     state: BreakerState = "closed"
     reason: str = ""  # why the endpoint is ejected
@@ -59,9 +59,14 @@ class Breaker:
         assert self.state == "due"
         self.state = "probing"
 
+    def close_on_trial(self) -> None:
+        """Let all calls go to the endpoint, but keep its counts: one more failure may eject it."""
+        assert self.state == "probing"
+        self.state = "closed"
+
     def close(self) -> None:
         """Let all calls go to the endpoint."""
-        self.failures = self._ejections = 0
+        self.failures = self.ejections = 0
         self.state = "closed"
 
     def on_outcome(
@@ -113,8 +118,8 @@ class Breaker:
 
     def _grown(self, first_s: float) -> float:
         """Return the length of the next ejection: twice as long each time, up to the limit."""
-        self._ejections += 1
-        return backoff_s(self._ejections, first_s, max(first_s, self._settings.rest_max))
+        self.ejections += 1
+        return backoff_s(self.ejections, first_s, max(first_s, self._settings.rest_max))
 
     def eject(self, seconds: float, reason: str, now: float, rng: UniformSource) -> None:
         """Eject the endpoint. The time varies by a fifth, so callers do not return together."""
