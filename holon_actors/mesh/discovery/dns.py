@@ -7,6 +7,7 @@ decides which nodes count after a response, and when to ask again.
 from __future__ import annotations
 
 import asyncio
+import logging
 import random
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
@@ -17,10 +18,16 @@ from holon_actors.mesh.discovery.dns_view import DnsSettings, DnsView
 from holon_actors.mesh.discovery.following import NodeSets, follow
 from holon_actors.mesh.discovery.node_facts import with_peer
 
+_logger = logging.getLogger("holon_actors")
+
 
 class DnsDiscovery:
     """Finds the nodes in the SRV records of a name:
     `DnsDiscovery("_holon._tcp.calc.services.local")`.
+
+    For a name without a service, such as `calc.services.local`, it asks for the SRV records of
+    `_holon._tcp.calc.services.local` first, and then for those of the name itself. It warns
+    whenever no node is left.
 
     - `nameservers`: the servers to query, such as `["127.0.0.1:5353"]`; by default those of this
       machine.
@@ -51,6 +58,7 @@ class DnsDiscovery:
         if isinstance(nameservers, str):
             nameservers = [nameservers]
         self._settings = settings or DnsSettings()
+        self._domain = domain
         self._peer = peer
         self._errors = dns_client.DNS_ERRORS
         self._client = dns_client.DnsClient(domain, nameservers, port, self._settings.timeout_s)
@@ -58,13 +66,17 @@ class DnsDiscovery:
     def watch(self) -> AsyncIterator[Change]:
         """See `Discovery`."""
         view = DnsView(self._settings)
-        return follow(lambda: self._read(view), self._errors, "the DNS")
+        return follow(lambda: self._read(view), self._errors, f"the DNS lookup of {self._domain}")
 
     async def _read(self, view: DnsView) -> NodeSets:
         rng = random.Random()  # noqa: S311  # only for jitter
+        has_warned = False
         while True:
             response = await self._client.ask()
             view.take(response, asyncio.get_running_loop().time())
+            if not view.nodes and not has_warned:
+                _logger.warning("DNS discovery found %s", self._client.explain_absence())
+            has_warned = not view.nodes
             yield [self._named(node) for node in view.nodes]
             await asyncio.sleep(view.pause_s(response, rng))
 

@@ -73,6 +73,14 @@ class DnsClient:
                 return DnsResponse(tuple(map(NodeAddress, urls)), response.rrset.ttl)
         return DnsResponse(ttl_s=ABSENT_S)
 
+    def explain_absence(self) -> str:
+        """Return which records were asked for, for the warning that no node was found."""
+        names = " or ".join(name.to_text(omit_final_dot=True) for name in self._names)
+        if self._port is None:
+            return f"no node in the SRV records of {names}; to use address records, pass port="
+        host = self._host.to_text(omit_final_dot=True)
+        return f"no node in the SRV records of {names}, or in the address records of {host}"
+
     async def _records(self, name: Any, kind: Any) -> Any:
         """Return the response, or None if there are no such records."""
         try:

@@ -23,6 +23,9 @@ from holon_actors.mesh.discovery.node_facts import facts_of, node_of, tcp_parts
 # A RuntimeError means that an interface with an IPv6 address is not there.
 ZEROCONF_ERRORS: tuple[type[Exception], ...] = (OSError, Error, RuntimeError)
 RESOLVE_MS = 1500  # How long resolving a name may take. A later response arrives as a change.
+# A node announces itself again after this time. The library does so only in its first second, and
+# its browser soon stops asking, so a node whose link was down then would stay unknown.
+REPEAT_S = 30.0
 LABEL_MAX = 63  # The most bytes in one part of a name.
 FACT_MAX = 200  # The most bytes in a string. With its key, it has to fit into 255.
 
@@ -116,11 +119,20 @@ class Announced:
         except BaseException:
             await self._connection.async_close()
             raise
+        self._repeating = asyncio.create_task(self._repeat(self._connection))
+
+    async def _repeat(self, connection: AsyncZeroconf) -> None:
+        while True:
+            await asyncio.sleep(REPEAT_S)
+            broadcasts = await connection.async_update_service(self._info)
+            await broadcasts
 
     async def end(self) -> None:
         """Notify others that the node is gone."""
         assert self._connection is not None
+        self._repeating.cancel()
         try:
+            await asyncio.wait([self._repeating])
             await self._broadcasts
         finally:
             await self._connection.async_close()

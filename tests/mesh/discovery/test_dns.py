@@ -256,3 +256,20 @@ async def test_a_host_with_several_addresses_is_one_node(zone: Zone) -> None:
 def test_malformed_settings_are_refused_at_once(domain: str, options: dict[str, object]) -> None:
     with pytest.raises(ConfigError, match="DnsDiscovery"):
         DnsDiscovery(domain, **{"nameservers": ["127.0.0.1"], **options})  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(("port", "advice"), [(None, "pass port="), (3000, "address records of")])
+async def test_a_name_without_nodes_gets_one_warning_with_the_names_asked(
+    zone: Zone, caplog: pytest.LogCaptureFixture, port: int | None, advice: str
+) -> None:
+    watcher = Watcher(zone.discovery("misspelled.test", port=port))
+    await watcher.knows([])
+    polling = watcher.coming()
+    for _ in range(10):
+        await zone.server.wait_asked()
+    polling.cancel()
+    await asyncio.wait([polling])
+    await watcher.close()
+    (warning,) = [record.getMessage() for record in caplog.records]
+    assert "_holon._tcp.misspelled.test or misspelled.test" in warning
+    assert advice in warning

@@ -8,10 +8,13 @@ from collections.abc import AsyncIterator, Iterable
 from itertools import count
 
 import pytest
+from zeroconf import Zeroconf
 
 from holon_actors import ConfigError
 from holon_actors.mesh import NodeAddress, ZeroconfDiscovery
+from holon_actors.mesh.discovery import zeroconf_client
 from tests.mesh.discovery.conformance import Announcing, Changing, Source, Watcher, nodes
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
 
@@ -96,3 +99,30 @@ async def test_a_node_without_a_port_cannot_be_announced() -> None:
 def test_malformed_settings_are_refused_at_once(options: dict[str, object]) -> None:
     with pytest.raises(ConfigError, match="ZeroconfDiscovery"):
         ZeroconfDiscovery(**options)  # type: ignore[arg-type]
+
+
+async def test_a_node_whose_first_packets_were_lost_is_found_later(
+    source: Source, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send = Zeroconf.async_send
+    is_link_up = False
+    lost_announcements = []
+
+    def send_unless_lost(zeroconf, packet, *args, **options):
+        # The browser's queries stay lost, as if it had already stopped asking.
+        if packet.is_query():
+            return
+        if is_link_up:
+            send(zeroconf, packet, *args, **options)
+        else:
+            lost_announcements.append(packet)
+
+    monkeypatch.setattr(Zeroconf, "async_send", send_unless_lost)
+    monkeypatch.setattr(zeroconf_client, "REPEAT_S", 1.0)
+    watcher = Watcher(source.discovery())
+    await watcher.knows([])
+    await source.put(nodes(7001))
+    await until(lambda: len(lost_announcements) >= 3)  # The library announces three times.
+    is_link_up = True
+    await watcher.knows(nodes(7001))
+    await watcher.close()
