@@ -145,3 +145,19 @@ async def test_a_mesh_takes_durations():
         assert await router.call("double", 2, timeout="1min") == 4
         assert [item async for item in router.stream("count", 2, timeout="1min")] == [0, 1]
         assert await node.drain("1min") == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("time", [60, "1min", timedelta(minutes=1)])
+def test_durable_waits_take_durations(time):
+    with blocking.DurableEngine(":memory:", flows=[double]) as engine:
+        assert engine.submit(double, 2).result(timeout=time) == 4
+        engine.shutdown(timeout=time)
+
+
+@pytest.mark.slow
+def test_an_invalid_duration_leaves_a_durable_engine_running():
+    with blocking.DurableEngine(":memory:", flows=[double]) as engine:
+        with pytest.raises(ConfigError, match="shutdown"):
+            engine.shutdown(timeout="soon")
+        assert engine.submit(double, 2).result() == 4

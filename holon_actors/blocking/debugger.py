@@ -13,7 +13,9 @@ from typing import Any, TypeVar
 from holon_actors import viz
 from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows import Flow
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.typed_values.units import to_seconds
 
 T = TypeVar("T")
 
@@ -27,10 +29,10 @@ class Debugger(EndedByBlock):
     """
 
     def __init__(
-        self, flow: Flow[Any, Any], *, timeout: float | None = None, **options: Any
+        self, flow: Flow[Any, Any], *, timeout: Duration | None = None, **options: Any
     ) -> None:
         self._debugger = viz.Debugger(flow, **options)
-        self._timeout_s = timeout
+        self._timeout_s = None if timeout is None else to_seconds("Debugger(timeout)", timeout)
         self._loop = Loop("debugger")
 
     @property
@@ -42,7 +44,7 @@ class Debugger(EndedByBlock):
 
     def set_breakpoint(
         self,
-        node: str | None = None,
+        node: str | Flow[Any, Any] | None = None,
         *,
         when: Callable[[Any], object] | None = None,
         tag: str | None = None,

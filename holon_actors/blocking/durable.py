@@ -35,11 +35,13 @@ from holon_actors.durable.client import (
     reject_connection,
 )
 from holon_actors.flows import Flow
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import JobStatus, Progress
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.store import Store
 from holon_actors.typed_values.setting_checks import require
+from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     from holon_actors.blocking.entity_ref import EntityRef
@@ -75,15 +77,15 @@ class DurableJob(Generic[T]):
         """The number of finished steps, as last seen by this object."""
         return self._job.progress
 
-    def result(self, timeout: float | None = None) -> T:
+    def result(self, timeout: Duration | None = None) -> T:
         """Wait for the job and return its result, or raise its error or `JobPaused`.
 
-        `timeout` limits this wait, in seconds, and not the job: after the `TimeoutError` the job
-        keeps running.
+        `timeout` limits this wait, and not the job: after the `TimeoutError` the job keeps running.
         """
+        timeout_s = None if timeout is None else to_seconds("result(timeout)", timeout)
 
         async def wait() -> T:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(timeout_s):
                 return await self._job
 
         return self._engine._read(wait)
@@ -379,17 +381,18 @@ class DurableEngine:
         fork = self._engine.fork(id, before=before, new_id=new_id, force=force)
         return DurableJob(self, self._loop.run(fork))
 
-    def shutdown(self, timeout: float | None = DRAIN_S) -> None:
+    def shutdown(self, timeout: Duration | None = DRAIN_S) -> None:
         """Wait up to `timeout` seconds for the steps in flight (None: without limit), release all
         jobs to other engines, and close the connections. No job is cancelled.
         """
+        timeout_s = None if timeout is None else to_seconds("shutdown(timeout)", timeout)
         loop = self._own_loop
         if loop is None or loop.forked or loop.closed:
             self._engine._store.close()
             return
         loop.check_may_block()
         try:
-            loop.run_unless_closed(self._engine.shutdown(timeout))
+            loop.run_unless_closed(self._engine.shutdown(timeout_s))
         finally:
             self._own_loop = None
             self._close_if_owned(loop)

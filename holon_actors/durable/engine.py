@@ -60,6 +60,7 @@ from holon_actors.telemetry.application_spans import show_span
 from holon_actors.telemetry.tracer import current_tracer
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
+from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.libraries import has_django
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
@@ -521,7 +522,7 @@ class DurableEngine(ScheduleClient):
 
     # --- shutdown ---
 
-    async def shutdown(self, timeout: float | None = DRAIN_S) -> None:
+    async def shutdown(self, timeout: Duration | None = DRAIN_S) -> None:
         """Shut down gracefully: start no further step, wait up to `timeout` seconds for those in
         flight (None: without limit), and release all jobs to other engines. No job is cancelled.
 
@@ -532,9 +533,10 @@ class DurableEngine(ScheduleClient):
         counts as interrupted, not as failed. With systemd, `KillMode=mixed` lets such programs
         finish.
         """
+        timeout_s = None if timeout is None else to_seconds("shutdown(timeout)", timeout)
         if self._closing is None:
             self._state = "draining"
-            self._closing = asyncio.get_running_loop().create_task(self._close(timeout))
+            self._closing = asyncio.get_running_loop().create_task(self._close(timeout_s))
         try:
             await quiet_shield(self._closing)
         except asyncio.CancelledError:

@@ -171,7 +171,7 @@ class BlockingTestEngine(DurableEngine):
         """Skip a duration, or to a datetime, and do all work that is due until then."""
         self._loop.run(self._engine.advance(time))
 
-    def shutdown(self, timeout: float | None = 0.0) -> None:
+    def shutdown(self, timeout: Duration | None = 0.0) -> None:
         """Close the engine. Its unfinished jobs do not continue."""
         if self._own_loop is not None:
             Loop.while_waiting = None

@@ -101,7 +101,7 @@ class Debugger:
 
     def set_breakpoint(
         self,
-        node: str | None = None,
+        node: str | Flow[Any, Any] | None = None,
         *,
         when: Callable[[Any], object] | None = None,
         tag: str | None = None,
@@ -112,7 +112,7 @@ class Debugger:
 
         Args:
             node: The node's name, or its id in `flow.graph()`. The breakpoint applies to all nodes
-                with this name.
+                with this name. A flow stands for its name.
             when: Pause only if this is true for the value that is about to enter the node; with
                 `on_error`, for the error. If it raises, the flow pauses too.
             tag: Pause at the nodes with this tag.
@@ -124,6 +124,8 @@ class Debugger:
         """
         if node is None and tag is None and not on_error:
             raise ConfigError("set_breakpoint(): pass a node, tag=... or on_error=True")
+        if isinstance(node, Flow):
+            node = node.meta.name
         return self._add(Breakpoint(node=node, tag=tag, on_error=on_error, when=when))
 
     def _add(self, added: Breakpoint) -> Breakpoint:

@@ -430,3 +430,11 @@ async def test_a_stage_with_process_isolation_is_debugged_in_a_thread_with_its_r
 def test_only_a_flow_can_be_debugged() -> None:
     with pytest.raises(ConfigError, match="expected a flow"):
         Debugger(len)  # type: ignore[arg-type]
+
+
+async def test_a_breakpoint_takes_a_flow_in_place_of_its_name() -> None:
+    debugger = Debugger(slug | loud)
+    debugger.set_breakpoint(loud)
+    await debugger.run("Green Tea")
+    assert debugger.state.node == "loud"
+    await debugger.resume()
