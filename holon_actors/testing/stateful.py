@@ -22,7 +22,8 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
-from collections.abc import Callable
+import warnings
+from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, TypeAlias
 
 from holon_actors.errors import ConfigError, MissingExtra
@@ -47,7 +48,13 @@ _ORDERS = st.integers(0, 2**16)
 # A place chooses one of the nodes that qualify, by its index modulo their number.
 _PLACES = st.integers(0, 7)
 _OF_NODES = ("crash", "pause", "busy")
-_FAULTS = (*_OF_NODES, "partition")
+_RULES_BY_FAULT = {
+    "crash": ("crash", "restart"),
+    "pause": ("pause", "resume"),
+    "busy": ("busy",),
+    "partition": ("isolate", "heal"),
+}
+_FAULTS = tuple(_RULES_BY_FAULT)
 
 
 class SimulationMachine(stateful.RuleBasedStateMachine):
@@ -71,10 +78,31 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
             check_one_of(f"{type(self).__name__}.faults", fault, _FAULTS)
         if inspect.iscoroutinefunction(self.teardown):
             raise ConfigError("teardown cannot be async: let it call run_step for its checks")
+        self._warn_of_replaced_rules(faults)
+        self._is_torn_down = False
+        if type(self).teardown is not SimulationMachine.teardown:
+            vars(self)["teardown"] = self._run_own_teardown
         self._choices = SteppedChoices(self._fault_seed())
         self._failed: BaseException | None = None
         self.sim = Simulation.with_choices(self._choices, **self.options)
         self.sim.begin()
+
+    def _warn_of_replaced_rules(self, faults: Iterable[str]) -> None:
+        """Warn if a method of the subclass has the name of a rule that one of its faults needs."""
+        cls = type(self)
+        for fault in faults:
+            for name in _RULES_BY_FAULT[fault]:
+                if getattr(cls, name) is not getattr(SimulationMachine, name):
+                    problem = f"{cls.__name__}.{name} replaces a rule of the fault {fault!r}"
+                    warnings.warn(f"{problem}: give it another name", stacklevel=3)
+
+    def _run_own_teardown(self) -> None:
+        """Call the `teardown` of the subclass, and warn if it has not called that of this class."""
+        cls = type(self)
+        cls.teardown(self)
+        if not self._is_torn_down:
+            problem = f"{cls.__name__}.teardown hides the errors of tasks and actors"
+            warnings.warn(f"{problem}: call super().teardown()", stacklevel=2)
 
     def _fault_seed(self) -> int | None:
         if self.options.get("faults") is None:
@@ -176,6 +204,7 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
 
     def teardown(self) -> None:
         """Finish the run. Raises errors that were not handled during the run."""
+        self._is_torn_down = True
         self._choices.reseed(0)
         has_no_start = bool(self.sim.nodes) and not self.sim.restartable
         self.sim.end(self._failed)

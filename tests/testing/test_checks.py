@@ -191,6 +191,21 @@ def test_a_machine_gets_the_faults_of_its_options(faults):
     assert "crashed" in kinds
 
 
+@pytest.mark.parametrize(("rule_name", "fault"), [("pause", "pause"), ("heal", "partition")])
+def test_a_machine_that_replaces_the_rule_of_its_fault_gets_a_warning(rule_name, fault):
+    attributes = {"faults": fault, rule_name: lambda self: None}
+    with pytest.warns(UserWarning, match=f"{rule_name} replaces a rule of the fault"):
+        machine = type("Machine", (SimulationMachine,), attributes)()
+    machine.teardown()
+
+
+def test_a_teardown_without_that_of_the_base_class_gets_a_warning():
+    machine = type("Machine", (SimulationMachine,), {"teardown": lambda self: None})()
+    with pytest.warns(UserWarning, match="hides the errors"):
+        machine.teardown()
+    SimulationMachine.teardown(machine)
+
+
 def test_settings_that_would_test_nothing_are_refused():
     with pytest.raises(ConfigError, match="'pauses'"):
         type("Machine", (Nodes,), {"faults": ("pauses",)})()
