@@ -134,6 +134,8 @@ class DiscoveryActor(Actor):
     `discovered` is done once the first nodes have replied, or cannot be reached.
     """
 
+    _holon_name_prefix = "router"
+
     def __init__(
         self,
         discovery: Discovery,
@@ -252,6 +254,8 @@ class DiscoveryActor(Actor):
 
 class NodeLink(Actor):
     """Keeps up the link to one node, and the table up to date with what the node reports."""
+
+    _holon_name_prefix = "link"
 
     def __init__(self, node: KnownNode, table: ServiceTable, listener: ActorRef[Any]) -> None:
         self._table = table

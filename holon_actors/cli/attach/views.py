@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 from typing import Any
@@ -16,6 +17,8 @@ from holon_actors.cli.output.terminal_text import visible
 _MINUTE_S = 60
 _HOUR_S = 3_600
 _MS = 1e-3
+# On a node, a generated name ends in 22 digits. The last four tell the actors of a tree apart.
+_LONG_NUMBER = re.compile(r"~\d{5,}(\d{4})$")
 
 
 def as_data(answer: Any) -> Any:
@@ -120,7 +123,10 @@ def printable_tree(prefix: str, joint: str, row: admin.ActorRow) -> str:
         facts.append(f"{row.mailbox_depth} unread")
     if row.current_message is not None:
         facts.append(f"handling {row.current_message} for {age_text(row.current_age)}")
-    name = row.path.rsplit("/", 1)[-1]
+    parent, _, name = row.path.rpartition("/")
+    if parent == "/user" and row.kind == "EngineActor" and name.startswith("engine~"):
+        facts.append("whose scheduler and executors have their own system")
+    name = _LONG_NUMBER.sub(r"~…\1", name)
     return f"{prefix}{joint}{visible(name)}  {visible(', '.join(facts))}"
 
 

@@ -137,3 +137,16 @@ def test_a_record_and_an_event_are_one_line_that_drives_no_terminal():
         "12:00:00 ActorFailed /user/a boom",
         "  \\x07second",
     ]
+
+
+def test_a_tree_shortens_long_numbers_and_says_where_the_actors_of_an_engine_are():
+    rows = [
+        row("/user/engine~1886165640510008459271", kind="EngineActor"),
+        row("/user/order~17"),
+        row("/user/1886165640510008459271"),
+    ]
+    assert tree_text(rows).splitlines()[1:] == [
+        "├─ engine~…9271  EngineActor, whose scheduler and executors have their own system",
+        "├─ order~17  A",
+        "└─ 1886165640510008459271  A",
+    ]

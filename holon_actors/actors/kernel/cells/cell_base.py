@@ -156,7 +156,8 @@ class CellBase(ActorRef[Any]):
         """
         if self._name is not None:
             return self._name
-        kind = self._cls.__name__.strip("_").lower()
+        # Holon's own actors are named after the part that they stand for, such as "router".
+        kind = getattr(self._cls, "_holon_name_prefix", "") or self._cls.__name__.strip("_").lower()
         if not kind.isascii():
             kind = "actor"
         return f"{kind}~{self._uid}"
