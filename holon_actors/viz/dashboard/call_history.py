@@ -122,9 +122,13 @@ def _figures(counts: CallCounts, seconds: float) -> dict[str, Any]:
     }
 
 
-def figures_of(parts: list[Intervals], now: float, window_s: float) -> dict[str, Any]:
-    """Return the counts, rates and percentiles of the last `window_s` seconds."""
-    first = _first(parts, now, window_s)
+def figures_of(
+    parts: list[Intervals], now: float, window_s: float, scale: list[Intervals] | None = None
+) -> dict[str, Any]:
+    """Return the counts, rates and percentiles of the last `window_s` seconds. The time starts with
+    the first call in `scale`, so that the rates of several flows add up.
+    """
+    first = _first(scale or parts, now, window_s)
     return _figures(_between(parts, first), now - first * INTERVAL_S)
 
 

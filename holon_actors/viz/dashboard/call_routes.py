@@ -88,7 +88,7 @@ class CallRoutes:
         running = _running(engines)
         search_text = request.query.get("q", "").lower()
         rows: list[dict[str, Any]] = [
-            {"name": name, "running": running[name]} | figures_of(parts, now, window_s)
+            {"name": name, "running": running[name]} | figures_of(parts, now, window_s, all_parts)
             for name, parts in parts_by_flow.items()
             if search_text in name.lower()
         ]

@@ -18,9 +18,9 @@ from holon_actors.distributed import Coordinator, Worker
 from holon_actors.durable import DurableEngine
 from holon_actors.errors import HolonError
 from holon_actors.runtime.engine_actors import WatchFlows
-from holon_actors.runtime.monitoring.call_log import CallCounts
+from holon_actors.runtime.monitoring.call_log import INTERVAL_S, CallCounts
 from holon_actors.runtime.monitoring.node_timings import SPANS_MAX
-from holon_actors.viz.dashboard.call_history import alerts_of
+from holon_actors.viz.dashboard.call_history import alerts_of, figures_of
 from holon_actors.viz.dashboard.call_reader import CallReader
 from holon_actors.viz.dashboard.call_routes import CallRoutes
 from holon_actors.viz.dashboard.routes import OwnSystem, Request, RequestRefused
@@ -264,3 +264,11 @@ def test_alerts_fade_and_name_a_flow_that_has_become_slow() -> None:
     assert found == [[True], [False], []]
     slow = {"b": [{0: counts_of(*[0.05] * 20), 50: counts_of(*[0.5] * 20)}]}
     assert [each["kind"] for each in alerts_of(slow, 101)] == ["slow"]
+
+
+def test_the_rates_of_flows_that_started_at_different_times_add_up() -> None:
+    early = {number: CallCounts(calls=10) for number in range(10)}
+    late = {9: CallCounts(calls=10)}
+    now = 10 * INTERVAL_S - 0.5
+    rates = [figures_of([flow], now, 300, [early, late])["rate"] for flow in (early, late)]
+    assert sum(rates) == pytest.approx(figures_of([early, late], now, 300)["rate"])

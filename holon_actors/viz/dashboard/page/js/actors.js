@@ -136,10 +136,12 @@ const SORT_KEYS = {
 };
 
 // Returns the rows to show. `order` is "tree" or one of SORT_KEYS. A filter gives a flat list.
-// Internal actors are left out, unless `withInternal` is true or a filter matches them.
+// Internal actors are left out, unless `withInternal` is true, a filter matches them, or the
+// application has no actors of its own.
 export function rowsToShow(actors, { order, filter, isExpanded, withInternal }) {
   const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
-  const isShown = (row) => withInternal || words.length > 0 || !isInternal(row);
+  const showsAll = withInternal || words.length > 0 || hasOnlyInternal(actors);
+  const isShown = (row) => showsAll || !isInternal(row);
   if (order === "tree" && !words.length) return depthFirst(actors, isExpanded, isShown);
   const matches = (row) => {
     const text = `${row.path} ${row.className}`.toLowerCase();
@@ -155,6 +157,13 @@ export function rowsToShow(actors, { order, filter, isExpanded, withInternal }) 
 
 export function hasHolonClass(row) {
   return row.className.startsWith("holon_actors.");
+}
+
+function hasOnlyInternal(actors) {
+  for (const row of actors.rows.values()) {
+    if (row.parent?.path === "/user" && !isInternal(row)) return false;
+  }
+  return true;
 }
 
 // True for the actors of engines, servers and the like, unless the application has one below them.
