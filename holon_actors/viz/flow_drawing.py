@@ -87,7 +87,7 @@ class _Layout:
         fork = Box(f"{name}in", shape="point")
         join = Box(f"{name}out", shape="point")
         for part, placed in zip(parts, placed_parts, strict=True):
-            self.arrows.append(Arrow(fork.id, placed.entry, one_line(part.role.strip(".[]"))))
+            self.arrows.append(Arrow(fork.id, placed.entry, _label_branch(part.role)))
             self.arrows.append(Arrow(placed.exit, join.id))
         items = [fork, *(placed.item for placed in placed_parts), join]
         return _Placed(self._frame(node, items), fork.id, join.id)
@@ -136,11 +136,18 @@ class _Layout:
         return Subgraph(self._ids[node.id], title, tuple(items))
 
 
+def _label_branch(role: str) -> str:
+    """Return the name in a role such as `.price`, or the number in one such as `[0]`."""
+    return one_line(role[1:] if role.startswith(".") else role[1:-1])
+
+
 def _time_text(time: NodeTime) -> str:
     """Return how long all runs of a node took."""
     runs = "" if time.calls == 1 else f" in {time.calls} runs"
     failed = f", {time.failed} failed" if time.failed else ""
-    return f"{1_000 * time.total_s:.3g} ms{runs}{failed}"
+    milliseconds = f"{1_000 * time.total_s:.3g}"
+    took = f"{time.total_s:.1f} s" if float(milliseconds) >= 1_000 else f"{milliseconds} ms"
+    return f"{took}{runs}{failed}"
 
 
 def _leaf_lines(node: FlowNode) -> list[str]:

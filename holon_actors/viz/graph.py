@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from holon_actors.mesh import MeshNode, Router
 
 
-Format = Literal["dot", "mermaid", "json", "svg"]
+Format = Literal["dot", "mermaid", "json", "svg", "markdown"]
 
 DRAWING_TIMEOUT_S = 60.0
 
@@ -47,8 +47,9 @@ def visualize(
         flow: Any flow. Its functions are not called. Or an `ActorSystem` for its supervision tree,
             a `MeshNode` or `Router` for the services and nodes of its mesh, or a `RaftGroup` for
             the members of the group.
-        format: "dot" for Graphviz, "mermaid" for a Mermaid flowchart, "json" for the nodes and
-            edges as data, or "svg" for an image, which needs Graphviz's `dot` on PATH.
+        format: "dot" for Graphviz, "mermaid" for a Mermaid flowchart, "markdown" for that flowchart
+            in a code block, "json" for the nodes and edges as data, or "svg" for an image, which
+            needs Graphviz's `dot` on PATH.
         trace: For a flow, the trace of one of its runs: each node then shows how long it took, and
             the slowest are coloured.
 
@@ -79,6 +80,8 @@ def render(drawing: Drawing, data: Any, form: Format) -> str:
             return to_dot(drawing)
         case "mermaid":
             return to_mermaid(drawing)
+        case "markdown":
+            return f"```mermaid\n{to_mermaid(drawing)}\n```"
         case "json":
             return json.dumps(data, indent=2, ensure_ascii=False)
         case "svg":

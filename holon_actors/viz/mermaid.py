@@ -16,6 +16,9 @@ PLAIN = frozenset(" .,:()=-+/'")
 # Some versions of Mermaid read a label as Markdown. This matches the start of a list or of a link.
 # Each alternative has two groups: the text before the character to mask, and that character.
 LIST_OR_LINK = re.compile(r"(^ *\d*)([-+.)])(?= |<|$)|()(:)(?=//)|([wW]{3})(\.)")
+# Mermaid takes a line with one of these words and `:...#` for a colour, and drops its last `;`.
+STYLE_WORD = re.compile(r"style|classDef")
+COLON_BEFORE_ENTITY = re.compile(r":(?=\S*#)")
 
 
 def to_mermaid(drawing: Drawing) -> str:
@@ -31,7 +34,10 @@ def quote(*lines: str) -> str:
     entities.
     """
     text = "<br/>".join("".join(map(_character, line)) for line in lines) or " "
-    return '"' + LIST_OR_LINK.sub(_masked, text) + '"'
+    text = LIST_OR_LINK.sub(_masked, text)
+    if STYLE_WORD.search(text):
+        text = COLON_BEFORE_ENTITY.sub("#58;", text)
+    return f'"{text}"'
 
 
 def _masked(match: re.Match[str]) -> str:

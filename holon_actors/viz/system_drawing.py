@@ -14,7 +14,9 @@ from typing import Any, Protocol
 
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Subgraph, one_line
 
-_ACTORS_MAX = 500  # A picture with more actors or services would be unreadable.
+# Mermaid draws at most 500 arrows, and the two guardians need one each.
+_ACTORS_MAX = 498
+_SERVICES_MAX = 500  # A picture with more services would be unreadable.
 _GOOD = "#d9f2d9"
 _BUSY = "#fff0d9"
 _BAD = "#ffb3b3"
@@ -104,7 +106,7 @@ def draw_mesh(title: str, services: Iterable[Mapping[str, Any]]) -> Drawing:
     flows: list[Box] = []
     nodes: dict[str, Box] = {}
     arrows = []
-    for number, service in enumerate(islice(services, _ACTORS_MAX)):
+    for number, service in enumerate(islice(services, _SERVICES_MAX)):
         lines = [one_line(service["name"])]
         if service["calls"] == 1:
             lines.append("1 call")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, get_args
 
 import click
@@ -12,11 +13,22 @@ from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.input.loading import load_one
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import flow_argument, input_option
+from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import check_writable, emit
 from holon_actors.flows import as_caller
 from holon_actors.viz.graph import Format, render, visualize
 
 Words = tuple[str, ...]
+
+_FORMATS_BY_EXTENSION: dict[str, Format] = {
+    ".dot": "dot",
+    ".gv": "dot",
+    ".json": "json",
+    ".md": "markdown",
+    ".mmd": "mermaid",
+    ".svg": "svg",
+}
+_PICTURE_EXTENSIONS = (".png", ".jpg", ".jpeg", ".pdf")
 
 _EPILOG = """
 JSON of `visualize`: `nodes` and `edges`; with --input also `times` with `path`, `label`, `depth`,
@@ -31,7 +43,8 @@ and `raft status`.
     "--format",
     "form",
     type=click.Choice(get_args(Format)),
-    help="Output format; svg requires Graphviz.  [default: dot]",
+    help="Output format. svg requires Graphviz. markdown is mermaid in a code block. Mermaid draws "
+    "at most 500 arrows and 50,000 characters.  [default: dot]",
 )
 @click.option("--output", metavar="FILE", help="Write to FILE instead of stdout.")
 @input_option(
@@ -61,7 +74,7 @@ def command(
     insecure: bool,
     as_json: bool,
 ) -> None:
-    """Draw a flow's graph as DOT, Mermaid, JSON or SVG.
+    """Draw a flow's graph as DOT, Mermaid, Markdown, JSON or SVG.
 
     Imports the file, but runs the flow only if you pass --input. With --actors, --mesh or --raft,
     pass the ENDPOINT of a running system instead of a file.
@@ -80,6 +93,8 @@ def command(
     chosen: Format = form or "dot"
     if as_json:
         chosen = "json"
+    if output is not None and not as_json:
+        _note_other_format(output, chosen)
     if part is None:
         emit(_flow(target, sources, chosen, timeout, as_json), output)
         return
@@ -94,6 +109,18 @@ def command(
     words = (target,) if group is None else (target, group)
     drawing, data = parts[part](words, access)
     emit(render(drawing, data, chosen), output)
+
+
+def _note_other_format(output: str, chosen: Format) -> None:
+    """Point out that a file's extension stands for another format. It does not choose the format,
+    because scripts may rely on what they get.
+    """
+    extension = Path(output).suffix.lower()
+    expected = _FORMATS_BY_EXTENSION.get(extension, chosen)
+    if expected != chosen:
+        note(f"note: {output!r} gets the format {chosen}; for {expected}, pass --format {expected}")
+    elif extension in _PICTURE_EXTENSIONS:
+        note(f"note: {output!r} gets the format {chosen}; for a picture, use --format svg and .svg")
 
 
 def _flow(target: str, sources: Words, form: Format, timeout_s: float | None, as_json: bool) -> str:
