@@ -1,7 +1,7 @@
 """Loads flows by name: `path/to/file.py`, `path/to/file.py:name`, `package.module:name`.
 
 A flow is found if a public name of the module is bound to it and the module did not import it from
-elsewhere. If a module has several flows, the caller has to name one; there is no default.
+elsewhere. If a module has several flows, the default is the one that is named like the module.
 """
 
 from __future__ import annotations
@@ -134,6 +134,8 @@ def _names_flow(expression: ast.expr) -> bool:
 def load_flow(where: str) -> Flow[Any, Any]:
     """Return the flow that `where` names: a file or module, then `:name` if it has several flows.
 
+    Without a name, the flow `compute` is the default of `compute.py`.
+
     A flow file is loaded as a module of your program. The module's name depends on where the file
     is:
 
@@ -182,9 +184,17 @@ def load_flow(where: str) -> Flow[Any, Any]:
     flows = _flows_of(module)
     if not flows:
         raise _why_none(source, module)
-    if len(set(flows.values())) > 1:  # several names may be bound to one flow
+    if len(set(flows.values())) == 1:  # several names may be bound to one flow
+        return next(iter(flows.values()))
+    default = flows.get(_default_name(source))
+    if default is None:
         raise AmbiguousFlow(source, tuple(flows))
-    return next(iter(flows.values()))
+    return default
+
+
+def _default_name(source: str) -> str:
+    """Return `compute` for `path/to/compute.py`, and for the module `package.compute`."""
+    return Path(source).name.removesuffix(".py").rpartition(".")[2]
 
 
 def load_flows(where: str) -> dict[str, Flow[Any, Any]]:

@@ -73,14 +73,17 @@ class NoFlows(FlowLoadError, LookupError):
 
 @wire_named("holon_actors.flows.loading_errors.AmbiguousFlow")
 class AmbiguousFlow(FlowLoadError, LookupError):
-    """The file has several flows and the caller named none. `names` lists them."""
+    """The file has several flows, none is named like it, and the caller named none. `names` lists
+    them.
+    """
 
     kind: ClassVar[str] = "ambiguous"
 
     def __init__(self, source: str, names: tuple[str, ...]) -> None:
         self.names = names
         listed = ", ".join(names)
-        super().__init__(source, f"defines several flows; select one with {source}:NAME: {listed}")
+        advice = f"name one like the file, or select one with {source}:NAME"
+        super().__init__(source, f"defines several flows; {advice}: {listed}")
 
 
 @wire_named("holon_actors.flows.loading_errors.FlowNotFound")

@@ -11,6 +11,7 @@ A *verb* is the first word of a line, which names the command.
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import sys
 from collections.abc import Callable, Sequence
@@ -29,6 +30,8 @@ from holon_actors.cli.settings import Settings
 # Verbs that are also commands of `holon`.
 VERBS = ("ls", "tree", "ps", "top", "tell", "ask", "stop", "trace", "dump")
 LEAVE = ("quit", "exit")
+# A `[` starts a JSON list if it starts a word, and no quote, comment or object comes before it.
+_BEFORE_LIST = re.compile(r"""[^'"#{\[]*\s\[""")
 _WITH_JSON = ("tell", "ask")  # the verbs whose message may be JSON without quotes
 
 # Takes the path of an actor, and returns the paths of its children.
@@ -56,14 +59,15 @@ def command_of(verb: str) -> click.Command:
 
 def split_line(line: str) -> list[str]:
     """Split a line into words like a shell. JSON needs no quotes: in `tell /user/ada {...}` the
-    object is one word. Raises ValueError for quotes that do not close.
+    object is one word, and so is a list. Raises ValueError for quotes that do not close.
     """
-    head, brace, rest = line.partition("{")
-    # After an odd number of quotes, the brace is within a quoted word and needs no special care.
+    starts_with_list = _BEFORE_LIST.match(line) is not None
+    head, bracket, rest = line.partition("[" if starts_with_list else "{")
+    # After an odd number of quotes, the bracket is within a quoted word and needs no special care.
     leading_words = shlex.split(head, comments=True) if head.count("'") % 2 == 0 else []
-    if not brace or not leading_words or leading_words[0] not in _WITH_JSON:
+    if not bracket or not leading_words or leading_words[0] not in _WITH_JSON:
         return shlex.split(line, comments=True)
-    json_and_rest = brace + rest
+    json_and_rest = bracket + rest
     try:
         _, json_end = json.JSONDecoder().raw_decode(json_and_rest)
     except ValueError:

@@ -91,8 +91,12 @@ def select(cases: list[Case], pattern: str | None) -> list[Case]:
     """Return the cases whose name contains `pattern`, or matches it if it has wildcards."""
     if pattern is None:
         return cases
-    glob = pattern if set(pattern) & set("*?[") else f"*{pattern}*"
-    return [case for case in cases if fnmatchcase(case.name, glob)]
+    if set(pattern) & set("*?["):
+        matching = [case for case in cases if fnmatchcase(case.name, pattern)]
+        if matching:
+            return matching
+    # A name such as `zero[0]` has wildcards itself, and does not match as a pattern.
+    return [case for case in cases if pattern in case.name]
 
 
 def judge_result(case: Case, result: Any) -> tuple[str, list[Difference]]:

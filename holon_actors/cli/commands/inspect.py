@@ -11,7 +11,7 @@ from holon_actors.cli.input.loading import load_all
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, flow_argument, json_option
 from holon_actors.cli.output.inspection import Inspection, inspect_flow
-from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.output.reporting import counted, printable
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.servers.served_flows import loaded_entities, loaded_schedules
 from holon_actors.flows.loading_errors import NoFlows
@@ -128,5 +128,6 @@ def _schema(schema: dict[str, Any] | None) -> str:
 
 
 def _graph(flow: Inspection) -> str:
-    kinds = ", ".join(f"{count} {kind}" for kind, count in flow.graph.kinds.items())
-    return f"{flow.graph.nodes} nodes ({kinds}), {flow.graph.depth} deep"
+    # Kinds such as "retry" and "parallel" have no regular plural, so the count follows the name.
+    kinds = ", ".join(f"{kind}: {count}" for kind, count in flow.graph.kinds.items())
+    return f"{counted(flow.graph.nodes, 'node')} ({kinds}), {flow.graph.depth} deep"

@@ -192,7 +192,7 @@ def command(
         _show_times(run.spans, as_json)
     if not as_json:
         attempts = "" if run.attempts == 1 else f", {run.attempts} attempts"
-        note(f"{flow.meta.name} finished in {run.duration_s:.3f}s{attempts}")
+        note(f"{flow_to_call(target).meta.name} finished in {run.duration_s:.3f}s{attempts}")
 
 
 def _write_result(

@@ -33,6 +33,12 @@ def load_one(target: str) -> Flow[Any, Any]:
         return load_flow(target)
 
 
+def find_flow_name(target: str) -> str:
+    """Return the variable that has the flow of `load_one` in its file. Raises FlowLoadError."""
+    flow = load_one(target)
+    return next(name for name, candidate in load_all(target).items() if candidate is flow)
+
+
 def load_all(target: str) -> dict[str, Flow[Any, Any]]:
     """Return the flow that `target` names, or all flows of the file. Raises FlowLoadError."""
     with _importing(target):

@@ -36,8 +36,10 @@ from holon_actors.cli.output.reporting import note, shortened
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.flows import Flow, FlowInputError
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.signatures.json_input import FittedInput, UnknownKey
+from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.flows.signatures.text_input import PADDING, read_named_texts
 
 _EXPECTED = "pass a JSON list, JSON Lines or CSV as --input"
@@ -217,7 +219,7 @@ def read_values(
     last = sources[-1]
     if _is_named(last, flow_input) and not is_file(last):
         try:
-            return read_named_texts(flow_input.flow, _texts_by_name(sources)), ()
+            return read_named_texts(flow_input.flow, _texts_by_name(sources, flow_input.flow)), ()
         except FlowInputError as error:
             where = "input" if error.parameter is None else f"input {error.parameter!r}"
             raise InputRejected(where, error.reason) from error
@@ -268,7 +270,8 @@ def _is_named(source: str, flow_input: FlowInput) -> bool:
     return text not in PADDING or name in flow_input.parameters.names
 
 
-def _texts_by_name(sources: Sequence[str]) -> dict[str, str]:
+def _texts_by_name(sources: Sequence[str], flow: Flow[Any, Any] | None = None) -> dict[str, str]:
+    """Return the text of each NAME=VALUE. Raises InputRejected, also for malformed JSON."""
     texts: dict[str, str] = {}
     for source in sources:
         match = _NAMED.fullmatch(source)
@@ -279,9 +282,20 @@ def _texts_by_name(sources: Sequence[str]) -> dict[str, str]:
         name, text = match.groups()
         if name in texts:
             raise InputRejected(f"input {name!r}", "specified twice")
-        inline_document(text, f"input {name!r}", exact=True)  # rejects malformed JSON
+        try:
+            inline_document(text, f"input {name!r}", exact=True)
+        except InputRejected:
+            # For a string, `[draft] plan` is no attempt at a list.
+            if not (text.isprintable() and flow is not None and _is_string_parameter(flow, name)):
+                raise
         texts[name] = text
     return texts
+
+
+def _is_string_parameter(flow: Flow[Any, Any], name: str) -> bool:
+    """Return whether the hint of a flow's parameter is `str`, or `str | None`."""
+    body = entry_of(flow).body
+    return isinstance(body, FunctionBody) and body.contract.hints.get(name) in (str, str | None)
 
 
 def input_of(

@@ -43,7 +43,11 @@ def flows_to_serve(target: str) -> list[Flow[Any, Any]]:
     by their names in the file. Raises FlowLoadError.
     """
     flows = loading.load_all(target)
-    return [flow if _was_named(flow) else flow.with_meta(name=name) for name, flow in flows.items()]
+    return [_name_for_serving(flow, variable) for variable, flow in flows.items()]
+
+
+def _name_for_serving(flow: Flow[Any, Any], variable: str) -> Flow[Any, Any]:
+    return flow if _was_named(flow) else flow.with_meta(name=variable)
 
 
 def flows_or_none(target: str, *, has_store: bool) -> list[Flow[Any, Any]]:
@@ -164,8 +168,7 @@ def flow_to_call(target: str) -> Flow[Any, Any]:
     """Return the flow that `target` names, under the name by which servers of its file have it.
     Raises FlowLoadError.
     """
-    loading.load_one(target)  # raises an error if there are several
-    return flows_to_serve(target)[0]
+    return _name_for_serving(loading.load_one(target), loading.find_flow_name(target))
 
 
 def flows_of_worker(

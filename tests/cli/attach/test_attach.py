@@ -151,6 +151,11 @@ def test_the_lines_go_to_the_system_that_was_meant_also_when_another_one_starts(
         ),
         ("ask /user/ada '{\"a\": 1}'", ["ask", "/user/ada", '{"a": 1}']),
         ("tell /user/ada 5", ["tell", "/user/ada", "5"]),
+        ('tell /user/ada ["a b", {"c": 1}]', ["tell", "/user/ada", '["a b", {"c": 1}]']),
+        ("ask /user/ada [1, 2] --json", ["ask", "/user/ada", "[1, 2]", "--json"]),
+        ("tell /user/ada '[\"a b\"]'", ["tell", "/user/ada", '["a b"]']),
+        ('tell /user/ada {"a": [1, 2]}', ["tell", "/user/ada", '{"a": [1, 2]}']),
+        ("tell /user/ada 5 # as in [1, 2]", ["tell", "/user/ada", "5"]),
     ],
 )
 def test_json_needs_no_quotes_at_the_prompt(line, words):
