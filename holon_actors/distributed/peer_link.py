@@ -92,6 +92,8 @@ class PeerLink(Actor):
     another: "tcp://127.0.0.1:7400?peer=OTHER".
     """
 
+    _holon_name_prefix = "link"
+
     def __init__(self, url: str, name: str) -> None:
         self._url = url
         self._name = name
