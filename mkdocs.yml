@@ -71,6 +71,7 @@ nav:
   - Home: index.md
   - Tutorials:
       - installation.md
+      - tour.md
       - tutorial.md
       - actors-tutorial.md
       - Migration: migration.md

@@ -27,6 +27,7 @@ def command(
 
     MESSAGE is JSON, @FILE to read a file (JSON, JSON Lines, CSV, YAML or TOML), or - to read stdin.
     {"type": "Balance"} is sent as a Balance message. A value without a type is sent unchanged.
+    A string needs its quotes: '"tea"'.
     """
     answer = deliver(read_message(words, input_format, max_input), access, ask=True)
     click.echo(value_text(answer, as_json, terminal_width()))

@@ -32,7 +32,7 @@ def command(
 
     MESSAGE is JSON, @FILE to read a file (JSON, JSON Lines, CSV, YAML or TOML), or - to read stdin.
     {"type": "Deposit", "amount": 5} is sent as a Deposit message. A value without a type is sent
-    unchanged.
+    unchanged. A string needs its quotes: '"tea"'.
 
     The command waits only if a bounded mailbox is full. If you omit ENDPOINT, it prints the system
     that it found to stderr, and asks for confirmation on a terminal.
