@@ -19,6 +19,7 @@ import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
+from functools import partial
 from operator import attrgetter, itemgetter
 from typing import Any
 from urllib.parse import unquote
@@ -31,12 +32,14 @@ from psycopg.pq.abc import PGresult
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage import _postgres_schema as schema
 from holon_actors.storage._postgres_setup import KnownServer, Setup
+from holon_actors.storage._shared_reads import Read, SharedReads
 from holon_actors.storage._socket_polls import READABLE, WRITABLE, new_poll
 from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore
 from holon_actors.storage.app_connections import Address, AppConnection, address_of
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.shared_table import SharedTable, find_table
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
+from holon_actors.util.tcp import count_unsent_bytes
 
 _VERSION_MIN = 12
 # A larger batch is split into several statements, because a message has at most 1 GB.
@@ -98,6 +101,7 @@ class PostgresStore(ThreadedStore):
         self._known = server
         self._setup = setup
         self._options = options
+        self._reads = SharedReads(time.monotonic)
 
         def connect(is_closing: Callable[[], bool], chosen: _Options = options) -> _Connection:
             try:
@@ -117,6 +121,16 @@ class PostgresStore(ThreadedStore):
         super().__init__(name, connect, close_before_fork=False, open_channel=open_channel)
         # A function, so that no dump of attributes shows the password.
         self.address = lambda: setup.with_schema(url)
+
+    async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
+        """See `Store.read`. Reads that wait for the connection share a statement."""
+        read = Read(ranges, counted)
+        self._reads.add(read)
+        try:
+            snapshot: Snapshot = await self._submit("reader", partial(self._reads.run, read))
+        finally:
+            self._reads.discard(read)
+        return snapshot
 
     @property
     def known_table(self) -> SharedTable | None:
@@ -175,7 +189,8 @@ def _options_of(url: str) -> _Options:
         )
     effective = _with_defaults(options)
     hosts = max(effective.get(name, "").count(",") for name in ("host", "hostaddr")) + 1
-    options.setdefault("connect_timeout", max(2, round(TIMEOUT_S / hosts)))
+    if "connect_timeout" not in effective:
+        options["connect_timeout"] = max(2, round(TIMEOUT_S / hosts))
     options.setdefault("fallback_application_name", "holon")
     if hosts > 1:
         options.setdefault("target_session_attrs", "read-write")
@@ -546,16 +561,27 @@ class _Connection:
             _raise_first_error(results)
 
     def _wait(self, events: int, timeout_s: float) -> None:
-        """Wait until the socket is ready for `events`. Raises `_Failed` at a timeout or a close."""
+        """Wait until the socket is ready for `events`. Raises `_Failed` at a close, or after
+        `timeout_s` in which no byte has moved.
+        """
         self._poll.modify(self._libpq.socket, events)
-        for _ in range(round(timeout_s * 1000 / _POLL_MS)):
+        unsent_bytes = 0
+        silent_ms = 0
+        while silent_ms < timeout_s * 1000:
             is_ready = self._poll.poll(_POLL_MS)
-            self._libpq.consume_input()  # TLS may hold bytes that the socket no longer shows
+            # TLS may hold bytes that the socket no longer shows. But this call also sends, which
+            # would keep a slow socket so full that it never becomes writable.
+            if is_ready or events == READABLE:
+                self._libpq.consume_input()
             if is_ready or (events == READABLE and not self._libpq.is_busy()):
                 self._poll.modify(self._libpq.socket, READABLE)
                 return
             if self._is_closing():
                 raise _Failed("", "it was closed before the server responded")
+            # On a slow link, the kernel may take longer than the timeout to send what it holds.
+            unsent_before = unsent_bytes
+            unsent_bytes = count_unsent_bytes(self._socket)
+            silent_ms = 0 if unsent_bytes < unsent_before else silent_ms + _POLL_MS
         raise _Failed("", f"no response in {timeout_s:.0f} s")
 
     def _error(self, failed: _Failed) -> HolonError:

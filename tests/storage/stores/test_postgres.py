@@ -299,3 +299,47 @@ async def test_more_stores_than_server_connections_work_through_pgbouncer(postgr
         assert await rows_of(stores[0]) == [Row(b"n", 20, b"")]
     assert "authentication failed" in await error_of(url.replace("@", "x@"))
     assert "does not exist" in await error_of(bouncer.url_of("nope"))
+
+
+async def test_concurrent_reads_share_statements_and_get_their_own_rows(
+    store, postgres, monkeypatch
+):
+    keys = [b"key %d" % number for number in range(100)]
+    await store.commit([insert(key, key) for key in keys])
+    statements = []
+    read = postgres_store._Connection.read
+
+    def counting_read(connection, ranges, counted):
+        statements.append(ranges)
+        return read(connection, ranges, counted)
+
+    monkeypatch.setattr(postgres_store._Connection, "read", counting_read)
+    postgres.freeze()
+    reads = asyncio.gather(*(rows_of(store, single(key)) for key in keys))
+    await until(lambda: statements)
+    postgres.thaw()
+    assert await reads == [[Row(key, 1, key)] for key in keys]
+    assert len(statements) <= 5
+
+
+async def test_a_server_is_not_silent_while_the_kernel_delivers_bytes(store, postgres, monkeypatch):
+    polls = []
+
+    def count_shrinking_bytes(_descriptor):
+        polls.append(None)
+        return 1_000_000 - len(polls)
+
+    monkeypatch.setattr(postgres_store, "count_unsent_bytes", count_shrinking_bytes)
+    monkeypatch.setattr(postgres_store, "_POLL_MS", 1)
+    monkeypatch.setattr(postgres_store, "TIMEOUT_S", 0.01)
+    postgres.freeze()
+    commit = asyncio.ensure_future(store.commit([insert(b"large", bytes(16_000_000))]))
+    await until(lambda: len(polls) > 100 or commit.done())
+    postgres.thaw()
+    assert await commit == [True]
+
+
+def test_the_connect_timeout_of_the_environment_outranks_the_default(monkeypatch):
+    assert postgres_store._options_of("postgresql://db/shop")["connect_timeout"] == 10
+    monkeypatch.setenv("PGCONNECT_TIMEOUT", "3")
+    assert "connect_timeout" not in postgres_store._options_of("postgresql://db/shop")
