@@ -10,6 +10,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, StoreUnavailable
+from holon_actors.durable.claiming import fleet_watch
 from holon_actors.durable.rows import keys
 from holon_actors.errors import ConfigError
 from holon_actors.storage.addresses import store_at
@@ -87,6 +88,23 @@ async def test_nobody_takes_over_for_one_lease_after_an_outage(world, error):
         await asyncio.sleep(3 * LEASE_S)
         stores[1].error = None
         await asyncio.sleep(0.8 * LEASE_S)
+        stores[0].error = None
+        assert await running == 1
+    assert world.runs == {"job": 1}
+
+
+@simulated
+async def test_on_postgres_an_engine_also_gets_one_attempt_to_connect(world, monkeypatch):
+    monkeypatch.setattr(fleet_watch, "is_shared", lambda store: True)
+    job = world.step("job", seconds=90)
+    stores = Switched(world.sim.store()), Switched(world.sim.store())
+    async with DurableEngine(stores[0], [job]) as owner, DurableEngine(stores[1], [job]):
+        running = await owner.submit(job, 1)
+        await world.until_ran("job")
+        stores[0].error = stores[1].error = StoreFailure("no response")
+        await asyncio.sleep(3 * LEASE_S)
+        stores[1].error = None
+        await asyncio.sleep(0.8 * LEASE_S + 10)
         stores[0].error = None
         assert await running == 1
     assert world.runs == {"job": 1}

@@ -17,9 +17,13 @@ from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.declarations import Declarations
 from holon_actors.durable.claiming.engine_process import engine_in_words, is_gone
 from holon_actors.durable.rows import Lease
+from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Range, Row
 
 _RECONNECT_S = 1.0  # An engine renews its lease within this time after an outage.
+# When an outage of PostgreSQL ends, another engine may hang for this long in an attempt to connect
+# to the old server.
+_CONNECT_ATTEMPT_S = 10.0
 _STALE_READS = "reads have not shown the engine's own writes: do they go to another server?"
 
 _log = logging.getLogger("holon_actors.durable")
@@ -50,7 +54,7 @@ class FleetWatch:
         earlier one is stale.
         """
         fleet = self._fleet
-        survey = fleet.survey(rows, now, self._reachable_s(), self._has_exited)
+        survey = fleet.survey(rows, now, self._reachable_s(now), self._has_exited)
         self._check_freshness(survey.leases.values(), written_until)
         # The declarations change before the peers do, or the flows of an engine that has just
         # stopped would be free for a moment.
@@ -76,13 +80,17 @@ class FleetWatch:
         else:
             self._connection.watch(_STALE_READS)
 
-    def _reachable_s(self) -> float:
-        """Return for how long the store is known to have taken renewals."""
+    def _reachable_s(self, read_at: float) -> float:
+        """Return for how long the store is known to have taken renewals, as of a read."""
         if not self._lease.is_current:
             return 0.0
         if self._connection.local_time() - self._created_at < _RECONNECT_S:
             return 0.0  # A new engine cannot know whether an outage has just ended.
-        return self._lease.since_outage_s
+        if not is_shared(self._connection.store):
+            return self._lease.since_outage_s
+        # The rows may be old, if they have shared their statement with large results.
+        age_s = max(0.0, self._connection.now() - read_at)
+        return self._lease.since_outage_s - age_s - _CONNECT_ATTEMPT_S
 
     def _has_exited(self, lease: Lease) -> bool:
         """Return True if an engine ran on this machine, and its process is known to have exited."""
