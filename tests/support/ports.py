@@ -10,7 +10,7 @@ from __future__ import annotations
 import socket
 from itertools import cycle, islice
 
-__all__ = ["free_ports"]
+__all__ = ["free_ports", "is_listening"]
 
 _FIRST, _END = 20_000, 32_000  # above Ray's workers, below the ephemeral ports
 _BLOCK = 300
@@ -48,3 +48,9 @@ def free_ports(count: int) -> list[int]:
     if len(ports) < count:
         raise RuntimeError(f"this process has fewer than {count} free ports")
     return ports
+
+
+def is_listening(port: int) -> bool:
+    """Return whether a port accepts connections."""
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0

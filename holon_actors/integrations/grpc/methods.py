@@ -15,8 +15,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import time
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from typing import Any, NoReturn, TypeAlias
 from urllib.parse import unquote
@@ -69,6 +71,9 @@ _KEY_MAX = 255  # characters of an idempotency key
 # The modules whose `.proto` files every server describes beside its own.
 _BUILT_IN = (struct_pb2, health_pb2, reflection_pb2)
 _TRACE_ID = "x-trace-id"  # a key of the trailing metadata
+# A server is busy if it has got this many calls within this time.
+_BUSY_CALLS = 10
+_BUSY_S = 0.5
 
 Context: TypeAlias = grpc.aio.ServicerContext
 
@@ -162,6 +167,12 @@ class Serving:
     flows: FlowServer
     authenticator: Authenticator | None
     timeout_s: float | None  # the limit of all calls
+    arrivals: deque[float] = field(default_factory=lambda: deque(maxlen=_BUSY_CALLS))
+
+    @property
+    def is_busy(self) -> bool:
+        """True if calls arrive so often that the next one is likely to be on its way."""
+        return len(self.arrivals) == _BUSY_CALLS and self.arrivals[0] > time.monotonic() - _BUSY_S
 
     def timeout_of(self, context: Context) -> float | None:
         """Return the seconds that a call has, or None for the default."""
@@ -385,6 +396,7 @@ class _Method:
         startup_span_id.set(self._startup_span_id)
         call.trace = span_of_request(TraceContext.from_headers(metadata))
         call.baggage = metadata.get("baggage", "")
+        self._serving.arrivals.append(time.monotonic())
         if self._serving.authenticator is not None:
             call.caller = await self._serving.caller_of(context, origin, served.name)
         if metadata.get(descriptors.SCHEMA_KEY, self._schema) != self._schema:

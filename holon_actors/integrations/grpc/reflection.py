@@ -46,6 +46,8 @@ _OPTIONS = [
     ("grpc.max_receive_message_length", -1),  # Results have no size limit.
     # Without a retry policy from DNS, gRPC repeats only a call that no server has read.
     ("grpc.service_config_disable_resolution", 1),
+    # Calls fail until the next attempt to connect, which gRPC would put off for up to two minutes.
+    ("grpc.max_reconnect_backoff_ms", 2_000),
 ]
 
 

@@ -7,6 +7,7 @@ are in `methods`.
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import socket
 from collections.abc import Callable, Collection
@@ -34,11 +35,15 @@ from holon_actors.util.wire_names import wire_named
 if TYPE_CHECKING:
     import grpc
 
+    from holon_actors.integrations.grpc.methods import Serving
     from holon_actors.serving.jobs import StoreSetting
 
 
 # When the server stops, responses in flight and clients that watch its health get this long.
 STOP_S = 1.0
+# gRPC cancels the calls that arrive just as it stops, and their callers cannot retry them. So a
+# busy server first rejects calls for this long, which makes its callers back off.
+_REJECT_S = 0.05
 _READY_POLL_S = 0.1
 _INT_MAX = 2**31 - 1  # the largest value of a gRPC option
 
@@ -49,8 +54,8 @@ class KeepAlive:
     """How a gRPC server keeps connections alive. Each value is in seconds, or a string such as
     "30s".
 
-    - `interval`: the server pings a connection that has been idle for this long, so that proxies
-      keep it and a dead client is noticed.
+    - `interval`: the server pings a connection that has been idle for this long, so that a dead
+      client is noticed. To keep a connection through a proxy, choose less than its idle timeout.
     - `timeout`: it closes the connection if a ping is not acknowledged within this time.
     - `min_client_interval`: clients may ping this often, also without a call. One that keeps
       pinging more often is disconnected.
@@ -180,6 +185,9 @@ class GrpcServer(lifecycle.FlowServing):
         self._engine = engine or lifecycle.default_engine()
         self._listener: grpc.aio.Server | None = None
         self._reporting: asyncio.Task[None] | None = None
+        self._serving: Serving | None = None
+        self._rejects_until = -math.inf
+        self._stopping: asyncio.Task[None] | None = None
         self._changing = asyncio.Lock()  # held by `start` and `stop`
 
     async def start(self) -> None:
@@ -212,7 +220,7 @@ class GrpcServer(lifecycle.FlowServing):
             max_streams=self._max_streams,
         )
         flows.logs_failures = True
-        serving = Serving(flows, self._authenticator, self._timeout_s)
+        serving = self._serving = Serving(flows, self._authenticator, self._timeout_s)
         server = self._listener = self._methods.server(serving, self._tokens, self._options)
         try:
             if self._credentials is None:
@@ -249,6 +257,19 @@ class GrpcServer(lifecycle.FlowServing):
         """Report to health checks that the server is shutting down."""
         await self._methods.become_unready()
 
+    async def _stop_listening(self) -> None:
+        """Close the port and send GOAWAY, so that clients reconnect to another server."""
+        if self._serving is not None and self._serving.is_busy:
+            self._rejects_until = asyncio.get_running_loop().time() + _REJECT_S
+        # The calls in flight get no limit from gRPC. The drain cancels them at its own timeout.
+        self._stopping = asyncio.create_task(self._stop_listener(math.inf))
+
+    async def _stop_listener(self, grace_s: float) -> None:
+        """Stop gRPC's server. Of several calls, the one whose grace ends first counts."""
+        assert self._listener is not None
+        await asyncio.sleep(max(0.0, self._rejects_until - asyncio.get_running_loop().time()))
+        await self._listener.stop(grace_s)
+
     async def stop(self) -> None:
         """Drain, and stop the server. Waits for a `start` that is in progress."""
         async with self._changing:
@@ -262,8 +283,10 @@ class GrpcServer(lifecycle.FlowServing):
             self._reporting.cancel()
         try:
             if self._listener is not None:
-                await whole(self._listener.stop(STOP_S))
+                await whole(self._stop_listener(STOP_S))
         finally:
+            if self._stopping is not None:
+                self._stopping.cancel()
             await self._end_engine()
 
 

@@ -16,8 +16,17 @@ from typing import Any
 import pytest
 
 from holon_actors import Engine, flow
-from holon_actors.integrations.grpc import GrpcClient, GrpcServer, GrpcServerUnreachable
+from holon_actors.integrations.grpc import (
+    GrpcCallError,
+    GrpcClient,
+    GrpcServer,
+    GrpcServerUnreachable,
+    methods,
+)
+from holon_actors.integrations.grpc import server as server_module
+from holon_actors.serving import Code
 from tests.serving.starts import Starts
+from tests.support.ports import is_listening
 from tests.support.waiting import until
 
 WITHOUT_GRPC = "import sys; sys.modules['grpc'] = sys.modules['google'] = None\n"
@@ -144,3 +153,55 @@ async def test_a_client_does_not_repeat_a_started_call_whose_connection_breaks()
                 with suppress(GrpcServerUnreachable):
                     assert await client.call("pay", 2) == 2
     assert calls == [1, 2]
+
+
+async def test_a_draining_server_sends_its_client_to_another_and_finishes_its_call() -> None:
+    started = asyncio.Event()
+    released = asyncio.Event()
+
+    async def hold() -> str:
+        started.set()
+        await released.wait()
+        return "done"
+
+    def create_server(name: str) -> GrpcServer:
+        def who() -> str:
+            return name
+
+        return GrpcServer(flows={"who": who, "hold": hold})
+
+    async with (
+        create_server("first") as first,
+        create_server("second") as second,
+        GrpcClient(f"ipv4:{first.address},{second.address}") as client,
+    ):
+        servers = {"first": first, "second": second}
+        connected = servers.pop(await client.call("who"))
+        held = asyncio.ensure_future(client.call("hold"))
+        await started.wait()
+        drain = asyncio.ensure_future(connected.drain(600))
+        await until(lambda: not is_listening(connected.port))
+        name = None
+        async with asyncio.timeout(30):
+            while name is None:
+                with suppress(GrpcCallError):  # A call may arrive before the GOAWAY.
+                    name = await client.call("who")
+        assert name in servers
+        released.set()
+        assert await held == "done"
+        assert await drain == 0
+
+
+async def test_a_busy_server_rejects_calls_before_it_closes_its_port(monkeypatch) -> None:
+    monkeypatch.setattr(methods, "_BUSY_S", 600)
+    monkeypatch.setattr(server_module, "_REJECT_S", 600)
+    async with GrpcServer(flows=[add]) as server, GrpcClient(server.address) as client:
+        for _ in range(10):
+            assert not server._serving.is_busy
+            await client.call("add", {"x": 1, "y": 2})
+        await server.drain()
+        with pytest.raises(GrpcCallError) as rejected:
+            await client.call("add", {"x": 1, "y": 2})
+        server._rejects_until = 0.0
+    assert rejected.value.code is Code.DRAINING
+    assert rejected.value.retry_after

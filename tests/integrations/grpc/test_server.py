@@ -186,8 +186,7 @@ async def test_a_drain_ends_streams_that_take_too_long(
     assert caught.value.code is Code.CANCELLED
     with pytest.raises(GrpcCallError) as refused:
         await client.call("zeros", 1)
-    assert refused.value.code is Code.DRAINING
-    assert refused.value.retry_after
+    assert refused.value.status == "UNAVAILABLE"
 
 
 async def test_a_server_that_is_not_there_is_unreachable_and_its_outcome_unknown() -> None:
