@@ -499,8 +499,13 @@ class HttpClient(ClosedByBlock):
                 # The job outlives its server, so keep polling.
                 with suppress(HttpServerUnreachable):
                     job = await self._get(path, request.left_s)
-            except HttpCallTimeout:
-                request.ends_at = 0.0
+            except HttpCallError as error:
+                # Behind a proxy, an unreachable server shows as a 5xx without Holon's `instance`.
+                is_unreachable = error.status >= 500 and error.instance is None
+                if not is_unreachable:
+                    if not isinstance(error, HttpCallTimeout):
+                        raise
+                    request.ends_at = 0.0
             if not request.left_s and job.keys().isdisjoint(("result", "error")):
                 late = f"has not finished within {request.timeout_s:g} s, and continues"
                 text = f"{request.path}: job {job['id']!r} {late}"

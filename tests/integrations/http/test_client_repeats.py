@@ -101,3 +101,33 @@ async def test_a_dict_fills_the_query_and_the_path_exactly_or_is_rejected():
         for path in ("GET /echo/{name}", "GET /echo/../echo/a"):
             with pytest.raises(HttpCallError, match="path"):
                 await client.call(path)
+
+
+def running_job():
+    job = {"id": "7", "flow": "order", "status": "running"}
+    return web.json_response(job, status=202, headers={"Location": "/jobs/7"})
+
+
+@pytest.mark.parametrize("status", [500, 502, 503, 504])
+async def test_a_client_keeps_polling_its_job_after_the_error_of_a_proxy(status):
+    finished = web.json_response({"id": "7", "result": "shipped"})
+    async with scripted(running_job(), web.Response(status=status), finished) as (client, seen):
+        assert await client.call("/order", 1) == "shipped"
+    assert seen == ["POST /order", "GET /jobs/7", "GET /jobs/7"]
+
+
+@pytest.mark.parametrize(("status", "problem"), [(404, {}), (500, {"instance": "urn:uuid:1"})])
+async def test_any_other_error_of_a_poll_is_raised(status, problem):
+    failure = web.json_response({"detail": "no", **problem}, status=status)
+    async with scripted(running_job(), failure) as (client, _):
+        with pytest.raises(HttpCallError) as caught:
+            await client.call("/order", 1)
+    assert caught.value.status == status
+
+
+@pytest.mark.parametrize("status", [502, 504])
+async def test_a_call_is_not_repeated_after_a_502_or_504_even_with_a_key(status):
+    async with scripted(web.Response(status=status)) as (client, seen):
+        with pytest.raises(HttpCallError):
+            await client.call("/pay", 1, idempotency_key="k")
+    assert seen == ["POST /pay"]
