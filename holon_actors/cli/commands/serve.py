@@ -134,6 +134,7 @@ def _supervise(
         http=protocols.http,
         grpc=protocols.grpc,
         drain_s=serving.drain_timeout + node.drain_delay,
+        close_http_after_s=None if serving.health is None else node.drain_delay,
         watchdog_s=watchdog_s,
         store=None if store is None else store["store"],
         has_dashboard=serving.dashboard is not None,

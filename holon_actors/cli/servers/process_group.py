@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import math
 import os
 import signal
 import socket
@@ -28,7 +29,6 @@ from collections import deque
 from collections.abc import Coroutine
 from contextlib import ExitStack, suppress
 from dataclasses import astuple, dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -48,15 +48,10 @@ from holon_actors.serving.shield import whole
 from holon_actors.storage.addresses import store_at
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loops.asyncio_private import quiet_shield
-from holon_actors.util.posix import IS_POSIX
-
-if IS_POSIX:  # Elsewhere `--processes` is rejected.
-    import fcntl
-    import termios
+from holon_actors.util.tcp import BACKLOG, BUSY_S, count_unsent_bytes, finish_handshakes
 
 Address = tuple[str, int]
 
-_BACKLOG = 2048
 _ACCEPTS_MAX = 128  # in one iteration of the event loop
 _RETRY_S = 0.05  # the pause in accepting, if no process can take a connection
 _BLOCKED_S = 0.5  # a process that leaves a connection unread for this long counts as blocked
@@ -113,7 +108,7 @@ class Distributor:
     """
 
     def __init__(self, listener: socket.socket) -> None:
-        listener.listen(_BACKLOG)
+        listener.listen(BACKLOG)
         listener.setblocking(False)
         self._listener = listener
         self._loop = asyncio.get_running_loop()
@@ -123,6 +118,7 @@ class Distributor:
         # An accepted connection that no process could take yet.
         self._held: socket.socket | None = None
         self._timer: asyncio.TimerHandle | None = None
+        self._accepted_at = -math.inf
         self._loop.add_reader(listener, self._accept)
 
     def add(self, channel: socket.socket) -> None:
@@ -136,9 +132,31 @@ class Distributor:
             self._channels.remove(channel)
             self._empty_at.pop(channel, None)
 
+    async def remove_for_good(self, channel: socket.socket) -> None:
+        """Remove a channel that no other will replace. The port closes with the last one, or new
+        connections would wait in its backlog, only to be reset.
+        """
+        if list(self._channels) == [channel]:
+            await self.close_gracefully()
+        self.remove(channel)
+
+    async def close_gracefully(self) -> None:
+        """Close the port, after passing on the clients that are connecting."""
+        if self._is_open and self._loop.time() < self._accepted_at + BUSY_S:
+            await finish_handshakes([self._listener])
+        self.close()
+
+    @property
+    def _is_open(self) -> bool:
+        return self._listener.fileno() >= 0
+
     def close(self) -> None:
-        """Stop accepting connections."""
+        """Close the port at once."""
+        if not self._is_open:
+            return
+        self._accept()
         self._loop.remove_reader(self._listener)
+        self._listener.close()
         if self._timer is not None:
             self._timer.cancel()
         if self._held is not None:
@@ -160,6 +178,7 @@ class Distributor:
                 return
             self._held.close()
             self._held = None
+            self._accepted_at = self._loop.time()
 
     def _resume(self) -> None:
         self._loop.add_reader(self._listener, self._accept)
@@ -183,12 +202,7 @@ class Distributor:
     def _is_blocked(self, channel: socket.socket) -> bool:
         """Return whether a process has left a connection unread for a while."""
         now = self._loop.time()
-        try:
-            # TIOCOUTQ gives the number of bytes that the other end has not read yet.
-            has_unread = any(fcntl.ioctl(channel, termios.TIOCOUTQ, bytes(4)))
-        except OSError:  # not Linux
-            has_unread = False
-        if not has_unread:
+        if not count_unsent_bytes(channel.fileno()):
             self._empty_at[channel] = now
         return now - self._empty_at.setdefault(channel, now) > _BLOCKED_S
 
@@ -229,6 +243,8 @@ class GroupSettings:
     http: Address | None = None
     grpc: Address | None = None
     drain_s: float  # the time that a process needs to drain
+    # How long the HTTP port stays open in a drain, or None for as long as a process drains.
+    close_http_after_s: float | None = None
     watchdog_s: float  # how long a process may be blocked
     store: str | None = field(default=None, repr=False)
     has_dashboard: bool = False
@@ -405,6 +421,9 @@ class ProcessGroup(Startable):
         serving = [member for member in self._members if member.flows.done()]
         for member in self._members:
             member.terminate(self._settings.drain_s)
+        delay_s = self._settings.close_http_after_s
+        if self._distributor is not None and delay_s is not None:
+            self._spawn(_close_after(self._distributor, delay_s))
         await asyncio.gather(*self._members.values())
         for member in serving:
             # A process that exits with `FAILED` has logged the reason itself.
@@ -417,6 +436,8 @@ class ProcessGroup(Startable):
         try:
             await self.drain(0.0)
         finally:
+            for task in self._tasks:
+                task.cancel()
             self._sockets.close()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -487,6 +508,12 @@ class ProcessGroup(Startable):
         async def unable(reason: str | None) -> None:
             member.unavailable_reason = reason
 
+        async def counted(readings: list[Any]) -> None:
+            # A process sends its last counts when it has drained, and stops after the response.
+            await self._note_readings(member, readings)
+            if self._is_leaving and self._distributor is not None:
+                await self._distributor.remove_for_good(member.channel)
+
         async def retiring() -> None:
             if member in self._slots and not self._is_leaving:
                 slot = self._slots.index(member)
@@ -505,7 +532,7 @@ class ProcessGroup(Startable):
             "announce": announce,
             "unable": unable,
             "retiring": retiring,
-            "counted": partial(self._note_readings, member),
+            "counted": counted,
             "metrics": self.metrics,
             "begin": begin,
             "renew": store.renew,
@@ -627,6 +654,11 @@ class ProcessGroup(Startable):
         while True:
             await asyncio.sleep(_METRICS_EVERY_S)
             await self.metrics()
+
+
+async def _close_after(distributor: Distributor, delay_s: float) -> None:
+    await asyncio.sleep(delay_s)
+    await distributor.close_gracefully()
 
 
 def _pair(ours: ExitStack, theirs: ExitStack) -> tuple[socket.socket, socket.socket]:

@@ -77,7 +77,7 @@ def serve_file(
         if protocols is None:
             serve(file.host, serving, partial(file.describe_host, actors), uvloop=uvloop)
             return
-        make = partial(file.group, protocols, authenticate, process, serving.drain_timeout)
+        make = partial(file.group, protocols, authenticate, process, serving)
         if process is None:
             serve(make, serving, file.describe_group, uvloop=uvloop)
         else:  # the supervising process has the health checks, and prints the addresses
@@ -131,7 +131,7 @@ class _ServedFile:
         protocols: ProtocolOptions,
         authenticate: Callable[..., Any] | None,
         process: ServedProcess | None,
-        drain_s: float,
+        serving: ServingOptions,
     ) -> AsyncIterator[ServerGroup]:
         """Run the servers of `holon serve` during the block."""
         from holon_actors.cli.servers.served_process import SupervisedGroup  # noqa: PLC0415
@@ -151,12 +151,14 @@ class _ServedFile:
                 store=self.durable,
                 drain_delay=self.options.drain_delay,
             )
+            if "http" in servers:
+                servers["http"]._has_health_port = serving.health is not None
             if self.options.has_mesh:
                 servers["mesh"] = self._node(engine, store)
             group = ServerGroup(engine, servers)
             if process is not None:
                 group = SupervisedGroup(
-                    engine, servers, process, self.names, drain_s, self.entities
+                    engine, servers, process, self.names, serving.drain_timeout, self.entities
                 )
             async with group:
                 yield group

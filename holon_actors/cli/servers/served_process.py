@@ -27,6 +27,7 @@ from holon_actors.errors import HolonError
 from holon_actors.runtime import Engine
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.lifecycle import DRAIN_S
+from holon_actors.util.tcp import HANDSHAKE_S
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -156,13 +157,15 @@ class SupervisedGroup(ServerGroup):
         process.channel.setblocking(False)
         asyncio.get_running_loop().add_reader(process.channel, self._receive)
 
-    def _receive(self) -> None:
-        """Take one HTTP connection from the channel, or note that the channel has ended."""
+    def _receive(self) -> bool:
+        """Take one HTTP connection from the channel, or note that the channel has ended. Returns
+        whether there may be more.
+        """
         loop = asyncio.get_running_loop()
         try:
             data, descriptors, _, _ = socket.recv_fds(self._process.channel, 1, 1)
         except BlockingIOError:
-            return
+            return False
         except ConnectionError:
             data = b""
             descriptors = []
@@ -175,6 +178,7 @@ class SupervisedGroup(ServerGroup):
             task = loop.create_task(adopting)
             self._adopting.add(task)
             task.add_done_callback(self._adopting.discard)
+        return bool(data)
 
     async def serve_forever(self) -> NoReturn:
         """Ask for connections, and serve until this process is replaced, or the supervising one has
@@ -203,6 +207,12 @@ class SupervisedGroup(ServerGroup):
             timeout = max(0.0, self._retired_at + timeout - asyncio.get_running_loop().time())
         cancelled = await super().drain(timeout)
         await self._process.report_last_counts()
+        # The supervisor passes no more connections now. Those that it has passed get a 503, which
+        # is safe to retry, in place of a reset.
+        while self._receive():
+            pass
+        if self._adopting:
+            await asyncio.wait(self._adopting, timeout=HANDSHAKE_S)
         return cancelled
 
     async def stop(self) -> None:

@@ -31,7 +31,8 @@ class Shell:
         self._respond = answer
         self._limits = limits
         self._is_routed = is_routed
-        self.in_flight = 0  # requests, from their headers to the end of a streamed response
+        # The request of each connection, from its headers to the end of a streamed response.
+        self.in_flight: dict[web.RequestHandler, web.BaseRequest] = {}
 
     async def handle(self, incoming: web.Request) -> web.StreamResponse:
         """Return the response to a request."""
@@ -55,13 +56,14 @@ class Shell:
             resource = incoming.match_info.route.resource
             request.prefix = "" if resource is None else resource.canonical.removesuffix("/{path}")
             request.remove_prefix(request.prefix)
-        self.in_flight += 1
+        connection = incoming.protocol
+        self.in_flight[connection] = incoming
         try:
             response = await self._respond(request)
             if not isinstance(response.body, bytes):
                 return await _stream(incoming, response, response.body)
         finally:
-            self.in_flight -= 1
+            self.in_flight.pop(connection, None)
             # The body and the request refer to each other, and would wait for the garbage
             # collector.
             del body.request
@@ -71,7 +73,11 @@ class Shell:
                 return plain
         headers = response.lines() if response.cookies else response.headers
         outgoing = web.Response(status=response.status, headers=headers, body=response.body or None)
-        if "Connection" in response.headers:
+        # The event loop gives a TLS connection only 30 s to close, however much is left to send. So
+        # after a large body, closing is left to the client.
+        if "Connection" in response.headers and not (
+            len(response.body) >= _PLAIN_MAX and incoming.secure
+        ):
             outgoing.force_close()  # The header alone would leave the connection open on this side.
         return outgoing
 

@@ -11,8 +11,12 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from holon_actors.util.tcp import HANDSHAKE_S
+
 if TYPE_CHECKING:
     from aiohttp import web
+
+    from holon_actors.integrations.http.listener import Listener
 
 _WAIT_MAX_S = 0.35  # for all of this
 _LISTEN_MAX_S = 0.2
@@ -20,21 +24,21 @@ _QUIET_S = 0.05  # The port closes after this long without a request.
 _CONNECTIONS_CHECK_S = 0.005
 
 
-async def release_connections(runner: web.BaseRunner) -> None:
+async def release_connections(listener: Listener) -> None:
     """Stop listening, and wait briefly until the clients have left."""
-    server = runner.server
-    if server is None:
-        return
+    server = listener.server
     loop = asyncio.get_running_loop()
     deadline = loop.time() + _WAIT_MAX_S
 
-    # A pool replaces the connections that a 503 has ended. Closing the port just then would reset
-    # those that the kernel has accepted, but this process has not.
-    with suppress(TimeoutError):
-        async with asyncio.timeout(_LISTEN_MAX_S):
-            await _wait_until_quiet(server)
-    for site in runner.sites:
-        await site.stop()
+    if listener.is_closed:
+        deadline -= HANDSHAKE_S  # The clients have had this time while the port closed.
+    else:
+        # A pool replaces the connections that a 503 has ended. Closing the port just then would
+        # reset those that the kernel has accepted, but this process has not.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_LISTEN_MAX_S):
+                await _wait_until_quiet(server)
+        listener.close()
 
     while loop.time() < deadline:
         # The pause comes first, as a connection that was just accepted is not listed yet.

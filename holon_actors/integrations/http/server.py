@@ -38,11 +38,13 @@ from holon_actors.integrations.http.events import reconnection
 from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import check_routes
 from holon_actors.integrations.http.last_requests import release_connections
+from holon_actors.integrations.http.listener import Listener
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.pages import OPEN_PAGES, PAGES, Pages
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
 from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.integrations.http.spans import respond_in_span
+from holon_actors.integrations.http.transfers import Transfers
 from holon_actors.runtime import Engine
 from holon_actors.runtime.monitoring.flow_spans import tracer_of
 from holon_actors.serving import Code, IdempotencyStore, MemoryStore, json_encoding
@@ -89,7 +91,8 @@ _WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([\d.]+):\d+")
 IDLE_S = 75.0
 # The rest of a rejected request is read for this long, so that its sender gets to read why.
 LINGER_S = 2.0
-SEND_S = 3.0  # the time for responses that are still being sent once all flows have ended
+# A response that is still being sent after the drain gets twice this time, as aiohttp waits twice.
+SEND_S = 3.0
 
 _log = logging.getLogger("holon_actors.access")
 
@@ -373,6 +376,9 @@ class HttpServer(FlowServing):
     - Without `authenticate`, an id like those of scheduled jobs is a 404.
     """
 
+    # With `--health`, probes have a port of their own, so this one can close early in a drain.
+    _has_health_port = False
+
     def __init__(
         self,
         *,
@@ -431,6 +437,9 @@ class HttpServer(FlowServing):
         # Stops the engine of a mounted server when its event loop closes: see `_ending_with_loop`.
         self._keeper: AsyncGenerator[None, None] | None = None
         self._runner: web.BaseRunner | None = None
+        # These two are set once the server handles connections itself, and so not if it is mounted.
+        self._listener: Listener | None = None
+        self._transfers: Transfers | None = None
         self._had_clients = False  # Connections were open when a drain started.
         self._shell: Shell | None = None
         self._closes_connections = False  # if True, each response ends its connection
@@ -619,10 +628,13 @@ class HttpServer(FlowServing):
             logger=_server_log(),
         )
         self._runner = web.ServerRunner(server, shutdown_timeout=SEND_S)
+        assert self._shell is not None
+        self._transfers = Transfers(server, self._shell.in_flight)
+        self._listener = Listener(server, self._tls)
         try:
             await self._prepare()
             await self._runner.setup()
-            await self._bind(self._runner)
+            await self._bind(self._listener)
         except OSError as error:
             await self._close()
             if isinstance(error, StoreUnavailable):
@@ -633,11 +645,8 @@ class HttpServer(FlowServing):
             await self._close()
             raise
 
-    async def _bind(self, runner: web.BaseRunner) -> None:
-        from aiohttp import web  # noqa: PLC0415  # an extra
-
-        await whole(web.TCPSite(runner, self.host, self.port, ssl_context=self._tls).start())
-        _, self.port, *_ = runner.addresses[0]
+    async def _bind(self, listener: Listener) -> None:
+        self.port = await whole(listener.bind(self.host, self.port))
 
     @property
     def address(self) -> str:
@@ -648,11 +657,12 @@ class HttpServer(FlowServing):
 
     async def drain(self, timeout: Duration = DRAIN_S) -> int:
         """Stop accepting calls after `drain_delay` seconds, and wait up to `timeout` seconds for
-        the calls in flight. Returns the number of calls that had to be cancelled.
+        the calls in flight, and for uploads and downloads whose bytes still move. Returns the
+        number of calls that had to be cancelled.
         """
         self._follow_loop()
-        if self._runner is not None and self._runner.server is not None:
-            self._had_clients |= bool(self._runner.server.connections)
+        if self._listener is not None:
+            self._had_clients |= bool(self._listener.server.connections)
         async with self._starting:
             # Otherwise a first request could start an engine after the drain.
             if self._app is None:
@@ -663,6 +673,17 @@ class HttpServer(FlowServing):
     async def _tell_end(self) -> None:
         """Close the streams of jobs when a drain starts, so that their clients reconnect."""
         self._close_job_streams(0.0)  # During `drain_delay`, new streams are still accepted.
+
+    async def _stop_listening(self) -> None:
+        """Close the port, unless probes need it. A proxy then tries its next server, whereas it
+        would pass a 503 on to its client.
+        """
+        if self._has_health_port and self._listener is not None:
+            await self._listener.close_gracefully()
+
+    async def _wait_for_transfers(self, deadline: float) -> None:
+        if self._transfers is not None:
+            await self._transfers.wait(deadline)
 
     async def _drain_with_jobs(self, calls: Coroutine[Any, Any, int], timeout: float) -> int:
         self._close_job_streams()
@@ -678,8 +699,8 @@ class HttpServer(FlowServing):
         async with self._changing:
             try:
                 await self.drain()
-                if self._runner is not None and self._had_clients:
-                    await release_connections(self._runner)
+                if self._listener is not None and self._had_clients:
+                    await release_connections(self._listener)
             finally:
                 await self._close()
 
@@ -687,14 +708,25 @@ class HttpServer(FlowServing):
         self._is_leaving = True
         self._memory = None
         try:
-            if self._runner is not None:
-                await self._runner.cleanup()
+            await self._close_connections()
         finally:
             try:
                 await self._end_engine()
             finally:
                 if self._keeper is not None:
                     await self._keeper.aclose()
+
+    async def _close_connections(self) -> None:
+        listener = self._listener
+        transfers = self._transfers
+        if listener is None or transfers is None or self._runner is None:
+            return
+        listener.close()
+        try:
+            await transfers.close_connections(self._runner)
+        finally:
+            self._listener = None
+            self._transfers = None
 
     async def _stop_for_now(self) -> None:
         """Stop at the end of an ASGI application. It may be started again, as tests do."""

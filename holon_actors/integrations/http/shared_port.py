@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.integrations.http.server import HttpServer
 
 if TYPE_CHECKING:
-    from aiohttp import web
+    from holon_actors.integrations.http.listener import Listener
 
 
 # A retiring server waits this long before it closes idle connections, because a request that is
@@ -32,7 +32,7 @@ class SharedPortHttpServer(HttpServer):
         super().__init__(**options)
         self._all_metrics = metrics
 
-    async def _bind(self, runner: web.BaseRunner) -> None:
+    async def _bind(self, listener: Listener) -> None:
         """Listen nowhere."""
 
     async def _metrics_page(self) -> str:
@@ -40,28 +40,24 @@ class SharedPortHttpServer(HttpServer):
 
     async def adopt(self, connection: socket.socket) -> None:
         """Serve a connection that another process has accepted."""
-        server = None if self._runner is None else self._runner.server
-        try:
-            if server is None:
-                raise ConnectionAbortedError
-            await asyncio.get_running_loop().connect_accepted_socket(
-                server, connection, ssl=self._tls
-            )
-        except OSError:  # The client has left, or does not speak TLS.
+        if self._listener is None:
             connection.close()
+        else:
+            await self._listener.adopt(connection)
 
     async def retire(self, timeout: float) -> None:
         """Close each connection after its next response. Returns when all are closed or idle."""
-        assert self._runner is not None
+        assert self._listener is not None
         assert self._shell is not None
-        server = self._runner.server
+        assert self._transfers is not None
+        server = self._listener.server
         clock = asyncio.get_running_loop().time
         self._closes_connections = True
         self._drain_delay_s = 0.0
         self._close_job_streams()
         started = clock()
-        while server is not None and server.connections and clock() < started + timeout:
+        while server.connections and clock() < started + timeout:
             if clock() > started + _IDLE_S and not self._shell.in_flight:
-                server.pre_shutdown()
+                self._transfers.close_idle_connections()
                 return
             await asyncio.sleep(_CHECK_S)

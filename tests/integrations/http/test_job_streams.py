@@ -413,7 +413,7 @@ async def test_a_reader_that_stalls_holds_up_no_job_no_memory_and_no_shutdown(tm
             finally:
                 tracemalloc.stop()
             assert (size > 40e6, held < 4e6) == (True, True), (size, held)
-            assert send.server._shell.in_flight == 1
+            assert len(send.server._shell.in_flight) == 1
             assert await send.server.drain() == 0
             await until(lambda: not send.server._shell.in_flight)
 

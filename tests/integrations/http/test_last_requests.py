@@ -19,7 +19,7 @@ async def test_a_request_after_the_drain_is_rejected_in_a_way_that_allows_a_retr
         writer.write(REQUEST)
         assert b" 200 " in await reader.readuntil(b"\r\n\r\n")
         stopping = asyncio.create_task(server.stop())
-        await until(lambda: not server._runner.sites)
+        await until(lambda: server._listener.is_closed)
         writer.write(REQUEST)
         response = await reader.read()
         writer.close()
