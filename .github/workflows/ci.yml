@@ -44,6 +44,7 @@ jobs:
           - services backends
           - services hosts
           - services model
+          - services balancers
     steps:
       - uses: actions/checkout@v4
         with:

@@ -34,7 +34,7 @@ TESTS = Path(__file__).parents[1]
 TIERS = ("quick", "system", "services")
 SERVICES = (
     *("kafka", "redis", "postgres", "etcd", "prometheus"),
-    *("browser", "diagrams", "backends", "hosts", "model"),
+    *("browser", "diagrams", "backends", "hosts", "model", "balancers"),
 )
 
 SYSTEM_DIRECTORIES = (

@@ -44,6 +44,7 @@ spec:
             # - { name: HOLON_IDEMPOTENCY_STORE, value: "redis://redis:6379" }
             - { name: HOLON_DRAIN_DELAY, value: 10s } # until the Service has stopped sending calls
             - { name: HOLON_DRAIN_TIMEOUT, value: 30s }
+            # The serving ports close after the delay, so all probes must use this one.
             - { name: HOLON_HEALTH, value: "0.0.0.0:8080" }
             - { name: HOLON_LOG_FORMAT, value: json }
           ports:
