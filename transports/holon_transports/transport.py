@@ -114,6 +114,19 @@ class RejectingReceiver(Receiver, Protocol):
         ...
 
 
+@runtime_checkable
+class PingingReceiver(Receiver, Protocol):
+    """A receiver whose protocol has small sends with which a new connection can start.
+
+    A listener knows whose a connection is only once a whole send has arrived. Until then it cannot
+    reply there, and does not count the arriving bytes as a sign of life.
+    """
+
+    def make_pings(self, channel: Channel) -> list[Frames]:
+        """Return the first sends for the next connection of a dialled channel."""
+        ...
+
+
 class Transport(Protocol):
     """Carries frames, which are blocks of bytes, between this node and others."""
 

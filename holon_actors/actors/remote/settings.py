@@ -45,7 +45,7 @@ class LinkSettings:
     Holon's own tasks, results, calls and streams are counted apart from your messages, and are
     never dropped at a full buffer.
 
-    For TCP on Linux, any byte shows that a peer is alive, so a packet may take ten minutes. For
+    For TCP on Linux, any byte shows that a peer is alive, so a packet may take six minutes. For
     `ipc://` and on other systems, a whole frame must arrive every 1.1 heartbeats. There, a new link
     with keys does not wait for a busy node.
 

@@ -18,8 +18,11 @@ from holon_transports.zeromq import ZmqSettings, ZmqTransport, _dialled
 from holon_transports.zeromq._dialled import DialKeys, DialledChannel
 from holon_transports.zeromq._driver import Driver
 from holon_transports.zeromq._liveness import hang_up
+from holon_transports.zeromq._monitor import SocketEvent
 
+from tests.support.forwarder import Forwarder
 from tests.support.ports import free_ports
+from tests.support.waiting import until
 from tests.transports.conformance import Node, send_until
 from tests.transports.zeromq.fakes import Loop, Socket
 
@@ -79,6 +82,53 @@ async def test_both_ends_keep_their_channel_over_a_broken_connection(make, schem
     assert len(server.by_channel) == 1
     assert disconnects.count(zmq.EVENT_DISCONNECTED) >= 2  # the connection did break
     assert client.breaks == server.breaks == []
+
+
+async def test_each_connection_of_a_receiver_with_pings_has_its_own_identity_and_a_ping(
+    make, monkeypatch
+):
+    monkeypatch.setattr(Node, "make_pings", lambda self, channel: [[b"ping"]], raising=False)
+    server, client = make("server", echo=True), make("client")
+    channel = client.transport.dial(server.transport.bind("tcp://127.0.0.1:0"))
+    channel.send([b"hello"])
+    await client.wait_frames(1)
+    [accepted] = server.by_channel
+    identities = {accepted.identity}
+    for resets in (1, 2):
+        break_connection(server)
+        await client.wait_frames(1 + resets)
+        identities.add(accepted.identity)
+    assert server.frames == [[b"hello"], [b"ping"], [b"ping"]]
+    assert len(identities) == 3
+    assert list(server.by_channel) == [accepted]
+
+
+@pytest.mark.parametrize("has_worked", [True, False])
+async def test_an_aborted_handshake_is_reported_only_until_a_frame_has_come(make, has_worked):
+    server, client = make("server", echo=True), make("client")
+    async with Forwarder(server.transport.bind("tcp://127.0.0.1:0")) as proxy:
+        channel = client.transport.dial(proxy.url)
+        if has_worked:
+            channel.send([b"hello"])
+            await client.wait_frames(1)
+            break_connection(server)
+        proxy.rejections = 3
+        await send_until(channel, [b"again"], lambda: [b"echo", b"again"] in client.frames)
+        assert proxy.rejections == 0
+        assert len(client.breaks) == (0 if has_worked else 1)
+
+
+async def test_frames_that_outlast_failed_attempts_arrive_once_and_in_order(make):
+    server, client = make("server"), make("client")
+    async with Forwarder(server.transport.bind("tcp://127.0.0.1:0")) as proxy:
+        proxy.rejections = 3
+        channel = client.transport.dial(proxy.url)
+        for rejections_left in (2, 1, 0):
+            channel.send([b"%d" % rejections_left])
+            await until(lambda left=rejections_left: proxy.rejections <= left)
+        channel.send([b"last"])
+        await server.wait_frames(4)
+        assert server.frames == [[b"2"], [b"1"], [b"0"], [b"last"]]
 
 
 async def test_what_is_sent_while_nobody_is_there_arrives_in_order_later(make):
@@ -200,6 +250,7 @@ class Blocked:
         self.channel = DialledChannel(
             transport_context, there, rng, lambda channel: None, dial_keys
         )
+        self.channel._on_event(SocketEvent(zmq.EVENT_HANDSHAKE_SUCCEEDED, 0))
         self.settle()
         assert self.channel.send([b"first"])
         assert not self.channel.send([b"second"])

@@ -13,7 +13,7 @@ from holon_transports.errors import InvalidEndpoint, TransportClosed
 from holon_transports.keys import read_key_pair, write_key_pair
 from holon_transports.security import Curve
 from holon_transports.zeromq import ZmqSettings, ZmqTransport
-from holon_transports.zeromq._identity import new_identity
+from holon_transports.zeromq._identity import new_identity, next_identity
 
 from holon_actors import ActorSystem
 from tests.support.waiting import until
@@ -180,6 +180,28 @@ async def test_a_peer_that_comes_back_takes_over_from_its_half_open_connection(m
     back.send(b"after")
     await server.wait_frames(2)
     assert await asyncio.to_thread(back.recv_multipart) == [b"echo", b"after"]
+    assert len(server.by_channel) == 1
+
+
+async def test_a_channel_moves_to_its_newest_connection_and_ends_the_one_before(
+    make, raw_dealer, caplog
+):
+    server = make("server", echo=True)
+    endpoint = server.transport.bind("tcp://127.0.0.1:0")
+    listener = server.transport._listeners[0]
+    first_identity = new_identity()
+    raw_dealer(endpoint, first_identity, reconnect_ivl=-1).send(b"first")
+    await server.wait_frames(1)
+    newest = raw_dealer(endpoint, next_identity(next_identity(first_identity)))
+    newest.send(b"newest")
+    await server.wait_frames(2)
+    await until(lambda: len(listener._connection_count) == 1)
+    listener._log_ended()
+    assert not caplog.records
+
+    raw_dealer(endpoint, next_identity(first_identity)).send(b"delayed")
+    for frame in (b"newest", b"delayed"):
+        assert await asyncio.to_thread(newest.recv_multipart) == [b"echo", frame]
     assert len(server.by_channel) == 1
 
 

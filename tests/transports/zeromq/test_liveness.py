@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import math
 import random
+import struct
 import sys
 
 import pytest
 from holon_transports.zeromq import ZmqSettings, ZmqTransport
+from holon_transports.zeromq._dialled import _Phase
+from holon_transports.zeromq._liveness import hang_up, is_open, traffic_of
 
 from tests.support.forwarder import Forwarder
 from tests.support.waiting import until
@@ -62,7 +65,7 @@ async def test_a_new_connection_counts_only_when_it_has_carried_a_frame(make):
     server, client = make("server"), make("client")
     dialled, accepted = await both_ends(server, client, server.transport.bind("tcp://127.0.0.1:0"))
     server.transport._listeners[0]._hang_up(accepted.descriptor)
-    await until(lambda: dialled._interrupted and dialled._ready)
+    await until(lambda: dialled._interrupted and dialled._phase is _Phase.READY)
     await until(lambda: accepted.quiet_s() == math.inf)
     assert dialled.quiet_s() == math.inf
     dialled.send([b"again"])
@@ -90,3 +93,16 @@ async def test_a_silent_caller_is_kept_while_it_is_connected(make):
     dialled.close()
     await server.wait_until(lambda: server.breaks)
     assert [channel for channel, _ in server.breaks] == [leaving]
+
+
+def test_a_look_at_a_descriptor_that_a_file_has_by_now_keeps_its_lock(tmp_path):
+    fcntl = pytest.importorskip("fcntl")
+    lock_request = struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0)
+    with (tmp_path / "orders.db").open("w") as locked, (tmp_path / "orders.db").open("w") as other:
+        fcntl.lockf(locked, fcntl.LOCK_EX)
+        assert not is_open(locked.fileno(), "tcp://127.0.0.1:9")
+        assert traffic_of(locked.fileno()).quiet_s == math.inf
+        hang_up(locked.fileno(), "tcp://127.0.0.1:9")
+        # A lock of an open file description conflicts with a POSIX lock of the same process.
+        with pytest.raises(BlockingIOError):
+            fcntl.fcntl(other, fcntl.F_OFD_SETLK, lock_request)

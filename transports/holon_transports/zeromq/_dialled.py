@@ -1,21 +1,22 @@
 """The channel to a dialled peer, which has a DEALER socket of its own.
 
-libzmq connects the socket again and again, after growing pauses. The socket's identity is drawn
-once and stays the same, so that the listener recognises the channel after a reconnection.
+Each *attempt* to connect is started here, and not by libzmq. That would reconnect under the same
+identity (see `_identity`), and begin with whatever is queued, which may take minutes to arrive.
+The channel also chooses among the addresses of a host name, and between the two keys of a peer.
 
-The channel itself chooses among the addresses of a host name, and between the two keys of a peer.
-Each new choice empties libzmq's queue, so frames are then *held* here until a handshake succeeds.
+Each attempt starts with an empty queue in libzmq. So until a handshake succeeds, frames are also
+*held* here, and queued again for the next attempt.
 """
 
 from __future__ import annotations
 
 import asyncio
+import enum
 import errno
 import ipaddress
 import math
 import random
-from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -24,12 +25,17 @@ import zmq
 from holon_transports.endpoints import Endpoint, TcpEndpoint
 from holon_transports.errors import InvalidEndpoint
 from holon_transports.keys import KeyPair
-from holon_transports.transport import Frames
+from holon_transports.transport import Frames, PingingReceiver
 from holon_transports.zeromq._address_search import AddressSearch
 from holon_transports.zeromq._context import TransportContext
 from holon_transports.zeromq._driver import NOW, content, receive_rest, send_frames, send_of
-from holon_transports.zeromq._identity import new_identity
-from holon_transports.zeromq._liveness import is_measured, is_unresponsive, traffic_of
+from holon_transports.zeromq._identity import LISTENER_IDENTITY, new_identity, next_identity
+from holon_transports.zeromq._liveness import (
+    is_measured,
+    is_unresponsive,
+    read_identity,
+    traffic_of,
+)
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 from holon_transports.zeromq.open_files import lack_of_files
 
@@ -39,6 +45,19 @@ _GREETING_BYTES = 64
 # libzmq does not report why an attempt to connect has failed. One that fails within this share of
 # `connect_s` has not timed out, so the host or a router has refused it.
 _REFUSED_SHARE = 0.5
+# libzmq's own pause before it reconnects is twelve days, so that the channel always comes first.
+# If reconnecting were turned off, libzmq would drop the unread frames of a connection that ends.
+_NEVER_MS = 2**30
+
+
+class _Phase(enum.Enum):
+    """How far the present attempt to connect has come."""
+
+    PAUSED = enum.auto()  # There is no attempt.
+    CONNECTING = enum.auto()
+    HANDSHAKING = enum.auto()
+    ADMITTING = enum.auto()  # The peer has proved its key, and has yet to check this node's.
+    READY = enum.auto()
 
 
 @dataclass(frozen=True)
@@ -72,23 +91,28 @@ class DialledChannel:
         self._authorised = True  # False while the peer's key is missing from the directory
         self._reported: set[str] = set()  # the failures reported since the last good handshake
         self._reconnect_timer: asyncio.TimerHandle | None = None
-        self._pause_s = transport_context.settings.reconnect_max_s * rng.uniform(0.5, 1.0)
+        settings = transport_context.settings
+        # Many nodes dial a node that comes back. Random pauses keep them from connecting at once.
+        self._rejected_pause_s = settings.reconnect_max_s * rng.uniform(0.5, 1.0)
+        self._first_retry_s = settings.reconnect_first_s * rng.uniform(1.0, 2.0)
+        self._retry_s = self._first_retry_s  # the least time from this attempt to the next
         self._endpoint = endpoint
         # True if the kernel reports when the connection last received a byte.
         self._measured = is_measured(endpoint)
+        self._phase = _Phase.PAUSED
+        self._attempt_at = -math.inf  # when the last attempt started
         self._descriptor: int | None = None  # the file descriptor of the present connection
-        self._ready = False  # the handshake of that connection has succeeded
+        self._identity = new_identity()
+        # The identity of the peer that has sent the last frame. It is None until a frame has come,
+        # and again when the peer's key is replaced.
+        self._peer_identity: str | None = None
         self._interrupted = False  # a connection has ended since the last frame
-        self._admitting = False  # the peer has the right key, and has yet to check this node's
-        self._admitting_at = -math.inf  # when the peer was last seen in that state
-        # When libzmq started to connect, or None while it pauses after a connection.
-        self._attempt_at: float | None = transport_context.loop.time()
+        self._admitting_at = -math.inf  # when the phase was last seen to be ADMITTING
         self._refused = False  # An attempt to connect was refused since the last connection.
         self._peer_keys = dial_keys.peer_keys if dial_keys else ()  # The first one is in use.
         self._failed_keys: set[bytes] = set()  # those that failed since the last good handshake
-        self._held: deque[Frames] = deque()
-        self._must_report_capacity = False  # A send was rejected, as too many frames were held.
-        self._socket = _socket(transport_context, rng, dial_keys, measured=self._measured)
+        self._held: list[Frames] = []
+        self._socket = _socket(transport_context, dial_keys, measured=self._measured)
         try:
             self._monitor = Monitor(transport_context, self._socket, self._on_event)
         except zmq.ZMQError:
@@ -96,7 +120,7 @@ class DialledChannel:
             raise
         self._driver = transport_context.driver(self._socket, self._take, self._on_capacity)
         self._send = send_of(self._socket)
-        self._zero_copy_bytes = transport_context.settings.zero_copy_bytes
+        self._zero_copy_bytes = settings.zero_copy_bytes
         self._target: Endpoint | None = None  # what libzmq dials, which is never a host name
         self._search: AddressSearch | None = None
         self._start()
@@ -119,7 +143,7 @@ class DialledChannel:
     def send(self, frames: Frames) -> bool:
         if self._closed:
             return True
-        if not self._ready and (self._search or self._held or len(self._peer_keys) > 1):
+        if self._phase is not _Phase.READY:
             return self._hold(frames)
         try:
             send_frames(self._send, frames, self._zero_copy_bytes)
@@ -131,21 +155,24 @@ class DialledChannel:
         return True
 
     def _hold(self, frames: Frames) -> bool:
-        if len(self._held) >= self._transport_context.settings.sends_queued_max:
-            self._must_report_capacity = True
+        if self._holds_too_many:
             return False
         self._held.append(frames)
+        # libzmq sends the frames right after the handshake, even if the event loop is busy then.
+        self._queue([frames])
         return True
 
-    def _send_held(self) -> None:
-        held, self._held = self._held, deque()
-        # Only frames from before a broken connection can have filled libzmq's queue, and frames
-        # may be lost when a connection breaks.
+    @property
+    def _holds_too_many(self) -> bool:
+        return len(self._held) >= self._transport_context.settings.sends_queued_max
+
+    def _queue(self, sends: Iterable[Frames]) -> None:
+        """Pass sends to libzmq, for the present attempt."""
+        # libzmq has no queue without an attempt. Otherwise its queue takes all held frames, unless
+        # pings come first. Those follow a broken connection, at which frames may be lost.
         with suppress(zmq.Again):
-            for frames in held:
+            for frames in sends:
                 send_frames(self._send, frames, self._zero_copy_bytes)
-        self._driver.wants_capacity |= self._must_report_capacity
-        self._must_report_capacity = False
         self._driver.sent()
 
     def received_bytes(self) -> int:
@@ -175,7 +202,7 @@ class DialledChannel:
         descriptor = self._descriptor
         if self._closed or self._interrupted:
             return math.inf
-        if descriptor is not None and self._ready:
+        if descriptor is not None and self._phase is _Phase.READY:
             return traffic_of(descriptor).quiet_s if self._measured else 0.0
         # There is no finished handshake, but the peer may only be busy. It checks keys on its event
         # loop, and while that loop is blocked, each handshake stalls after the peer has proved its
@@ -187,7 +214,7 @@ class DialledChannel:
             and descriptor is not None
             and traffic_of(descriptor).received_bytes > _GREETING_BYTES
         ):
-            self._admitting = True
+            self._phase = _Phase.ADMITTING
             self._admitting_at = now
         return now - self._admitting_at
 
@@ -197,7 +224,6 @@ class DialledChannel:
             self._cancel_reconnect()
             if self._search is not None:
                 self._search.stop()
-            self._send_held()
             self._monitor.close()
             self._driver.close(self._transport_context.settings.linger_s)
             self._forget(self)
@@ -215,13 +241,17 @@ class DialledChannel:
             self._disconnect()
             self._report_broken(f"the key of {self.user!r} is no longer authorised")
         elif key_in_use not in peer_keys:
+            self._peer_identity = None
             self._reconnect()
 
     def _use_address(self, address: str | None) -> None:
         assert isinstance(self._endpoint, TcpEndpoint)
         target = None if address is None else TcpEndpoint(address, self._endpoint.port)
-        if target == self._target:
-            return  # libzmq keeps trying by itself.
+        if target != self._target:  # The present address is retried anyway.
+            self._dial(target)
+
+    def _dial(self, target: Endpoint | None) -> None:
+        """Replace the present attempt by one at `target`."""
         # Disconnecting drops unread frames, such as those that the peer has sent as it left.
         while not self._closed and self._take():
             pass
@@ -236,18 +266,37 @@ class DialledChannel:
             return
         if self._peer_keys:
             self._socket.curve_serverkey = self._peer_keys[0]
+        pings = self._introduce()
         self._socket.ipv6 = isinstance(target, TcpEndpoint) and ":" in target.host
-        self._attempt_at = self._transport_context.loop.time()
         self._socket.connect(str(target))
-        # Connecting gives the socket capacity, and may reset the descriptor that would signal it.
-        self._driver.sent()
+        self._phase = _Phase.CONNECTING
+        self._attempt_at = self._transport_context.loop.time()
+        self._queue([*pings, *self._held])
+
+    def _introduce(self) -> Iterable[Frames]:
+        """Set the identity of the next connection, and return the pings that it starts with.
+
+        A listener replies to a new identity only once a send has come from it. So the identity
+        stays the same if the receiver has no pings. It also stays for an older listener, which
+        would take a new identity for a new channel.
+        """
+        pings: Iterable[Frames] = ()
+        if isinstance(self._receiver, PingingReceiver):
+            if self._peer_identity in (None, LISTENER_IDENTITY):
+                self._identity = next_identity(self._identity)
+            if self._peer_identity is not None:  # No session is up before the first frame.
+                pings = self._receiver.make_pings(self)
+        self._socket.routing_id = self._identity
+        return pings
 
     def _take(self) -> int:
         try:
             first = self._socket.recv(NOW, copy=False)
         except zmq.Again:
             return 0
-        self._interrupted = False
+        if self._interrupted or self._peer_identity is None:
+            self._interrupted = False
+            self._peer_identity = read_identity(first)
         if not first.more:
             body = content(first)
             self._receiver.received(self, [body])
@@ -267,86 +316,93 @@ class DialledChannel:
         return True
 
     def _on_event(self, event: SocketEvent) -> None:
-        if event.kind == zmq.EVENT_CONNECT_DELAYED:
-            self._attempt_at = self._transport_context.loop.time()
-        elif event.kind == zmq.EVENT_CONNECTED:
+        if event.kind == zmq.EVENT_CONNECTED:
             self._on_connected(event.value)
         elif event.kind == zmq.EVENT_HANDSHAKE_SUCCEEDED:
-            self._ready = True
-            self._reported.clear()
-            self._failed_keys.clear()
-            self._send_held()
+            self._on_handshake()
+        elif event.kind == zmq.EVENT_DISCONNECTED:
+            self._on_disconnected()
         elif event.kind == zmq.EVENT_CONNECT_RETRIED:
             self._on_retry()
-        elif event.kind == zmq.EVENT_DISCONNECTED:
-            self._attempt_at = None
-            self._connection_ended()
-            self._reconnect_later()
-            if self._search is not None:
-                self._search.start()
-        elif event.kind == zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL and self._admitting:
-            return  # The peer was too busy to check the key. A rejected key gives another event.
         else:
             self._on_failed_handshake(event)
 
     def _on_connected(self, descriptor: int) -> None:
+        self._phase = _Phase.HANDSHAKING
         self._descriptor = descriptor
-        self._admitting = False
         self._refused = False
+        self._retry_s = self._first_retry_s
         self._cancel_reconnect()
         if self._search is not None:
             self._search.connected()
 
-    def _on_retry(self) -> None:
-        """Note that libzmq will connect again, after a connection or after a failed attempt."""
-        self._cancel_reconnect()
-        now = self._transport_context.loop.time()
-        attempt_at = self._attempt_at
-        self._attempt_at = now  # libzmq does not report the start of an attempt that fails at once.
-        if attempt_at is None:
-            return
-        if now - attempt_at < _REFUSED_SHARE * self._transport_context.settings.connect_s:
-            self._refused = True
+    def _on_handshake(self) -> None:
+        self._phase = _Phase.READY
+        self._reported.clear()
+        self._failed_keys.clear()
+        if self._holds_too_many:
+            self._driver.wants_capacity = True
+            self._driver.sent()
+        self._held.clear()
+
+    def _on_disconnected(self) -> None:
+        self._pause()
+        # After a protocol error or a rejection, libzmq gives up the endpoint. Otherwise it reports
+        # a retry next, which replaces this long pause.
+        self._reconnect_later(self._rejected_pause_s, self._reconnect)
         if self._search is not None:
-            self._search.failed()
+            self._search.start()
+
+    def _on_retry(self) -> None:
+        """Start the next attempt when it is due, after a connection or after a failed attempt."""
+        settings = self._transport_context.settings
+        attempt_s = self._transport_context.loop.time() - self._attempt_at
+        if self._phase is _Phase.CONNECTING:
+            if attempt_s < _REFUSED_SHARE * settings.connect_s:
+                self._refused = True
+            if self._search is not None:
+                self._search.failed()
+        self._pause()
+        pause_s = self._retry_s - attempt_s
+        self._retry_s = min(2 * self._retry_s, settings.reconnect_max_s)
+        if pause_s > 0:
+            self._reconnect_later(pause_s, lambda: self._dial(self._target))
+        else:
+            # A timer would take another iteration of the loop. If that is busy, the listener may
+            # give this node up meanwhile.
+            self._dial(self._target)
 
     def _on_failed_handshake(self, event: SocketEvent) -> None:
+        # libzmq has this event for any connection that closes during its handshake.
+        is_aborted = event.kind == zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
+        if is_aborted and self._phase is _Phase.ADMITTING:
+            return  # The peer was too busy to check the key. A rejected key gives another event.
         # A peer that rejects this node's key has proved its own.
         if len(self._peer_keys) > 1 and event.kind != zmq.EVENT_HANDSHAKE_FAILED_AUTH:
-            failed_key = self._peer_keys[0]
+            failed_key, *other_keys = self._peer_keys
+            self._peer_keys = (*other_keys, failed_key)
             self._failed_keys.add(failed_key)
-            has_untried_key = not self._failed_keys.issuperset(self._peer_keys)
-            pause_s = 0 if has_untried_key else self._pause_s
-            self._transport_context.loop.call_later(
-                pause_s, self._try_other_key, failed_key, context=self._transport_context.run_in
-            )
-            if has_untried_key:
+            if not self._failed_keys.issuperset(self._peer_keys):
                 return
+        if is_aborted and self._peer_identity is not None:
+            # The keys have worked, so a proxy may have closed the connection. As with a refused
+            # connection, the length of the peer's silence decides whether it is lost.
+            return
         reason = refusal(event, with_keys=self.user is not None)
         if reason:
             self._report_broken(reason)
 
-    def _try_other_key(self, failed_key: bytes) -> None:
-        self._monitor.catch_up()
-        if not (self._closed or self._ready) and self._peer_keys[:1] == (failed_key,):
-            self._peer_keys = (*self._peer_keys[1:], failed_key)
-            self._reconnect()
-
-    def _connection_ended(self) -> None:
-        self._interrupted |= self._ready
+    def _pause(self) -> None:
+        self._interrupted |= self._phase is _Phase.READY
         self._descriptor = None
-        self._ready = False
+        self._phase = _Phase.PAUSED
 
-    def _reconnect_later(self) -> None:
-        """Reconnect after a pause, unless libzmq does so by itself. After a protocol error or a
-        rejection libzmq gives up the endpoint for good. Otherwise it reports a retry, which cancels
-        this timer.
-        """
+    def _reconnect_later(self, pause_s: float, reconnect: Callable[[], None]) -> None:
         self._cancel_reconnect()
         if not self._authorised:
             return
         self._reconnect_timer = self._transport_context.loop.call_later(
-            self._pause_s, self._reconnect, context=self._transport_context.run_in
+            pause_s, reconnect, context=self._transport_context.run_in
         )
 
     def _cancel_reconnect(self) -> None:
@@ -362,7 +418,7 @@ class DialledChannel:
 
     def _disconnect(self) -> None:
         self._cancel_reconnect()
-        self._connection_ended()
+        self._pause()
         if self._target is None:
             return
         try:
@@ -387,15 +443,10 @@ def _is_numeric(host: str) -> bool:
 
 
 def _socket(
-    transport_context: TransportContext,
-    rng: random.Random,
-    dial_keys: DialKeys | None,
-    *,
-    measured: bool,
+    transport_context: TransportContext, dial_keys: DialKeys | None, *, measured: bool
 ) -> zmq.Socket[bytes]:
     settings = transport_context.settings
     socket = transport_context.socket(zmq.DEALER, measured=measured)
-    socket.routing_id = new_identity()
     # After a disconnect, libzmq would otherwise keep dialling for the queued frames, and block the
     # exit. `close` sets its own linger time.
     socket.linger = 0
@@ -403,8 +454,6 @@ def _socket(
         socket.curve_publickey = dial_keys.own_keys.public
         socket.curve_secretkey = dial_keys.own_keys.secret
     socket.connect_timeout = int(settings.connect_s * 1000)
-    # Many nodes dial a node that comes back. Random pauses keep them from connecting all at once.
-    first_ms = settings.reconnect_first_s * 1000
-    socket.reconnect_ivl = max(1, int(first_ms * rng.uniform(1.0, 2.0)))
-    socket.reconnect_ivl_max = int(settings.reconnect_max_s * 1000)
+    socket.reconnect_ivl = _NEVER_MS
+    socket.reconnect_ivl_max = _NEVER_MS
     return socket

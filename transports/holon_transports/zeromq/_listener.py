@@ -1,8 +1,8 @@
 """A listening endpoint: a ROUTER socket, and the channels of the peers that connected to it.
 
-A ROUTER puts the *identity* of the peer before each message, and one channel stands for one
-identity, over all its reconnections. The connections themselves are known only by their file
-descriptors, which libzmq reports with frames and events.
+A ROUTER puts the *identity* of the peer before each message, and one channel stands for all
+connections of a dialled channel (see `_identity`). The connections themselves are known only by
+their file descriptors, which libzmq reports with frames and events.
 
 A *newcomer* is a connection that has no channel yet. At a limit, the listener rejects newcomers,
 and never ends a working connection for one.
@@ -35,7 +35,7 @@ from holon_transports.zeromq._driver import (
     send_of,
     skip_rest,
 )
-from holon_transports.zeromq._identity import is_identity
+from holon_transports.zeromq._identity import CHANNEL_PART, LISTENER_IDENTITY, is_identity
 from holon_transports.zeromq._liveness import (
     address_of,
     credential_of,
@@ -72,7 +72,7 @@ class AcceptedChannel:
     copies_frames = True  # received frames share no memory with the sender
 
     _listener: Listener | None  # None once the channel is closed
-    identity: bytes
+    identity: bytes  # that of the newest connection which has delivered a frame
     name: str
     user: str | None
     # `active` says that a frame has come since `active_at`, a time on the clock of the loop. The
@@ -80,7 +80,7 @@ class AcceptedChannel:
     active_at: float
     active: bool = True
     credential: str | None = None  # the user with its key, see `_zap`
-    descriptor: int = 0  # the connection that last delivered a frame, which may have ended
+    descriptor: int = 0  # that connection, which may have ended
     connected: bool = True  # False once the end of that connection was logged
     pending: Frames | None = None  # the send that found no capacity
     refused: bool = False  # a later send was rejected, so the receiver waits for `drained`
@@ -125,7 +125,7 @@ class Listener:
         self._with_keys = keys is not None
         self._settings = transport_context.settings
         self._receiver = transport_context.receiver
-        self._channels: dict[bytes, AcceptedChannel] = {}
+        self._channels: dict[bytes, AcceptedChannel] = {}  # by the `CHANNEL_PART` of identities
         self._without_capacity: dict[AcceptedChannel, None] = {}
         connections_max = self._settings.connections_max
         surplus = math.ceil(connections_max * _SURPLUS_SHARE)
@@ -196,7 +196,7 @@ class Listener:
         return traffic_of(channel.descriptor).received_bytes
 
     def is_connected(self, channel: AcceptedChannel) -> bool:
-        """Return whether the connection of a channel's last frame is still open."""
+        """Return whether the newest connection that has delivered a frame is still open."""
         return self._owners.get(channel.descriptor) is channel
 
     def forget(self, channel: AcceptedChannel) -> None:
@@ -204,8 +204,8 @@ class Listener:
         self._without_capacity.pop(channel, None)
         if self.is_connected(channel):
             del self._owners[channel.descriptor]
-        if self._channels.get(channel.identity) is channel:
-            del self._channels[channel.identity]
+        if self._channels.get(channel.identity[CHANNEL_PART]) is channel:
+            del self._channels[channel.identity[CHANNEL_PART]]
 
     def run_housekeeping(self, now: float) -> None:
         """Log connections that have ended, and end channels that have been silent for too long."""
@@ -256,7 +256,7 @@ class Listener:
         except zmq.Again:
             return 0
         first = self._socket.recv(NOW, copy=False)
-        channel = self._channels.get(identity)
+        channel = self._channels.get(identity[CHANNEL_PART])
         if channel is None:
             if not is_identity(identity):
                 return self._reject(first)
@@ -268,11 +268,15 @@ class Listener:
             return self._reject(first)
 
         channel.active = True
-        channel.connected = True
+        if identity > channel.identity:
+            self._end_replaced_connection(channel)
+            channel.identity = identity
         descriptor = first.get(_SOURCE)
-        channel.descriptor = descriptor
-        if self._owners.get(descriptor) is not channel:
-            self._claim(descriptor, channel)
+        if identity == channel.identity:  # Frames of a replaced connection may still be unread.
+            channel.connected = True
+            channel.descriptor = descriptor
+            if self._owners.get(descriptor) is not channel:
+                self._claim(descriptor, channel)
 
         if not first.more:
             body = content(first)
@@ -280,13 +284,22 @@ class Listener:
             return len(body)
         frames, size = receive_rest(self._socket, first, self._settings.frames_max)
         if frames is None:
-            self._hang_up(channel.descriptor)
+            self._hang_up(descriptor)
             reason = "it sent more frames at once than are allowed"
             self._warn("frames", f"disconnected {channel.name}: {reason}")
             self._end(channel, reason)
         else:
             self._receiver.received(channel, frames)
         return size
+
+    def _end_replaced_connection(self, channel: AcceptedChannel) -> None:
+        """End a channel's connection, as its peer has made a new one. A proxy may keep it open."""
+        self._monitor.catch_up()
+        if self.is_connected(channel):
+            del self._owners[channel.descriptor]
+            self._hang_up(channel.descriptor)
+        elif self._connection_count.has_ended(channel.descriptor):
+            self._log_ended()  # Later, nothing would show that the connection was this channel's.
 
     def _claim(self, descriptor: int, channel: AcceptedChannel) -> None:
         """Note which channel a connection belongs to.
@@ -321,7 +334,7 @@ class Listener:
         name = f"{user or 'a caller'} from {address_of(first)} at {self.endpoint}"
         now = self._transport_context.loop.time()
         channel = AcceptedChannel(self, identity, name, user, now, credential=credential)
-        self._channels[identity] = channel
+        self._channels[identity[CHANNEL_PART]] = channel
         return channel
 
     def _make_room(self, descriptor: int) -> str | None:
@@ -455,7 +468,8 @@ def _socket(
 ) -> zmq.Socket[bytes]:
     socket = transport_context.socket(zmq.ROUTER, measured=measured)
     socket.router_mandatory = True
-    # A peer that has lost its connection may reconnect before this node notices the loss.
+    socket.routing_id = LISTENER_IDENTITY.encode()
+    # A peer that keeps its identity may reconnect before this node notices that it was cut off.
     socket.router_handover = True
     socket.backlog = transport_context.settings.backlog
     # A ZAP domain, even without a handler to ask, keeps out peers of the first two protocol

@@ -13,7 +13,6 @@ as ended.
 
 from __future__ import annotations
 
-import errno
 import functools
 import math
 import socket
@@ -41,6 +40,11 @@ def credential_of(frame: zmq.Frame) -> str | None:
     return _property(frame, "User-Id") or None
 
 
+def read_identity(frame: zmq.Frame) -> str:
+    """Return the identity of the listener that has sent a frame, or "" if it has none."""
+    return _property(frame, "Identity")
+
+
 def address_of(frame: zmq.Frame) -> str:
     """Return the address of the frame's sender, as text."""
     return _property(frame, "Peer-Address") or "unknown address"
@@ -48,8 +52,8 @@ def address_of(frame: zmq.Frame) -> str:
 
 def is_open(descriptor: int, endpoint: str) -> bool:
     """Return whether `descriptor` is a connection that `endpoint` accepted."""
-    with _accepted(descriptor, endpoint) as connection:
-        return connection is not None
+    with _borrow(descriptor) as connection:
+        return connection is not None and _is_at(connection, endpoint)
 
 
 def hang_up(descriptor: int, endpoint: str) -> None:
@@ -58,48 +62,43 @@ def hang_up(descriptor: int, endpoint: str) -> None:
     The descriptor may have been reused since. Only connections of this endpoint are therefore
     ended; at worst another peer is disconnected, and connects again.
     """
-    with _accepted(descriptor, endpoint) as connection:
-        if connection is not None:
-            try:
-                connection.shutdown(socket.SHUT_RDWR)
-            except OSError:
-                pass  # The connection has ended already.
-
-
-@contextmanager
-def _accepted(descriptor: int, endpoint: str) -> Iterator[socket.socket | None]:
-    """Yield a connection that `endpoint` accepted, or None if `descriptor` is no such one."""
-    with duplicate(descriptor) as connection:
+    # Closing a copy of a file's descriptor would release the process's POSIX locks on that file.
+    if not is_open(descriptor, endpoint):
+        return
+    with _duplicate(descriptor) as copy, _borrow(copy) as connection:
         if connection is not None and _is_at(connection, endpoint):
-            yield connection
-        else:
-            yield None
+            with suppress(OSError):  # The connection may have ended already.
+                connection.shutdown(socket.SHUT_RDWR)
 
 
 @contextmanager
-def duplicate(descriptor: int) -> Iterator[socket.socket | None]:
-    """Yield the socket that has a descriptor, or None if there is none.
-
-    The connection is used through a duplicate descriptor: the original belongs to libzmq, whose
-    thread may close it at any time. Only a process without a free descriptor uses the original.
+def _duplicate(descriptor: int) -> Iterator[int]:
+    """Yield a copy of a descriptor, which libzmq's thread cannot close and reuse meanwhile. If
+    there can be no copy, as in a process without a free descriptor, yield the original.
     """
     try:
         copy = socket.dup(descriptor)
-    except OSError as error:
-        if error.errno != errno.EMFILE:
-            yield None
-            return
-        copy = None
-    connection = None
-    with suppress(OSError):  # The descriptor may not be a socket any more.
-        connection = socket.socket(fileno=descriptor if copy is None else copy)
+    except OSError:
+        yield descriptor
+        return
+    try:
+        yield copy
+    finally:
+        socket.close(copy)
+
+
+@contextmanager
+def _borrow(descriptor: int) -> Iterator[socket.socket | None]:
+    """Yield the socket that has a descriptor, or None if there is none. It is left open."""
+    try:
+        connection = socket.socket(fileno=descriptor)
+    except OSError:
+        yield None
+        return
     try:
         yield connection
     finally:
-        if connection is not None:
-            connection.detach()
-        if copy is not None:
-            socket.close(copy)
+        connection.detach()
 
 
 def _is_at(connection: socket.socket, endpoint: str) -> bool:
@@ -141,7 +140,7 @@ def is_measured(endpoint: Endpoint) -> bool:
 
 def traffic_of(descriptor: int) -> Traffic:
     """Return the traffic of a TCP connection. One that has ended is quiet for ever."""
-    with duplicate(descriptor) as connection:
+    with _borrow(descriptor) as connection:
         return _ENDED if connection is None else _read(connection)
 
 

@@ -45,8 +45,8 @@ class ZmqSettings:
     connect_s: float = 2.0
     handshake_s: float = 5.0
 
-    # Pauses between attempts to connect. The first is drawn between one and two times this value,
-    # and each further pause is twice as long, up to the maximum.
+    # The least times between the starts of attempts to connect. The first is drawn between one and
+    # two times this value, and each further one is twice as long, up to the maximum.
     reconnect_first_s: float = 0.05
     reconnect_max_s: float = 1.0
 

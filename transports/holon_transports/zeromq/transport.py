@@ -1,8 +1,8 @@
 """The `Transport` over ZeroMQ: a ROUTER socket per listening endpoint, a DEALER per dialled peer.
 
-The event loop watches the sockets (`_driver.py`); libzmq's own thread handles connections,
-reconnections and queues. A transport belongs to the process that created it: after a fork, the
-child must not use it and creates its own.
+The event loop watches the sockets (`_driver.py`); libzmq's own thread handles connections and
+queues. A transport belongs to the process that created it: after a fork, the child must not use it
+and creates its own.
 
 libzmq dials only numeric addresses: `_resolver.py` looks host names up.
 """
