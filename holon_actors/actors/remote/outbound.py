@@ -410,7 +410,8 @@ class Outbound:
         self.close_run()
         if not self._parts:
             return
-        buffers = self._encoder.take()
+        # The encoder keeps an empty list, and fills it with the buffers of the next packet.
+        buffers = self._encoder.take() or ()
         self._buffers = self._encoder.buffers
         count = self._count + self._own_count
         parcel = PendingPacket(self._parts, buffers, self._bytes, count, self._sent_messages)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from holon_actors import LinkBusy, LinkDown
+from holon_actors import LinkBusy, LinkDown, LinkSettings
 from holon_actors.actors.remote import node as node_module
 from holon_actors.actors.remote.packets import CAPABILITIES, SLOW_LINKS
 from holon_actors.actors.remote.session import Session
@@ -48,6 +48,21 @@ def test_data_crosses_a_slow_link_once_and_nearly_at_its_rate(mbit, count, size,
         await eventually(lambda: len(received) == count)
         assert sent_bytes["shop"] <= 1.05 * count * size
         assert not any(alarms)
+
+    Simulation().run(scenario)
+
+
+def test_packets_that_wait_for_the_window_do_not_carry_the_buffer_of_a_later_one():
+    async def scenario(sim):
+        archive, received, _ = await linked(sim, slow_link(10, delay_s=0.08))
+        sent_bytes = count_bytes(sim)
+        count = LinkSettings().window_packets + 20
+        for number in range(count):
+            archive.tell(number)
+            await asyncio.sleep(0.0001)
+        archive.tell(bytes(1_000_000))
+        await eventually(lambda: len(received) == count + 1)
+        assert sent_bytes["shop"] < 1_100_000
 
     Simulation().run(scenario)
 
