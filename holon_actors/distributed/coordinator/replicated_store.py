@@ -253,9 +253,9 @@ class ReplicatedStore:
     ) -> None:
         """Report the outcome of a proposed change to `then`, or propose the change again.
 
-        A proposal can time out while this member still leads, if a majority is unreachable for a
-        while. Dropping the change would leave its job waiting for a result that no worker sends
-        again. So it is proposed again, which is safe because applying a change twice does no harm.
+        A proposal has no time limit, but its outcome can be unknown while this member still leads.
+        Dropping the change would leave its job waiting for a result that no worker sends again. So
+        it is proposed again, which is safe because applying a change twice does no harm.
         """
         if self._is_stopped:
             return

@@ -106,17 +106,12 @@ class BaseClient:
         return outcome if type(outcome) not in _WRAPPED_OUTCOMES else self._unwrap(outcome)
 
     def start_proposal(self, command: Any, then: Callable[[Any, Exception | None], None]) -> None:
-        """Like `propose`, but without a task. `then` gets the result or the error, unless the error
-        is raised at once.
+        """Like `propose`, but without a task or a time limit. `then` gets the result or the error,
+        unless the error is raised at once.
         """
-        timeout_s = self._limit(None)
         call = self._commands.take(command)
-        bucket = self._command_deadlines.bucket(timeout_s)
-        if timeout_s != math.inf:
-            call.ends_at = bucket.add(call.future, call, None)
 
         def on_done(future: asyncio.Future[CommandOutcome]) -> None:
-            bucket.discard(call.future)
             if future.cancelled():
                 call.batch.give_up(call)
                 return
