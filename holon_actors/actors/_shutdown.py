@@ -3,7 +3,8 @@
 The system first sends away the actors that it hosts for other nodes, and leaves its cluster. It
 then stops the user's actors. Those that miss the time limit are killed, which cancels their code.
 Those that ignore the cancellation are *abandoned*: the system goes on without waiting for them.
-Holon's own actors, the links and the tasks end last.
+Holon's own actors, the links and the tasks end last. Messages that are still crossing a link get
+the rest of the time limit.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _KILLS = 3
 # The seconds that this system's actors get at least, even if sending away the actors hosted for
 # other nodes has used up the time limit.
 _AFTER_GUESTS_S = 1.0
-# Seconds that other nodes have to acknowledge messages that were sent to them.
+# Seconds that other nodes have to acknowledge messages, beyond the time in which those move.
 _ACKNOWLEDGE_S = 1.0
 
 
@@ -87,6 +88,9 @@ async def _shut_down(system: ActorSystem, timeout_s: float) -> ShutdownReport:
 async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
     """Take the steps of a shutdown, in the order that the module's docstring describes."""
     late_paths: set[str] = set()
+    transfers_end_at = system._transfers_end_at
+    if transfers_end_at is None:
+        transfers_end_at = system.loop.time() + timeout_s
     if system._placed is not None:
         started = system.clock()
         late_paths.update(await system._placed.leave(timeout_s))
@@ -110,7 +114,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         await _stop_system_actors(system._own)
     if system._node is not None:
         linger_s = 0.0 if system._only_asks else _ACKNOWLEDGE_S
-        await system._node.close(linger_s)
+        await system._node.close(linger_s, transfers_end_at)
     await _tasks_ended(system)
     await system._handlers.close()
     system._asks.cancel()

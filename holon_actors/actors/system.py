@@ -177,6 +177,9 @@ class ActorSystem(SystemBase):
         # Set by clients that only ask. Their shutdown has no messages left to deliver, and so does
         # not wait for acknowledgements.
         self._only_asks = False
+        # Set by a server that owns the system. At the shutdown, messages that are crossing a link
+        # then get until this time of the loop, in place of the shutdown's timeout.
+        self._transfers_end_at: float | None = None
 
     # --- for users ---
 
@@ -393,7 +396,8 @@ class ActorSystem(SystemBase):
         """Stop all actors, children before their parents, and wait for them.
 
         Actors that have not stopped after `timeout` seconds are killed, and reported as abandoned.
-        A second call waits for the first.
+        Messages that are still crossing a link get the rest of that time. A second call waits for
+        the first.
         """
         self._check_process()
         if self._loop is None or self._loop.is_closed():

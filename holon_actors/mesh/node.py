@@ -234,7 +234,7 @@ class MeshNode(FlowHost):
             await self.drain()
             if self._actor is not None:
                 notification = Offers(self.name, self.instance, False)
-                await give_last_notice(self._actor.ref, notification)
+                await give_last_notice(self._actor.ref, notification, self._transfers_end_at)
         finally:  # also if the caller is cancelled meanwhile
             _running.pop(self, None)
             if self._router is not None:
@@ -242,7 +242,7 @@ class MeshNode(FlowHost):
             try:
                 await self._end_engine()
             finally:
-                await self._release_system(self._actor)
+                await self._release_system(self._actor, transfers_end_at=self._transfers_end_at)
 
     async def _tell_end(self) -> None:
         self._tell()

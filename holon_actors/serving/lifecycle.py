@@ -15,6 +15,7 @@ these signals.
 from __future__ import annotations
 
 import asyncio
+import math
 import signal
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
@@ -210,9 +211,14 @@ class SystemUser:
             heartbeat=heartbeat,
         )
 
-    async def _release_system(self, actor: Component | None = None) -> None:
-        """Shut down the system if this object created it, and otherwise stop only `actor`."""
+    async def _release_system(
+        self, actor: Component | None = None, *, transfers_end_at: float | None = None
+    ) -> None:
+        """Shut down the system if this object created it, and otherwise stop only `actor`. With
+        `transfers_end_at`, data that is crossing a link gets until then, and no new timeout.
+        """
         if self._own_system:
+            self.system._transfers_end_at = transfers_end_at
             await self.system.shutdown()
         elif actor is not None:
             actor.stop()
@@ -429,6 +435,9 @@ class FlowHost(SystemUser, FlowServing):
 
     _catalog: Catalog
     _engine_actor: Component | None = None
+    # Until this time of the loop, `stop` waits for data that is crossing a link. A drain that is
+    # interrupted leaves no such time.
+    _transfers_end_at = -math.inf
 
     def _begin(self, server: FlowServer) -> None:
         super()._begin(server)
@@ -437,6 +446,9 @@ class FlowHost(SystemUser, FlowServing):
         if engine.state == "running" and engine.system is not system and system.attach is not False:
             # For a dashboard, which sees only this system and not that of the engine.
             self._engine_actor = Component(system, EngineActor, engine)
+
+    async def _wait_for_transfers(self, deadline: float) -> None:
+        self._transfers_end_at = deadline  # The wait is part of the last notice, in `stop`.
 
     async def _end_engine(self) -> None:
         if self._engine_actor is not None:

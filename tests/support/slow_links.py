@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+from holon_actors.actors.remote.link_log import LinkLog
 from holon_actors.testing import LinkProfile
 from holon_actors.testing.delays import Constant
 
@@ -23,3 +24,15 @@ def count_bytes(sim):
 
     sim.network._send = counting_send
     return sent_bytes
+
+
+def record_cut_off_warnings(monkeypatch):
+    """Return the warnings about what shutdowns cut off, which a simulation does not log."""
+    warnings = []
+
+    def record(self, level, kind, text, *facts):
+        if kind == "shutdowns":
+            warnings.append(text % facts)
+
+    monkeypatch.setattr(LinkLog, "_log", record)
+    return warnings

@@ -425,6 +425,13 @@ class Conversation:
         """True if the peer has acknowledged everything."""
         return self.session.idle and not self.outbound.has_unsent
 
+    def is_delivering(self) -> bool:
+        """Return whether much data is on its way to a peer that seems to be alive."""
+        if not self.session.is_delivering(self.clock()):
+            return False
+        channel = _inspected(self.link.heard_by)
+        return channel is None or not channel.is_closed_by_peer()
+
     def received_bytes(self) -> int:
         """See `InspectedChannel.received_bytes`."""
         channel = _inspected(self.link.heard_by)

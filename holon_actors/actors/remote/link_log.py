@@ -7,6 +7,7 @@ how many records of each kind are written.
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -119,10 +120,13 @@ class LinkLog:
             logging.WARNING, "unsent messages", "cannot send %s to %s: %s", kind, ref.address, error
         )
 
-    def unflushed(self, timeout_s: float) -> None:
-        """Log that messages were still unacknowledged when the shutdown timed out."""
-        text = "%s: some messages were still unacknowledged after %.3g s"
-        self._log(logging.WARNING, "shutdowns", text, self._system, timeout_s)
+    def unflushed(self, waited_s: float, held: Mapping[str, tuple[int, int]]) -> None:
+        """Log what a shutdown cuts off. `held` has the messages and bytes for each node."""
+        losses = ", ".join(
+            f"{messages} to {node} ({size:,} bytes)" for node, (messages, size) in held.items()
+        )
+        text = "%s: some messages were still unacknowledged after %.3g s, and may be lost: %s"
+        self._log(logging.WARNING, "shutdowns", text, self._system, waited_s, losses)
 
     def _log(self, level: int, kind: str, text: str, *facts: Any) -> None:
         if self._kernel._admit(kind, level):

@@ -6,6 +6,7 @@ also when that is over and another has replaced it. All of this is for the event
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.ref import ActorRef
@@ -67,6 +68,18 @@ class SessionView:
     def is_sending(self) -> bool:
         """Return whether much data is on its way to a peer that keeps responding."""
         return self._conversation.session.is_sending(self._conversation.clock())
+
+    def is_delivering(self) -> bool:
+        """Return whether much data is on its way to a peer that seems to be alive."""
+        return self._conversation.is_delivering()
+
+    def close_packet(self) -> None:
+        """Let the messages that were sent so far arrive without waiting for the next one."""
+        self._conversation.outbound.close_packet()
+
+    def when_arrived(self, step: Callable[[], None]) -> None:
+        """Call `step` when the peer has received all that was sent so far, or the link is lost."""
+        self._conversation.when_arrived(step)
 
     def note_congestion(self) -> None:
         """Let the peer be silent for longer, as it has reported that other data fills its link."""

@@ -6,6 +6,7 @@ with the members of other groups.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -116,6 +117,8 @@ class RaftHost:
         self.system.remove_metrics(self._read_metrics)
         try:
             if self._own_system is not None:
+                # Followers hold no election while a leader's data arrives, so its links end soon.
+                self._own_system._transfers_end_at = -math.inf
                 await self._own_system.shutdown()
             if self._store is not None:
                 await self._store.close()

@@ -238,13 +238,13 @@ class Worker(FlowHost):
         try:
             await self.drain()
             if self._actor is not None:
-                await give_last_notice(self._actor.ref, WorkerLeaving())
+                await give_last_notice(self._actor.ref, WorkerLeaving(), self._transfers_end_at)
         finally:
             self._gil_watch.stop()
             try:
                 await self._end_engine()
             finally:
-                await self._release_system(self._actor)
+                await self._release_system(self._actor, transfers_end_at=self._transfers_end_at)
 
 
 def _check_settings(isolation: str | None, max_tasks: int | None, engine: Engine | None) -> None:
