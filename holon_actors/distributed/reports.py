@@ -121,3 +121,7 @@ class DescribeJob:
 @message(name="holon.work.NotLeading")
 class NotLeading:
     """A coordinator does not lead: its reply to queries, also sent when it steps down."""
+
+    # A leader that stops for good lists the jobs from `execute` or `map` with tasks that may have
+    # run and have no result. The next leader may run all others.
+    started: list[str] | None = None

@@ -30,11 +30,13 @@ from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import has_capacity, tell_always, wait_capacity
 from holon_actors.actors.remote.remote_ref import sends_copies
+from holon_actors.actors.remote.session_view import SessionView
+from holon_actors.actors.remote.silence_limits import ask_behind_data
 from holon_actors.distributed import messages
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.errors import CoordinatorUnreachable
 from holon_actors.distributed.nested_jobs import current_nesting, waiting_for_job
-from holon_actors.distributed.packed import Packed, owned
+from holon_actors.distributed.packed import Packed, owned, size_of
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import NotLeading
 from holon_actors.jobs import JobError, JobTimeout
@@ -43,11 +45,12 @@ from holon_actors.util.random_source import RandomSource
 from holon_actors.util.user_errors import add_note
 
 COORDINATOR = "coordinator"
-REPLY_TIMEOUT_S = 10.0
+REPLY_TIMEOUT_S = 10.0  # This time does not count while data fills the link.
 FIND_S = 30.0  # How long a client waits for a leader by default.
 AGAIN_S = 0.05  # The pause before a question is repeated.
 # A client waits this long beyond a job's timeout, because the coordinator's error has more detail.
 SPARE_S = 2.0
+_LARGE_INPUT_BYTES = 16 * 1024  # More than this may take long to cross a slow link.
 _WARNINGS_MAX = 1_000  # This many warnings are remembered, so that each is logged once.
 
 _log = logging.getLogger("holon_actors")
@@ -87,6 +90,10 @@ class Contact:
     ) -> None:
         """Send the input of the next tasks. Raises `CodecError` if the link cannot carry it."""
         piece = job.input_of(value, count, complete=complete)
+        session = SessionView.of(self.leader) if size_of(value) > _LARGE_INPUT_BYTES else None
+        if session is not None:
+            # A coordinator that drains waits for a job only if its `OpenJob` has arrived.
+            session.close_packet()
         try:
             self.send(piece)
         except CodecError as error:
@@ -184,7 +191,8 @@ class Contact:
             leader = self.leader
             assert leader is not None
             try:
-                reply = await self._unless_leader_changes(leader.ask(question, timeout))
+                asking = ask_behind_data(leader, question, timeout)
+                reply = await self._unless_leader_changes(asking)
             except (ActorStopped, NodeUnreachable):
                 reply = NotLeading()
             if not isinstance(reply, NotLeading):
@@ -266,7 +274,7 @@ class Contact:
 
 def _unknown_option(opened: messages.OpenJob, protocol: int) -> JobError | None:
     """Return the error of a job that a coordinator of an older release would run wrongly."""
-    options = {"slice_size=": opened.slice_size is not None}
+    options = {"slice_size=": protocol < 2 and opened.slice_size is not None}
     if protocol == 0:
         options |= {
             "compositions": opened.composition is not None,
@@ -349,7 +357,7 @@ class ClientActor(Actor):
             case Terminated():
                 self._on_gone(message.ref)
             case NotLeading():
-                self._on_gone(sender)
+                self._on_not_leading(message, sender)
             case _:
                 self.unhandled(message)
 
@@ -368,6 +376,15 @@ class ClientActor(Actor):
             # Jupyter chooses the cell for a line of output by the context variables.
             context = copy_context() if job is None else job.caller_context
             context.run(_log.warning, "%s", text)
+
+    def _on_not_leading(self, notice: NotLeading, sender: ActorRef[Any] | None) -> None:
+        """Forget a leader. If it has listed the started jobs, the next one may run all others."""
+        if notice.started is not None and sender == self._contact.leader:
+            started = set(notice.started)
+            for job_id, job in self._contact.jobs.items():
+                if job_id not in started and not job.opened.durable:
+                    job.may_have_run = False
+        self._on_gone(sender)
 
     def _on_gone(self, coordinator: ActorRef[Any] | None) -> None:
         """Forget the leader if it is this coordinator, which has stopped or stepped down."""

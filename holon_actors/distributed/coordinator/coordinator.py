@@ -12,8 +12,10 @@ workers.
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from itertools import count
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -22,6 +24,7 @@ from holon_actors.actors.kernel.component import LIMITED_RESTARTS, NEVER_RESTART
 from holon_actors.actors.metrics import read_system
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.remote.flow_control import has_capacity
+from holon_actors.actors.remote.silence_limits import wait_arrived
 from holon_actors.distributed.backends import BackendActor, FlowCode, cluster_at, connect
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact, LocalReplaced
@@ -32,13 +35,14 @@ from holon_actors.distributed.coordinator.coordinator_actor import (
     CoordinatorActor,
     Drain,
     Lead,
+    Resign,
 )
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.distributed.coordinator.job_store import JobStore, MemoryJobStore
 from holon_actors.distributed.coordinator.replicated_store import Consensus, ReplicatedStore
 from holon_actors.distributed.peer_link import checked_urls, is_protected
 from holon_actors.distributed.scheduling import Scheduler, SchedulingSettings
-from holon_actors.errors import ConfigError
+from holon_actors.errors import ConfigError, HolonError
 from holon_actors.mesh.balancing import StrategyName
 from holon_actors.serving.lifecycle import DRAIN_S, DRAINING, STARTING, Lifecycle, SystemUser
 from holon_actors.serving.metrics import read_application
@@ -47,6 +51,9 @@ from holon_actors.telemetry.metric_values import Metric, Readings
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
+
+_CHECK_S = 0.02  # how often a leader that drains checks whether it may stop
+_NOTICE_S = 1.0  # how long a leader that stops waits for a silent client
 
 LEADS = Metric("holon_coordinator_leads", "gauge", "1 if this coordinator is the leader.")
 WORKERS = Metric("holon_workers", "gauge", "Reachable workers.")
@@ -189,6 +196,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         # reply about an old assignment cannot be mistaken for a reply about a new one.
         self._assignment_numbers = count(1)
         self._draining = False
+        self._drain_ends_at: float | None = None  # the deadline of the last drain
         self._drained = asyncio.Event()
         self._failure: BaseException | None = None
         self._has_failed = asyncio.Event()
@@ -268,6 +276,8 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             has_capacity=has_capacity,
             wait_for_workers_s=self._max_wait_s,
         )
+        if self._consensus is not None and self._drain_ends_at is not None:
+            self._runner.handover.start_drain(self._drain_ends_at)
         return self._runner
 
     def _demand(self) -> dict[frozenset[str], int]:
@@ -370,22 +380,67 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         assert self._actor is not None
         self._actor.tell(Lead(epoch))
 
-    async def drain(self, timeout: float = DRAIN_S) -> int:
+    async def drain(self, timeout: float | None = DRAIN_S) -> int:
         """Stop accepting jobs, and wait up to `timeout` seconds for the running ones. Returns the
-        number of unfinished jobs. With `consensus`, the other coordinators take over all jobs, so
-        there is nothing to wait for.
+        number of unfinished jobs. Results that are crossing a link at `stop` get the rest of that
+        time.
+
+        With `consensus`, the other coordinators take over the jobs at `stop`. So the leader waits
+        only for the running tasks with `idempotent=False`, and leaves new ones to its successor.
+        It stops waiting early if one of those has used half of its remaining `timeout`. The result
+        is the number of jobs that `stop` would fail.
         """
         self._draining = True
-        if self._consensus is not None or self._actor is None:
+        if self._actor is None:
             return 0
+        self._drain_ends_at = math.inf if timeout is None else self.system.loop.time() + timeout
+        try:
+            if self._consensus is None:
+                return await self._wait_for_jobs(self._drain_ends_at)
+            return await self._wait_for_handover(self._drain_ends_at)
+        except asyncio.CancelledError:
+            self._drain_ends_at = self.system.loop.time()  # The caller does not want to wait.
+            raise
+
+    async def _wait_for_jobs(self, ends_at: float) -> int:
+        assert self._actor is not None
         self._drained.clear()
         self._actor.tell(Drain(self._drained))
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout_at(None if ends_at == math.inf else ends_at):
                 await self._drained.wait()
         except TimeoutError:
             return 0 if self._runner is None else len(self._runner.jobs)
         return 0
+
+    async def _wait_for_handover(self, ends_at: float) -> int:
+        if self._runner is not None:
+            self._runner.handover.start_drain(ends_at)
+        # A job stops being at risk by a message, a commit or time, which have no common event.
+        while self._runner is not None:
+            handover = self._runner.handover
+            if not handover.must_wait():
+                return handover.count_at_risk()
+            await asyncio.sleep(_CHECK_S)
+        return 0
+
+    async def _resign(self) -> list[ActorRef[Any]]:
+        """Stop leading for good, and notify the clients of the jobs that have started. Returns the
+        clients that depend on that notice.
+        """
+        assert self._actor is not None
+        clients: list[ActorRef[Any]] = []
+        if self._runner is not None:
+            with suppress(HolonError):  # If the actor has failed, the clients learn nothing.
+                clients = await self._actor.ref.ask(Resign(), _NOTICE_S)
+        self._lead(None)
+        return clients
+
+    async def _hand_over(self) -> None:
+        """Resign, and wait until the clients have the notice, as the election follows."""
+        clients = await self._resign()
+        ends_at = -math.inf if self._drain_ends_at is None else self._drain_ends_at
+        await asyncio.gather(*(wait_arrived(client, _NOTICE_S, ends_at) for client in clients))
 
     @property
     def _own_url(self) -> str:
@@ -400,14 +455,24 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         """
         self._contact.stop()
         self.system.remove_metrics(self._read_metrics)
-        if self._following is not None:
-            self._following.cancel()
-            self._lead(None)
+        try:
+            if self._following is not None:
+                self._following.cancel()
+                await self._hand_over()
+            elif self._runner is not None and self.endpoint is not None:
+                await self._resign()  # After a restart, clients open the other jobs again.
+        finally:
+            await self._stop_parts()
+
+    async def _stop_parts(self) -> None:
+        transfers_end_at = self._drain_ends_at
         if self._replicated is not None:
             await self._replicated.stop()
+            # Followers hold no election while a leader's data arrives, so its links end soon.
+            transfers_end_at = -math.inf
         for actor in (self._client, self._actor, self._backend):
             if actor is not None:
                 actor.stop()
-        await self._release_system()
+        await self._release_system(transfers_end_at=transfers_end_at)
         if self._cluster is not None:
             await self._cluster.close()

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from holon_actors.actors import Actor, ActorRef, DeferredReply, Terminated
+from holon_actors.actors import Actor, ActorRef, DeferredReply, Request, Terminated
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.actors.remote.session_view import SessionView
 from holon_actors.distributed import messages
@@ -66,6 +66,12 @@ class Drain:
     """A local message: take no new jobs, and set `done` once there are none."""
 
     done: asyncio.Event
+
+
+class Resign(Request[list[ActorRef[Any]]]):
+    """A local message: stop leading for good. The reply lists the clients that must get the notice
+    of that before they hear of the next leader.
+    """
 
 
 class _Tick:
@@ -130,6 +136,8 @@ class CoordinatorActor(Actor):
                 self._on_end(ref)
             case Lead(epoch=epoch):
                 self._lead(epoch)
+            case Resign():
+                self.reply(self._resign())
             case Drain(done=done):
                 self._drain(done)
             case _Tick():
@@ -280,10 +288,7 @@ class CoordinatorActor(Actor):
     def _lead(self, epoch: int | None) -> None:
         """Start to lead in `epoch` with a new `JobRunner`, or step down if `epoch` is None."""
         if epoch is None:
-            if self._runner is not None:
-                self._tell_clients(NotLeading())
-                self._runner.kept.step_down()
-            self._runner = None
+            self._step_down(NotLeading())
             return
         self._epoch = epoch
         runner = self._make_runner(epoch, self._send, self.unreachable)
@@ -293,6 +298,19 @@ class CoordinatorActor(Actor):
             runner.add_worker(worker, ready)
         runner.resume()
         self._tell_clients(messages.Leading(epoch, messages.PROTOCOL))
+
+    def _resign(self) -> list[ActorRef[Any]]:
+        if self._runner is None:
+            return []
+        handover = self._runner.handover
+        self._step_down(NotLeading(handover.list_started()))
+        return handover.list_exposed_clients()
+
+    def _step_down(self, notice: NotLeading) -> None:
+        if self._runner is not None:
+            self._tell_clients(notice)
+            self._runner.kept.step_down()
+        self._runner = None
 
     def _tell_clients(self, message: messages.Leading | NotLeading) -> None:
         for client in self._clients:

@@ -15,12 +15,13 @@ dropped.
   too, the task is *poison*, and is not retried. While a lost worker may return, it is *undecided*.
 - A *reader* is the client that gets a job's results. If it falls behind, all its jobs are *paused*,
   or the later tasks of one job are *held*.
+- A *deferred* job starts no more tasks, as it is left to the next leader of the coordinators.
 - To *recall* an assignment is to ask the worker to give it back unstarted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Iterator, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import count, islice
 from math import ceil
@@ -67,7 +68,8 @@ class Scheduler:
 
     Of the flows that wait with the same priority, the one that has the fewest slots goes first.
 
-    Invariant: a job that has tasks that wait is in the line of its work, or is paused or held.
+    Invariant: a job that has tasks that wait is in the line of its work, or is paused, held or
+    deferred.
     """
 
     def __init__(
@@ -90,6 +92,7 @@ class Scheduler:
         self.assignments: dict[int, Assignment] = {}
         # The jobs that wait because their reader is behind, by that reader.
         self.paused: dict[Hashable, list[JobTasks]] = {}
+        self._must_defer: Callable[[JobTasks], bool] | None = None
         self._placement = Placement(self.workers)
         self._waiting: dict[FlowWork, None] = {}  # each `FlowWork` that has jobs in a line
         # Numbers the assigned batches, for `FlowWork.last_batch`.
@@ -344,6 +347,12 @@ class Scheduler:
         job.held_from = start
         self._queue(job)
 
+    def defer(self, must_defer: Callable[[JobTasks], bool] | None) -> None:
+        """From now on, start no tasks of the jobs for which a function holds. None ends that."""
+        self._must_defer = must_defer
+        for job in self.jobs.values():
+            self._queue(job)
+
     def end_at(self, job_id: str, task: int) -> list[Assignment]:
         """Give up the tasks of a job from `task` on. Returns the assignments that are to be
         cancelled.
@@ -353,6 +362,7 @@ class Scheduler:
         job.end = task
         job.waiting.remove(task, ENDLESS)
         job.suspects.remove(task, ENDLESS)
+        self._queue(job)  # A job that was deferred now has to finish its earlier tasks.
         for assignment in job.assignments.values():
             assignment.left.remove(task, ENDLESS)
         return self._ended(
@@ -398,6 +408,8 @@ class Scheduler:
             job.is_queued = False
             if not job.waiting.count or job.is_held:
                 continue  # The job was removed, or is held until `hold` queues it again.
+            if self._must_defer is not None and self._must_defer(job):
+                continue
             work.last_batch = next(self._batch_numbers)
             span = job.take(work.slots, self._settings)
             worker = self.workers[self._chosen(work, job, span, now).endpoint.instance]

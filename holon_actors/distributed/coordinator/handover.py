@@ -1,0 +1,168 @@
+"""Lets the leader of several coordinators stop without failing a job.
+
+A change of the leader ends all running tasks. That is harmless for a task that may be repeated. Any
+other task is *single-run*: it fails with `OutcomeUnknown` if it may have started and has no result.
+So a planned change has two steps:
+
+1. During its drain, the leader *defers* the jobs with single-run tasks, which leaves them to the
+   next leader. It waits for the jobs *at risk*, whose single-run tasks have started already.
+2. As it stops, it sends the clients the ids of the jobs that have started. A client opens its other
+   jobs again at the next leader. A durable job needs no notice, as the store records its starts.
+
+This module decides, and does no I/O. An *assignment* is a batch of tasks while one worker has it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from math import inf
+from typing import Any
+
+from holon_actors.actors import ActorRef
+from holon_actors.distributed.coordinator.job_store import JobStore
+from holon_actors.distributed.coordinator.running_job import RunningJob
+from holon_actors.distributed.scheduling import JobTasks, Scheduler
+
+# A client with an older version of the protocol does not read which jobs have started.
+_NOTICE_PROTOCOL = 3
+# If a leader has not stopped this long after the deadline of its drain, it defers no more jobs.
+_STOP_S = 5.0
+
+
+class Handover:
+    """What one leader has to finish, and to report, before the next one takes over."""
+
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        jobs: Mapping[str, RunningJob],
+        store: JobStore,
+        clock: Callable[[], float],
+    ) -> None:
+        self._scheduler = scheduler
+        self._jobs = jobs  # This includes the jobs whose end is not stored yet.
+        self._store = store
+        self._clock = clock
+        self._is_draining = False
+        self._ends_at = inf  # when the drain stops waiting, at the latest
+        # During a drain, the jobs that may be at risk, by id. Each has True if it is waited for.
+        self._candidates: dict[str, bool] = {}
+        # The clients that would lose a job if a result or the last notice did not reach them.
+        self._exposed_clients: dict[ActorRef[Any], None] = {}
+
+    def note_start(self, job: RunningJob) -> None:
+        """Record that single-run tasks of a job are being sent to a worker."""
+        self._expose_client(job)
+        if self._is_draining:
+            # The jobs of an older client are never deferred, so waiting for them might not end.
+            self._candidates.setdefault(job.opened.id, _can_move(job))
+
+    def forget_client(self, client: ActorRef[Any]) -> None:
+        """Forget a client that is gone."""
+        self._exposed_clients.pop(client, None)
+
+    # --- the drain ---
+
+    def start_drain(self, ends_at: float) -> None:
+        """Defer jobs from now on. The drain waits until `ends_at` at most."""
+        if not self._is_draining:
+            self._candidates = dict.fromkeys(self._jobs, True)
+            self._scheduler.defer(self._must_defer)
+        self._is_draining = True
+        self._ends_at = ends_at
+
+    def tick(self) -> None:
+        """Run the deferred jobs after all, if the program has drained and does not stop."""
+        if self._is_draining and self._clock() > self._ends_at + _STOP_S:
+            self._is_draining = False
+            self._scheduler.defer(None)
+
+    def must_wait(self) -> bool:
+        """Return whether the drain has to wait on."""
+        self._drop_safe_candidates()
+        return any(self._candidates.values()) and self._clock() < self._ends_at
+
+    def count_at_risk(self) -> int:
+        """Return how many jobs would fail if the leader changed now, during a drain."""
+        self._drop_safe_candidates()
+        return len(self._candidates)
+
+    def _drop_safe_candidates(self) -> None:
+        for job_id in list(self._candidates):
+            job = self._jobs.get(job_id)
+            if job is None or not self._is_at_risk(job):
+                del self._candidates[job_id]
+
+    def _is_at_risk(self, job: RunningJob) -> bool:
+        tasks = job.tasks
+        if tasks is None:
+            return False
+        if any(not assignment.may_repeat for assignment in tasks.assignments.values()):
+            return True
+        if not job.opened.durable:
+            return job.failure is not None and _is_single_run(tasks)
+        # The result of a durable job counts only once it is stored.
+        stored = self._store.table.jobs.get(job.opened.id)
+        return stored is not None and stored.status == "running" and bool(stored.unknown_tasks())
+
+    def _must_defer(self, tasks: JobTasks) -> bool:
+        job = self._jobs[tasks.plan.id]
+        if not _is_single_run(tasks) or not _can_move(job) or self._is_awaited(job, tasks):
+            return False
+        # A job with a timeout keeps half of its remaining time for the next leader.
+        self._ends_at = min(self._ends_at, (self._clock() + job.until) / 2)
+        return True
+
+    def _is_awaited(self, job: RunningJob, tasks: JobTasks) -> bool:
+        """Return whether a job stays at risk, or keeps another so, until its waiting tasks run."""
+        if job.failure is not None:
+            return True  # An ordered map has failed, and finishes its earlier tasks first.
+        stored = self._store.table.jobs.get(job.opened.id)
+        if stored is not None and any(tasks.waiting.common(*span) for span in stored.begun):
+            return True  # A worker has rejected tasks that the store records as started.
+        # A running task may wait for this job if it is nested.
+        depth = tasks.plan.depth
+        return depth > 0 and any(
+            not assignment.may_repeat and assignment.job.plan.depth < depth
+            for assignment in self._scheduler.assignments.values()
+        )
+
+    # --- the stop ---
+
+    def list_started(self) -> list[str]:
+        """Return the jobs with tasks that may have run and have no result, except durable ones."""
+        return [
+            job_id
+            for job_id, job in self._jobs.items()
+            if not job.opened.durable and _has_started(job)
+        ]
+
+    def list_exposed_clients(self) -> list[ActorRef[Any]]:
+        """Return the clients that must get the last notice before they hear of the next leader."""
+        for job in self._jobs.values():
+            if job.tasks is not None and _is_single_run(job.tasks):
+                self._expose_client(job)
+        return list(self._exposed_clients)
+
+    def _expose_client(self, job: RunningJob) -> None:
+        if job.client is not None and not job.opened.durable:
+            self._exposed_clients[job.client] = None
+
+
+def _is_single_run(tasks: JobTasks) -> bool:
+    """Return whether the client or any worker forbids to repeat the tasks of a job."""
+    whole = tasks.work.whole
+    workers = whole.workers.values()
+    return not (tasks.plan.repeatable and all(worker.may_repeat(whole.needs) for worker in workers))
+
+
+def _can_move(job: RunningJob) -> bool:
+    """Return whether the next leader would run the single-run tasks that have not started."""
+    return job.opened.durable or job.opened.protocol >= _NOTICE_PROTOCOL
+
+
+def _has_started(job: RunningJob) -> bool:
+    tasks = job.tasks
+    if tasks is None:
+        return False
+    return bool(tasks.assignments or tasks.retried or tasks.undecided or job.failure)
