@@ -133,7 +133,7 @@ def double(x: int) -> int:
 async def test_results_of_quick_batches_are_written_together_once_no_flow_runs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("holon_actors.integrations.consuming.session.LINGER_S", 3600.0)
+    monkeypatch.setattr("holon_actors.integrations.consuming.outbox.LINGER_S", 3600.0)
     monkeypatch.setattr("holon_actors.integrations.consuming.batches.QUICK_S", 3600.0)
     broker = Broker(*[b"1"] * 400)
     async with ScriptedConsumer(broker, double):
@@ -265,7 +265,7 @@ async def test_without_a_place_for_letters_a_message_that_fails_stops_what_comes
 async def test_a_consumer_waits_for_a_broker_that_is_unreachable_at_the_start(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("holon_actors.integrations.consuming.session.RETRY_S", 0.001)
+    monkeypatch.setattr("holon_actors.integrations.consuming.outages.RETRY_S", 0.001)
     broker = Broker(b"1")
     broker.refusal = Unreachable("nobody listens")
     async with ScriptedConsumer(broker, double) as consumer:

@@ -25,7 +25,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
@@ -43,6 +43,8 @@ from holon_actors.integrations.consuming.disposition import (
 )
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.intake import Intake
+from holon_actors.integrations.consuming.outages import RETRY_S, log_failure, retry_delay_s
+from holon_actors.integrations.consuming.outbox import Outbox
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import (
     NOT_DECODED,
@@ -54,10 +56,7 @@ from holon_actors.integrations.consuming.source import (
 from holon_actors.integrations.content import ContentError
 from holon_actors.serving import Answer, Call, Code, FlowServer, OutcomeUnknown
 from holon_actors.util.loops.eager_tasks import steps_in
-from holon_actors.util.random_source import RandomSource, UniformSource
-
-RETRY_S = 1.0  # the longest pause before a failed request to the broker is repeated
-LINGER_S = 0.005  # Results wait at most this long for others, to be written with them.
+from holon_actors.util.random_source import RandomSource
 
 # A message becomes a dead letter after this many attempts with an unknown outcome, as after a
 # crash, unless `max_attempts` is higher. One crash proves little: quick restarts of a process
@@ -76,119 +75,6 @@ _STILL_RUNS = (
 )
 
 _logger = logging.getLogger("holon_actors")
-
-
-def failure_reason(source: Source, error: BaseException) -> str:
-    """Return why a request to the broker has failed."""
-    if isinstance(error, BrokerRefused):
-        return str(error)
-    if isinstance(error, source.unreachable_errors):
-        return f"the broker is unreachable: {str(error) or type(error).__name__}"
-    # The `repr` of an error of redis-py lacks its text.
-    return f"results were not written: {type(error).__name__}: {error}"
-
-
-def log_failure(source: Source, error: Exception) -> str:
-    """Log why a request to the broker has failed, and return that reason."""
-    reason = failure_reason(source, error)
-    _logger.warning("%s: %s", source.name, reason)
-    return reason
-
-
-def retry_delay_s(rng: UniformSource) -> float:
-    """Return how long to wait for a broker that is unreachable."""
-    return RETRY_S * (0.5 + rng.random() / 2)
-
-
-class Outbox:
-    """Holds finished messages until the source has settled them.
-
-    Messages that finish during one write go together in the next. A failed write is repeated
-    without limit, because the flows have already run. The callback `settled` is called after each
-    write, and when the outbox ends.
-    """
-
-    def __init__(
-        self,
-        source: Source,
-        counts: dict[str, int],
-        rng: UniformSource,
-        settled: Callable[[], None],
-    ) -> None:
-        self._source = source
-        self._counts = counts
-        self._rng = rng
-        self._settled = settled
-        self._done: list[Settled] = []  # finished messages that wait for the next write
-        self._writing: list[Settled] = []  # the messages of the write that is in flight
-        self._has_done = asyncio.Event()  # set while `_done` has messages
-        self._may_write = asyncio.Event()  # cleared while `linger` delays the next write
-        self._may_write.set()
-        self._linger: asyncio.TimerHandle | None = None  # the timer that ends that delay
-        self.has_ended = False  # True once `run` has ended
-        self.problem: str | None = None  # why the last write has failed
-
-    def put(self, settled: Settled) -> None:
-        """Add a message."""
-        self._done.append(settled)
-        self._has_done.set()
-
-    def linger(self) -> None:
-        """Delay the next write until `end_linger`, by `LINGER_S` at most."""
-        if self._linger is None and self._done:
-            self._may_write.clear()
-            self._linger = asyncio.get_running_loop().call_later(LINGER_S, self.end_linger)
-
-    def end_linger(self) -> None:
-        """Let the next write start."""
-        if self._linger is not None:
-            self._linger.cancel()
-            self._linger = None
-            self._may_write.set()
-
-    def count(self, settled: Settled) -> None:
-        """Count a message as processed or as a dead letter."""
-        outcome = "done" if settled.reason is None else "dead"
-        self._counts[outcome] += 1
-
-    def __len__(self) -> int:
-        return len(self._done) + len(self._writing)
-
-    def __iter__(self) -> Iterator[Message]:
-        return (settled.message for settled in (*self._writing, *self._done))
-
-    async def run(self) -> None:
-        """Settle what is done, until this is cancelled."""
-        try:
-            while True:
-                await self._has_done.wait()
-                await self._may_write.wait()
-                self._has_done.clear()
-                self._writing = self._done
-                self._done = []
-                await self._settle(self._writing)
-                for settled in self._writing:
-                    if not settled.is_deferred:
-                        self.count(settled)
-                self._writing = []
-                self._settled()
-        finally:
-            self.end_linger()
-            self.has_ended = True
-            self._settled()
-
-    async def _settle(self, done: list[Settled]) -> None:
-        """Have the source settle messages, and retry until that succeeds."""
-        while True:
-            try:
-                await self._source.settle(done)
-            except Exception as error:  # noqa: BLE001
-                # A failed write is no fault of the messages.
-                self.problem = log_failure(self._source, error)
-            else:
-                self.problem = None
-                return
-            await asyncio.sleep(retry_delay_s(self._rng))
 
 
 class Session:

@@ -33,12 +33,8 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.consuming.session import (
-    RETRY_S,
-    Session,
-    failure_reason,
-    log_failure,
-)
+from holon_actors.integrations.consuming.outages import RETRY_S, failure_reason, log_failure
+from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled
 from holon_actors.integrations.kafka import budget
 from holon_actors.integrations.kafka.clients import (
