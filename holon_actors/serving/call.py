@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -74,8 +74,10 @@ class Call:
     # The remaining attributes are for Holon's own protocols. They are no fields, so that a call
     # takes no longer to create.
     if TYPE_CHECKING:
+        _convert_fallback: Callable[[Any], Awaitable[Any]] | None = field(init=False)
         _delivery: Delivery | None = field(init=False)
         _span_attributes: dict[str, str | int] | None = field(init=False)
+    _convert_fallback = None  # converts a result for which `convert` has raised
     _delivery = None  # see `delivery_of`
     # True if the server has chosen `version`, and not the client.
     _takes_any_version = False

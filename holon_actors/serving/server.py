@@ -482,9 +482,14 @@ class FlowServer:
             early: Answer | None = delivery_of(call).encoded_early(result)
             if early is not None:
                 return early
-            if self._external and is_large(result):
-                return await asyncio.to_thread(_converted_answer, call.convert, result)
-            return _converted_answer(call.convert, result)
+            try:
+                if self._external and is_large(result):
+                    return await asyncio.to_thread(_converted_answer, call.convert, result)
+                return _converted_answer(call.convert, result)
+            except Exception:
+                if call._convert_fallback is None:
+                    raise
+            return Answer(Code.OK, await call._convert_fallback(result))
         except Exception as error:  # noqa: BLE001  # whatever a serializer of the user's raises
             self._count_unsendable(call, error)
             return Answer(Code.FAILED, error=error)

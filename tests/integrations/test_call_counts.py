@@ -14,7 +14,7 @@ from holon_actors.mesh import MeshNode
 from holon_actors.mesh.messages import CallFlow
 from holon_actors.serving import Code
 from tests.integrations.http.kit import serving
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 
 pytestmark = pytest.mark.system
 SERIES = re.compile(

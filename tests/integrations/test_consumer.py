@@ -12,7 +12,8 @@ from holon_actors.integrations.consuming import consumer as consumers
 from holon_actors.integrations.consuming import liveness
 from holon_actors.integrations.consuming.source import BrokerRefused, Message
 from holon_actors.runtime import Engine
-from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, double
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer, ScriptedSource
+from tests.integrations.test_session import double
 from tests.support.virtual_time import run_virtual
 from tests.support.waiting import until
 

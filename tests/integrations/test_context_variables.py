@@ -12,7 +12,7 @@ from holon_actors import flow, needs, resource
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
 from holon_actors.serving import Credentials
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 from tests.support.visits import (
     VISITS,
     Receipt,

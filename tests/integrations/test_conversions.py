@@ -6,15 +6,17 @@ import threading
 import zlib
 from datetime import date
 
+import aiohttp
+import httpx
 import pytest
 from pydantic import BaseModel, Field
 
-from holon_actors import ConfigError, flow
+from holon_actors import ConfigError, current_call, flow
 from holon_actors.integrations.consuming import intake
 from holon_actors.integrations.consuming.serializers import Serializers
 from holon_actors.serving.idempotency import MemoryStore
 from tests.actors.kit import virtual
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 from tests.support.waiting import until
 
 
@@ -202,3 +204,90 @@ async def test_a_consumer_in_which_nothing_can_run_says_so_until_that_ends(
         for message in messages:
             message.content = b"1"
         await until(lambda: consumer.ready and len(broker.settled) == invalid_count)
+
+
+@pytest.mark.parametrize(
+    ("error", "is_retried"),
+    [
+        (ConnectionRefusedError(), True),
+        (httpx.ConnectError("refused"), True),
+        (httpx.ReadTimeout("silent"), True),
+        (httpx.RemoteProtocolError("disconnected"), True),
+        (aiohttp.ServerDisconnectedError(), True),
+        (httpx.UnsupportedProtocol("ftp"), False),
+        (httpx.DecodingError("no gzip"), False),
+        (aiohttp.InvalidURL("::"), False),
+        (KeyError("schema"), False),
+        (ValueError("no magic byte"), False),
+    ],
+    ids=lambda value: type(value).__name__ if isinstance(value, Exception) else None,
+)
+@virtual
+async def test_only_an_error_of_the_network_is_an_outage(error, is_retried):
+    errors = [error]
+
+    async def decode(value):
+        if errors:
+            raise errors.pop()
+        return 1
+
+    (settled,) = await settled_by(Broker(b"1"), doubled, decode=decode)
+    assert (settled.reason is None) == is_retried
+
+
+async def test_each_function_sees_the_key_and_headers_of_its_own_message():
+    def describe(_):
+        return f"{current_call().key.decode()}/{current_call().headers['shop']}"
+
+    broker = Broker(b"1", b"2")
+    for message, name in zip(broker.new, "ab", strict=True):
+        message.key = name.encode()
+        message.headers = {"shop": name.upper()}
+    first, second = await settled_by(
+        broker,
+        same,
+        decode=describe,
+        encode=lambda text: text + describe(text),
+        output_key=describe,
+    )
+    assert first.outputs == [(b"a/Aa/A", b"a/A")]
+    assert second.outputs == [(b"b/Bb/B", b"b/B")]
+
+
+class Receipt:
+    """A class that no codec of Holon's can store."""
+
+    def __init__(self, amount):
+        self.amount = amount
+
+
+@pytest.mark.parametrize("chooses_key", [False, True])
+async def test_a_result_that_cannot_be_stored_is_written_again_for_its_idempotency_key(chooses_key):
+    charged = []
+
+    async def charge(amount: int) -> list[Receipt]:
+        charged.append(amount)
+        return [Receipt(amount), Receipt(amount + 1)]
+
+    def encode(receipt):
+        return b"\xff%d" % receipt.amount
+
+    broker = Broker(b"5", b"5")
+    for message, key in zip(broker.new, (b"a", b"b"), strict=True):
+        message.key = key
+        message.headers = {"idempotency-key": "order-1"}
+    output_key = (lambda receipt: "chosen") if chooses_key else None
+    outcomes = await settled_by(broker, charge, encode=encode, split=True, output_key=output_key)
+    assert charged == [5]
+    for settled in outcomes:
+        key = b"chosen" if chooses_key else settled.message.key
+        assert settled.outputs == [(b"\xff5", key), (b"\xff6", key)]
+
+
+async def test_a_result_with_neither_key_nor_value_becomes_a_dead_letter():
+    broker = Broker(b"1", b"2")
+    broker.new[1].key = b"k"
+    serializers = Serializers.of({"value_serializer": lambda value: None})
+    keyless, tombstone = await settled_by(broker, same, serializers=serializers)
+    assert "needs a key or a value" in keyless.reason
+    assert tombstone.outputs == [(None, b"k")]

@@ -17,7 +17,7 @@ from pydantic import BaseModel
 from holon_actors import Engine, flow
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 from tests.support.waiting import until
 
 ran: list[str] = []

@@ -10,7 +10,7 @@ import pytest
 from holon_actors import flow
 from holon_actors.integrations.consuming.liveness import LOOK_S, PROBE_AFTER_S, STUCK_S, Stall
 from holon_actors.integrations.consuming.source import Message
-from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, Unreachable
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer, ScriptedSource, Unreachable
 from tests.support.soak import SOAK
 from tests.support.virtual_time import run_virtual
 

@@ -11,7 +11,7 @@ from holon_actors import flow
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import Message
 from tests.integrations.outages import silent_s
-from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, Unreachable
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer, ScriptedSource, Unreachable
 from tests.support.virtual_time import run_virtual
 from tests.support.waiting import until
 

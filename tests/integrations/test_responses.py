@@ -19,7 +19,7 @@ from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
 from holon_actors.integrations.http import Cookie, Response
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery
 from holon_actors.mesh.plain_results import without_classes
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 from tests.support.waiting import until
 
 

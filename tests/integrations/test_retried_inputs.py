@@ -12,7 +12,7 @@ from holon_actors.mesh import MeshNode, Router, StaticDiscovery
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 from tests.support.virtual_time import run_virtual
 from tests.support.waiting import until
 

@@ -6,7 +6,7 @@ import pytest
 
 from holon_actors import current_call, flow, flows
 from holon_actors.testing import Simulation
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 
 
 @pytest.mark.slow

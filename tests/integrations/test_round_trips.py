@@ -15,7 +15,7 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
 from holon_actors.typed_values.served_values import served_json
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 from tests.support.waiting import until
 
 

@@ -19,7 +19,7 @@ from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
 from tests.cli.conftest import runner
 from tests.distributed.kit import run_cluster
-from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.integrations.scripted_broker import Broker, ScriptedConsumer
 from tests.support.waiting import until
 
 

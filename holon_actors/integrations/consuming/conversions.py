@@ -1,12 +1,18 @@
 """Runs the user's functions around a flow: `decode` before it, `encode` and `output_key` after it.
 
 Such a function may ask a service, such as a schema registry. So a sync one runs in a thread, and an
-`OSError` is an *outage*: only the function is called again, and the message keeps its attempts.
+error of the network is an *outage*: only the function is called again, and the message keeps its
+attempts.
+
+Under an idempotency key, a result is stored before it is converted (see `typed_results`). The store
+cannot hold every class, such as a Protobuf message. Such a result is converted first, and the store
+gets a `Response` with the header `holon-outputs-1`, whose value lists each `[value, key]`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
@@ -14,12 +20,23 @@ from functools import partial
 from inspect import isawaitable, iscoroutinefunction
 from typing import Any
 
+from holon_actors.flows.running import current_origin
 from holon_actors.integrations.consuming.serializers import BINARY, Function
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Message, Output
 from holon_actors.integrations.content import BYTES, UNTYPED, ContentError
 from holon_actors.typed_values.responses import Response
 from holon_actors.util.values.secret_errors import without_secrets
+
+_OUTPUTS_HEADER = "holon-outputs-1"
+# The errors of httpx are no `OSError`. It raises the last of these if a server disconnects.
+_HTTPX_ERRORS = ("NetworkError", "TimeoutException", "RemoteProtocolError")
+# By module, the names of the errors with which an HTTP client reports an unreachable server.
+_NETWORK_ERRORS = {
+    "httpx": _HTTPX_ERRORS,
+    "httpx2": _HTTPX_ERRORS,
+    "aiohttp": ("ClientConnectionError",),
+}
 
 
 class Conversions:
@@ -44,12 +61,42 @@ class Conversions:
 
     async def outputs_of(self, message: Message, result: Any) -> list[Output]:
         """Return all that is to be written for a result. Raises whatever is wrong with any part."""
+        if (
+            message.is_stored
+            and type(result) is Response
+            and _OUTPUTS_HEADER in dict(result.headers)
+        ):
+            return [self._restore_output(message, value, key) for value, key in result.value]
+        return await self._convert(message, result, is_stored=message.is_stored)
+
+    async def encode_for_store(self, message: Message, result: Any) -> Response[Any]:
+        """Return what to store under an idempotency key, for a result that cannot be stored."""
+        outputs = await self._convert(message, result, is_stored=False)
+        return Response([list(output) for output in outputs], headers={_OUTPUTS_HEADER: "1"})
+
+    def _restore_output(self, message: Message, value: bytes | None, key: bytes | None) -> Output:
+        """Return a stored output for a message, which may have another key than the first one."""
+        settings = self._settings
+        if settings.output_key is None:
+            serializers = settings.serializers
+            key = message.key if serializers is None else serializers.key_of(message)
+        return self._check_output(message, Output(value, key))
+
+    def _check_output(self, message: Message, output: Output) -> Output:
+        """Return an output, or raise `ContentError` if no attempt to write it could succeed."""
+        if output.value is None and output.key is None:
+            raise ContentError("a record needs a key or a value")
+        self._settings.check_size(message, output.value or b"", output.key)
+        return output
+
+    async def _convert(self, message: Message, result: Any, *, is_stored: bool) -> list[Output]:
+        """Return the outputs of a result, which comes from the store if `is_stored`."""
         settings = self._settings
         plain = _without_response(result)
         if plain is None and message.is_tombstone:
             return [await self._default_output(message, None, lambda: None)]
-        items = self._items(self._typed(message, result))
-        encoder = UNTYPED if message.is_stored else settings.results
+        items = self._items(self._typed(result, is_stored=is_stored))
+        encoder = UNTYPED if is_stored else settings.results
         if settings.split and settings.encode is None and settings.format is not BYTES:
             plain = encoder.values(plain)  # The flow declares the type of the whole list.
             encoder = UNTYPED
@@ -64,16 +111,15 @@ class Conversions:
             if settings.output_key is not None:
                 chosen = await self._call("output_key", settings.output_key, item, message)
                 key = None if chosen is None else _bytes_of("output_key", chosen)
-            settings.check_size(message, value or b"", key)
-            outputs.append(Output(value, key))
+            outputs.append(self._check_output(message, Output(value, key)))
         return outputs
 
-    def _typed(self, message: Message, result: Any) -> Any:
+    def _typed(self, result: Any, *, is_stored: bool) -> Any:
         """Return a result as the user's functions get it."""
         settings = self._settings
         if not settings.needs_typed_results:
             return _without_response(result)
-        if message.is_stored:
+        if is_stored:
             from holon_actors.integrations.consuming import typed_results  # noqa: PLC0415  # slow
 
             return typed_results.typed_result(settings.flow, result)
@@ -104,14 +150,16 @@ class Conversions:
 
     async def _call(self, name: str, function: Function, argument: Any, message: Message) -> Any:
         """Call a function until it has no outage. Raises `ContentError` for any other error."""
+        # The session gives each message its own copy of the context, so this needs no reset.
+        current_origin.set(message.call_origin())
         while True:
             try:
                 async with asyncio.timeout(self._settings.timeout):
                     return await self._call_once(function, argument)
-            except OSError as error:  # `TimeoutError` is one.
-                reason = failure_text(name, error)
             except Exception as error:
-                raise ContentError(failure_text(name, error)) from error
+                reason = failure_text(name, error)
+                if not is_network_error(error):
+                    raise ContentError(reason) from error
             await self._wait_out(message, reason, has_run=name != "decode")
 
     async def _call_once(self, function: Function, argument: Any) -> Any:
@@ -121,6 +169,17 @@ class Conversions:
             self._threads, copy_context().run, _call_in_thread, function, argument
         )
         return await returned if isawaitable(returned) else returned
+
+
+def is_network_error(error: Exception) -> bool:
+    """Return whether an error of a user's function means that a service is unreachable."""
+    if isinstance(error, OSError):  # `TimeoutError` is one.
+        return True
+    for module_name, class_names in _NETWORK_ERRORS.items():
+        module = sys.modules.get(module_name)  # A client that is not imported has raised nothing.
+        if any(isinstance(error, getattr(module, name, ())) for name in class_names):
+            return True
+    return False
 
 
 def failure_text(name: str, error: Exception) -> str:

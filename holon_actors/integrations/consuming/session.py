@@ -12,7 +12,8 @@ A message takes this path:
    The user's `Conversions` run before and after the flow, in the message's slot.
 3. Its `Disposition` says whether it is retried, done or a dead letter.
 4. A finished message waits in the `Outbox` until the source has *settled* it: written its result or
-   dead letter, and then acknowledged it.
+   dead letter, and then acknowledged it. While too many results wait, no message starts, so that a
+   stop can write them all.
 
 A message that is *given up* is cancelled without being settled, so the broker redelivers it.
 
@@ -34,7 +35,11 @@ from typing import Any, TypeVar
 from holon_actors.flows.clock import unix_time
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
-from holon_actors.integrations.consuming.conversions import Conversions, failure_text
+from holon_actors.integrations.consuming.conversions import (
+    Conversions,
+    failure_text,
+    is_network_error,
+)
 from holon_actors.integrations.consuming.disposition import (
     Disposition,
     disposition_of,
@@ -63,7 +68,7 @@ from holon_actors.util.random_source import RandomSource
 # interrupt good messages too. From the third attempt on, a message runs alone.
 LOST_MAX = 5
 REJECTED_S = 10.0  # For this long after a rejection, a session does not count as stuck.
-FLUSH_S = 5.0  # the time limit of the last acknowledgements
+FLUSH_S = 5.0  # The last acknowledgements get this long, even after the deadline of a stop.
 UNSETTLED_MAX = 2_000  # Reading pauses while this many finished messages wait to be settled.
 
 T = TypeVar("T")
@@ -117,7 +122,11 @@ class Session:
         # For a flow that may run only once, the latest call of each message.
         self._calls: dict[Message, Call] = {}
         self._changed = asyncio.Event()  # set whenever something has ended
-        self.outbox = Outbox(source, counts, rng, self._changed.set)
+        self.outbox = Outbox(
+            source, counts, rng, clock=clock, settled=self._changed.set, has_room=self._start_next
+        )
+        self._is_source_behind = False  # see `note_behind`
+        self._has_reported_leftovers = False  # A stop drains again, which must not warn again.
         self._error: BaseException | None = None  # the first error of a task in `_work`
         # While this is true, `_start_next` does nothing, because a caller further up the stack will
         # start the next messages.
@@ -164,13 +173,54 @@ class Session:
     async def _finish(self, timeout: float) -> int:
         """Stop reading, wait for the messages in flight, and acknowledge the finished ones.
 
-        Returns how many messages were given up after `timeout` seconds.
+        Returns how many messages were still running or unwritten after `timeout` seconds.
         """
+        deadline = self._clock() + timeout
         await end_tasks(self._reader)
-        given_up_count = await self.release(None, timeout)
-        if not self._is_closed:  # A flush of a closed source would connect again.
-            await self._acknowledge_within(FLUSH_S, self.source.flush())
-        return given_up_count
+        given_up_count = await self.release(None, deadline - self._clock())
+        outbox_count = len(self.outbox)
+        error = await self._flush(deadline)
+        unacknowledged = self.source.count_unacknowledged()
+        self._report_leftovers(
+            running=given_up_count - outbox_count,
+            unwritten=len(self.outbox) + unacknowledged.unwritten,
+            written=unacknowledged.written,
+            error=error,
+        )
+        return given_up_count + unacknowledged.unwritten
+
+    async def _flush(self, deadline: float) -> Exception | None:
+        """Have the source acknowledge what has finished. Return the error if that fails."""
+        if self._is_closed:  # A flush of a closed source would connect again.
+            return None
+        limit_s = FLUSH_S
+        if self.source.count_unacknowledged().unwritten:
+            limit_s = max(FLUSH_S, deadline - self._clock())
+        try:
+            async with asyncio.timeout(limit_s):
+                await self.source.flush()
+        except Exception as error:  # noqa: BLE001  # unacknowledged messages are redelivered
+            return error
+        return None
+
+    def _report_leftovers(
+        self, *, running: int, unwritten: int, written: int, error: Exception | None
+    ) -> None:
+        """Log one warning about all that a drain has cut off."""
+        counts = {
+            "still running": running,
+            "finished but not written": unwritten,
+            "finished but not acknowledged": written,
+        }
+        leftovers = ", ".join(f"{count} {state}" for state, count in counts.items() if count)
+        problems = []
+        if leftovers:
+            problems.append(f"the drain has left messages that may run again: {leftovers}")
+        if error is not None:
+            problems.append(f"the last request to the broker has failed: {error!r}")
+        if problems and not self._has_reported_leftovers:
+            self._has_reported_leftovers = True
+            _logger.warning("%s: %s", self.source.name, "; ".join(problems))
 
     async def close(self) -> None:
         """Give up what is left, and disconnect."""
@@ -187,20 +237,12 @@ class Session:
         self._conversions.close()
         await self.source.close()
 
-    async def _acknowledge_within(self, seconds: float, awaitable: Awaitable[None]) -> None:
-        try:
-            async with asyncio.timeout(seconds):
-                await awaitable
-        except Exception as error:  # noqa: BLE001  # unacknowledged messages are redelivered
-            _logger.warning(
-                "%s: processed messages were not acknowledged: %r", self.source.name, error
-            )
-
     @property
     def is_starved(self) -> bool:
         """Whether there is nothing to do here, though messages wait at the broker."""
         is_idle = not (self._running or self.outbox or self.intake.in_flight or self.intake.held)
-        return (bool(self.source.lag) or self.may_lag) and is_idle and not self.is_blocked
+        holds_results = self.is_blocked or self._is_source_behind
+        return (bool(self.source.lag) or self.may_lag) and is_idle and not holds_results
 
     # --- what a source reports ---
 
@@ -223,6 +265,12 @@ class Session:
         if reason not in (None, self._problems.get(subject)):
             _logger.log(level, "%s: %s", self.source.name, reason)
         self.note_problem(subject, reason)
+
+    def note_behind(self, *, is_behind: bool) -> None:
+        """Record whether the source has put off so many writes that no message may start."""
+        if self._is_source_behind and not is_behind:
+            asyncio.get_running_loop().call_soon(self._start_next)
+        self._is_source_behind = is_behind
 
     def resume(self, message: Message) -> None:
         """Continue a source that was halted for a message that had ended already."""
@@ -294,6 +342,15 @@ class Session:
         return len(self.outbox) < UNSETTLED_MAX
 
     @property
+    def waits_for_writes(self) -> bool:
+        """Whether no message may start, because too many results wait to be written.
+
+        A flow that may run only once is exempt. It never gets far ahead, and after a crash Redis
+        could not tell an entry that has waited from one that has run.
+        """
+        return (self.outbox.is_full or self._is_source_behind) and not self._settings.runs_once
+
+    @property
     def is_busy(self) -> bool:
         """Whether messages run, or wait to be settled."""
         return len(self._running) > len(self.intake.in_backoff) or bool(self.outbox)
@@ -319,7 +376,8 @@ class Session:
         try:
             while taken := self._take():
                 for name, together in taken.items():
-                    if self._batches.is_cheap:
+                    # Extras multiply the results in flight, which a stop has to write too.
+                    if self._batches.is_cheap and not self.outbox.would_fill(self.intake.in_flight):
                         self._add_extras(name, together)
                     self._start_together(together)
         finally:
@@ -380,7 +438,7 @@ class Session:
         """
         taken: dict[Hashable, list[tuple[Message, Any]]] = {}
         room = self._batches.size
-        while room and (message := self.intake.next()) is not None:
+        while room and not self.waits_for_writes and (message := self.intake.next()) is not None:
             if not message.is_counted or not self._batches.takes(message):
                 self._run(message)
             else:
@@ -408,11 +466,12 @@ class Session:
             return _DISPOSED
         try:
             return copy_context().run(read, message)
-        except OSError as error:
-            disposition = Disposition("again", failure_text("a deserializer", error), counts=False)
-        except Exception as error:  # noqa: BLE001
-            # An unreadable message must not stop the others.
-            disposition = Disposition("dead", str(error) or repr(error), is_invalid=True)
+        except Exception as error:  # noqa: BLE001  # An unreadable message must not stop the others.
+            if is_network_error(error):
+                reason = failure_text("a deserializer", error)
+                disposition = Disposition("again", reason, counts=False)
+            else:
+                disposition = Disposition("dead", str(error) or repr(error), is_invalid=True)
         self._dispose(message, disposition, None)
         return _DISPOSED
 
@@ -428,6 +487,8 @@ class Session:
         if call is _DISPOSED:
             return
         call.on_span = message.note_span
+        if call.convert is not None and self._settings.needs_typed_results:
+            call._convert_fallback = partial(self._conversions.encode_for_store, message)
         if self._settings.runs_once:
             self._calls[message] = call
         if call.idempotency_key is not None or call.job_id is not None:

@@ -30,6 +30,7 @@ _NOT_PASSED_ON = frozenset(
     {"idempotency-key", "request-timeout", "holon-letter", "holon-timestamp"}
 )
 NOT_DECODED: Any = object()
+_FRAMING = 100  # about the bytes of a key and of the broker's own fields, in a record or entry
 
 
 @dataclass(slots=True, eq=False)
@@ -144,6 +145,26 @@ class Settled:
     outputs: Sequence[Output] | None = None
     accepted: int = 0  # how many of the first `outputs` are written, and are not to be sent again
 
+    @property
+    def size(self) -> int:
+        """The bytes that are to be written, roughly."""
+        message = self.message
+        if self.reason is not None:
+            return _FRAMING + message.size + len(self.stack)
+        overhead = _FRAMING
+        if message.headers:
+            overhead += sum(map(len, message.headers.values()))
+        if self.outputs is None:
+            return overhead + len(self.result or b"")
+        return sum(overhead + len(output.value or b"") for output in self.outputs)
+
+
+class Unacknowledged(NamedTuple):
+    """The messages that `Source.settle` has taken, and that the broker would still redeliver."""
+
+    unwritten: int = 0  # Their results wait for a transaction.
+    written: int = 0  # Their results are written, and only their offsets wait for a commit.
+
 
 @wire_named("holon_actors.integrations.consuming.source.BrokerRefused")
 class BrokerRefused(HolonError):
@@ -184,6 +205,9 @@ class Source(Protocol):
         """Write the results and dead letters, and only then acknowledge the messages. After any
         error this is called again with the same messages, without a time limit.
         """
+
+    def count_unacknowledged(self) -> Unacknowledged:
+        """Return what `flush` still has to do."""
 
     async def flush(self) -> None:
         """Acknowledge all finished messages before closing."""

@@ -3,6 +3,9 @@
 A record counts from its poll until its result is written, except while it runs. The *room* is what
 is left of the budget. A partition may hold as much as there is room, so a slow one takes half of
 the budget, and leaves the rest to the others.
+
+Many slow partitions would still take it all. So the partitions with a *backlog*, which are far from
+their end, get only three quarters. The last quarter lets the others read their new records at once.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ _HEADER_OVERHEAD = 150
 # While there is room, each partition may hold this part of the budget. aiokafka keeps what it has
 # fetched for a partition that is over its share, so there must be few of those.
 _SHARE_MIN = 1 / 16
+_BACKLOG_SHARE = 3 / 4
 _POLL_MIN = 16 * 1024  # the bytes that a poll takes for a free slot, if there is no room
 _CHUNK_MAX = 32  # records
 
@@ -35,6 +39,11 @@ def over_share(held: Mapping[Hashable, int], budget: int) -> set[Hashable]:
         return set(held)
     share = max(room, budget * _SHARE_MIN)
     return {name for name, size in held.items() if size >= share}
+
+
+def over_backlog_share(held: Mapping[Hashable, int], budget: int) -> set[Hashable]:
+    """Return the partitions that may not read ahead if they have a backlog."""
+    return over_share(held, int(budget * _BACKLOG_SHARE))
 
 
 def poll_bytes(held: Mapping[Hashable, int], budget: int) -> int:

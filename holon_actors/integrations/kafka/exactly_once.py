@@ -11,6 +11,10 @@ broker then shows one of three outcomes:
 - It is the new offset, so the transaction has succeeded.
 - It is the old offset, so the transaction is repeated with the same results.
 - It is neither, so another member has had the partition meanwhile.
+
+A transaction takes only a `WriteWindow` of results, so that it ends long before the broker's time
+limit. The writer is *behind* while a window of results waits for the next commit, in one partition
+or in all together. That commit is then due at once, and the session starts no flow until it starts.
 """
 
 from __future__ import annotations
@@ -18,13 +22,15 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
 
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import Settled
+from holon_actors.integrations.consuming.write_window import WriteWindow
 from holon_actors.integrations.kafka.clients import Clients
-from holon_actors.integrations.kafka.partition import Partition
+from holon_actors.integrations.kafka.partition import TRANSACTION_MAX, Commit, Partition
 from holon_actors.integrations.kafka.results import Results
 
 RETRY_S = 1.0
@@ -40,15 +46,41 @@ class ExactWriter:
     _results: Results
     _session: Session
     _explain: Callable[[Exception], Awaitable[str]]
+    _partitions: Mapping[Any, Partition]  # The member keeps this mapping up to date.
+    # The partitions share the link to the broker, so they also have a window together.
+    _window: WriteWindow = field(default_factory=lambda: WriteWindow(TRANSACTION_MAX))
+    _written_bytes: int = 0  # the total of all transactions
+    is_behind: bool = False
 
     async def write(self, done: Sequence[Settled]) -> None:
         """Keep the results and dead letters of finished messages for the next commit."""
         for settled in done:
             state, record = settled.message.origin
             settled.is_deferred = True
-            state.uncommitted[record.offset] = settled
             state.transactions.write(record.offset, *self._results.sent_for(settled))
-            state.progress.finish(record.offset)
+            state.defer(settled)
+        self.check_backlog()
+
+    def check_backlog(self) -> None:
+        """Update `is_behind`, and with it whether the session starts flows."""
+        states = self._partitions.values()
+        fills_link = sum(state.due_bytes for state in states) >= self._window.size
+        self.is_behind = fills_link or any(state.due_bytes >= state.window.size for state in states)
+        self._session.note_behind(is_behind=self.is_behind)
+
+    async def commit_together(self, commits: Iterable[Awaitable[bool]]) -> list[bool]:
+        """Run the `commit` of each partition concurrently, and adapt the window that they share."""
+        loop = asyncio.get_running_loop()
+        started_at = loop.time()
+        written_before = self._written_bytes
+        gathered = asyncio.gather(*commits)
+        # Each commit takes its results in its first step. Flows may then run while it is in flight.
+        loop.call_soon(self.check_backlog)
+        outcomes = await gathered
+        if self._written_bytes > written_before:
+            self._window.note_write(self._written_bytes - written_before, loop.time() - started_at)
+        self.check_backlog()
+        return outcomes
 
     async def commit(self, state: Partition, *, attempts: bool) -> bool:
         """Commit what is due, and return whether that has succeeded. If the partition has turned
@@ -56,19 +88,19 @@ class ExactWriter:
         """
         assert state.transactions is not None
         clock = asyncio.get_running_loop().time
+        state.due_bytes = 0  # A partition that cannot commit must not hold up the others.
         if state.is_taken or clock() < state.retry_at:
             return False
         try:
             if state.in_doubt is not None and not await self._recover(state):
                 state.is_taken = True
                 return False
-            # `change` is the offset and the metadata that the broker does not have yet.
-            change = state.to_commit(attempts=attempts)
-            if change is not None:
-                state.in_doubt = change
-                await state.transactions.commit(*change)
-                self._committed(state, change)
+            commit = state.plan_transaction(attempts=attempts)
+            if commit is not None:
+                await self._run_transaction(state, commit)
         except Exception as error:  # noqa: BLE001  # aiokafka raises errors of many kinds
+            state.due_bytes = 0
+            state.window.reset()
             if not state.transactions.suspects:
                 state.retry_at = clock() + RETRY_S
                 why = f"partition {state.name.partition}: {await self._explain(error)}"
@@ -77,6 +109,19 @@ class ExactWriter:
             return False
         self._session.note_problem(state.name, None)
         return True
+
+    async def _run_transaction(self, state: Partition, commit: Commit) -> None:
+        """Commit results, and adapt the partition's window to the time that this takes."""
+        assert state.transactions is not None
+        clock = asyncio.get_running_loop().time
+        started_at = clock()
+        state.due_bytes = commit.left_bytes
+        state.in_doubt = commit.change
+        await state.transactions.commit(*commit.change)
+        self._committed(state, commit.change)
+        if commit.size:
+            state.window.note_write(commit.size, clock() - started_at)
+            self._written_bytes += commit.size
 
     def _committed(self, state: Partition, change: tuple[int, str]) -> None:
         """Count the messages that a successful commit covers as written."""

@@ -12,13 +12,24 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_actors.integrations.consuming.source import Message, Settled, exact_key
+from holon_actors.integrations.consuming.write_window import WriteWindow
 from holon_actors.integrations.kafka.budget import size_of
 from holon_actors.integrations.kafka.letters import texts_of, timestamp_of
-from holon_actors.integrations.kafka.progress import PartitionProgress
+from holon_actors.integrations.kafka.progress import PartitionProgress, select_covered
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
+
+TRANSACTION_MAX = 16 * 2**20  # the bytes of the largest window of a transaction
+
+
+class Commit(NamedTuple):
+    """What the next transaction of a partition contains."""
+
+    change: tuple[int, str]  # the offset and the metadata
+    size: int  # the bytes of the results that it writes
+    left_bytes: int  # the bytes of the results that it leaves to the following transactions
 
 
 @dataclass(slots=True, eq=False)
@@ -42,9 +53,15 @@ class Partition:
     held: dict[int, Settled] = field(default_factory=dict)
     # By offset, the messages that were held and are not written yet. They halt the partition.
     halted_by: dict[int, Message] = field(default_factory=dict)
+    # The offsets of the finished records that no commit has covered yet.
+    unacknowledged: set[int] = field(default_factory=set)
     # The remaining fields are used only with transactions. This one has, by offset, the finished
     # messages whose results wait for the next commit.
     uncommitted: dict[int, Settled] = field(default_factory=dict)
+    # How many bytes a transaction takes.
+    window: WriteWindow = field(default_factory=lambda: WriteWindow(TRANSACTION_MAX))
+    # The bytes of results that the last commit has left over, or that have come since its start.
+    due_bytes: int = 0
     in_doubt: tuple[int, str] | None = None  # a commit whose outcome is unknown
     retry_at: float = 0.0  # after a failed commit, the earliest time of the next one
     is_taken: bool = False  # True once another member turns out to have committed
@@ -69,6 +86,42 @@ class Partition:
         message.content = None
         record.value = None
 
+    def finish(self, offset: int) -> None:
+        """Mark a record as done, so that a commit may cover it."""
+        self.progress.finish(offset)
+        self.unacknowledged.add(offset)
+
+    def defer(self, settled: Settled) -> None:
+        """Keep the outcome of a finished message for a transaction."""
+        message = settled.message
+        _, record = message.origin
+        size = settled.size
+        if record.offset not in self.uncommitted:  # Otherwise a rejected write is being retried.
+            # The result counts towards the budget of bytes until `release`.
+            message.size += size
+            self.size += size
+        self.due_bytes += size
+        self.uncommitted[record.offset] = settled
+        self.finish(record.offset)
+
+    def plan_transaction(self, *, attempts: bool) -> Commit | None:
+        """Return a commit of the first results that fill the window, or None if nothing is new."""
+        change = self.to_commit(attempts=attempts)
+        if change is None:
+            return None
+        offsets = select_covered(*change, self.uncommitted)
+        sizes = [self.uncommitted[offset].size for offset in offsets]
+        total_bytes = sum(sizes)
+        # A flow that may run only once has few results, and each commit has to name them all.
+        if not self.progress.stays_careful:
+            taken_bytes = 0
+            for offset, size in zip(offsets, sizes, strict=True):
+                if taken_bytes >= self.window.size:
+                    change = self.progress.to_commit_before(offset, is_last=self.is_leaving)
+                    return Commit(change, taken_bytes, left_bytes=total_bytes - taken_bytes)
+                taken_bytes += size
+        return Commit(change, total_bytes, left_bytes=0)
+
     def to_commit(self, *, attempts: bool) -> tuple[int, str] | None:
         """Return the offset and the metadata to commit, or None if the broker has them."""
         if self.gap_ends_at is not None and not self.buffer and not self.is_leaving:
@@ -80,6 +133,7 @@ class Partition:
         """Record a successful commit."""
         self.saved = (offset, metadata)
         self.in_doubt = None
+        self.unacknowledged.difference_update(select_covered(offset, metadata, self.unacknowledged))
         self.progress.committed(offset, metadata)
 
     def reopen(self, offset: int) -> None:

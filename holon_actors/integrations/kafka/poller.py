@@ -19,6 +19,7 @@ READ_MAX = 500  # records per poll, by default
 AHEAD = 1_000  # A partition is full when this many of its records wait to start.
 # A partition is also full when it has started this many records from its first unfinished one on.
 OPEN_MAX = 10_000
+BACKLOG_MIN = 100  # A partition has a backlog if more records than this are unread.
 
 
 class Poller:
@@ -39,6 +40,8 @@ class Poller:
         self._buffer_size = buffer_size
         self._read_max = read_max or READ_MAX
         self._record_size = 0  # the average of the records that were taken last
+        # The partitions with a backlog. This is kept up to date only while bytes are short.
+        self._with_backlog: set[Any] = set()
         self._has_more = False  # whether the last poll may have left fetched records in aiokafka
 
     async def wait_for_capacity(self, seconds: float) -> None:
@@ -51,14 +54,16 @@ class Poller:
     async def poll(self, unready: set[Any], wait_ms: int) -> None:
         """Buffer new records, except for the `unready` partitions. Raises aiokafka's errors."""
         held = self._held_bytes()
-        over_budget = self._over_budget(held)
-        with_enough = self._full() | over_budget
+        if budget.over_backlog_share(held, self._buffer_size):
+            self._with_backlog = await self._find_backlogs()
+            held = self._held_bytes()  # A partition may have gone meanwhile.
+        with_enough = self._full() | self._over_budget(held)
         self._pause(with_enough | unready)
         if with_enough or self._has_more:
             wait_ms = 0
         self._has_more = True  # After an error of one partition, the others may have records.
         bytes_max = budget.poll_bytes(held, self._buffer_size)
-        self._has_more = await self._take_records(over_budget, bytes_max, wait_ms)
+        self._has_more = await self._take_records(with_enough, bytes_max, wait_ms)
         if self._has_more:
             # Until the next poll, aiokafka would fetch for further partitions without any limit.
             self._pause(self._consumer.assignment())
@@ -89,6 +94,17 @@ class Poller:
             wait_ms = 0
         return True
 
+    async def _find_backlogs(self) -> set[Any]:
+        """Return the partitions that were far from their end at their last fetch."""
+        consumer = self._consumer
+        names = set()
+        for name in self._partitions.keys() & consumer.assignment():
+            # Once a fetch has reported the end, the position is known and needs no request.
+            end = consumer.highwater(name)
+            if end is not None and end - await consumer.position(name) > BACKLOG_MIN:
+                names.add(name)
+        return names
+
     def _held_bytes(self) -> dict[Any, int]:
         """Return the bytes of each partition's records that are in memory, and not running."""
         held = {name: state.size for name, state in self._partitions.items()}
@@ -101,9 +117,11 @@ class Poller:
     def _over_budget(self, held: Mapping[Any, int]) -> set[Any]:
         """Return the partitions that have used up their bytes, and need none for a free slot."""
         names = budget.over_share(held, self._buffer_size)
-        intake = self._session.intake
+        names |= budget.over_backlog_share(held, self._buffer_size) & self._with_backlog
+        session = self._session
+        intake = session.intake
         # A result that waits to be written counts as taking its slot, or those would pile up.
-        if not names or intake.free_slots <= len(self._session.outbox):
+        if not names or session.waits_for_writes or intake.free_slots <= len(session.outbox):
             return names
         uncommitted = sum(held[name] for name in names if self._partitions[name].uncommitted)
 

@@ -207,6 +207,17 @@ class PartitionProgress:
             return None
         return reached, metadata
 
+    def to_commit_before(self, end: int, *, is_last: bool) -> tuple[int, str]:
+        """Return a commit like that of `to_commit`, which adds no record from `end` on.
+
+        `end` is the offset of a record that is done, and that the broker does not know as done.
+        """
+        reached = min(self.finished.next_open(next(iter(self._open), end)), end)
+        ranges = self.finished.behind(reached) + Finished.read(self._reported).behind(reached)
+        if is_last:
+            ranges += [(first, after) for first, after in self._done_ranges() if after <= end]
+        return reached, self._metadata() + Finished(ranges).text()
+
     def _done_ranges(self) -> Iterator[tuple[int, int]]:
         """Yield a range of offsets for each record that is done.
 
@@ -243,6 +254,12 @@ class PartitionProgress:
             self.is_careful = self.stays_careful
         self._committed = offset
         self._reported = metadata
+
+
+def select_covered(offset: int, metadata: str, among: Iterable[int]) -> list[int]:
+    """Return the offsets in `among` that a commit of `offset` and `metadata` marks as done."""
+    finished = Finished.read(metadata)
+    return sorted(candidate for candidate in among if candidate < offset or candidate in finished)
 
 
 def _read(metadata: str) -> Iterable[tuple[int, int]]:

@@ -23,10 +23,11 @@ from holon_actors.integrations.kafka.clients import Clients
 from holon_actors.integrations.kafka.letters import KEYLESS, letter_headers, letter_value
 from holon_actors.integrations.kafka.partition import Partition
 from holon_actors.integrations.kafka.rejections import record_fault
+from holon_actors.integrations.kafka.silence import silence_limit
 from holon_actors.integrations.kafka.topics import Topics
 from holon_actors.integrations.kafka.transactions import Sent, send
 
-# A send that has had no response for this long is reported. The producer itself never gives up.
+# A write that has made no progress for this long is reported. The producer itself never gives up.
 SEND_S = 10.0
 HOLD_S = 10.0  # the interval between attempts to write what a topic has rejected
 _SHORT_REASON = 200  # the characters of a reason that the plainer form of a dead letter keeps
@@ -146,12 +147,12 @@ class Writer:
         for settled in done:
             if settled.written:
                 partition, record = settled.message.origin
-                partition.progress.finish(record.offset)
+                partition.finish(record.offset)
 
     async def _write_together(self, done: Sequence[Settled]) -> None:
         """Send all records at once, and mark those that the broker has accepted as written."""
         producer = None
-        async with asyncio.timeout(SEND_S):
+        async with silence_limit(SEND_S) as note_progress:
             for settled in done:
                 if settled.written:
                     continue
@@ -159,10 +160,12 @@ class Writer:
                 for sent in self._results.sent_for(settled)[len(futures) :]:
                     producer = producer or await self._clients.started_producer()
                     futures.append(await send(producer, sent))
+                    note_progress()
             for futures in self._sending.values():
                 for future in futures:
                     if not future.done():
                         await asyncio.wait([future])
+                        note_progress()
         for settled, futures in self._sending.items():
             # The records after a failed one are sent again too, so that they follow it.
             settled.written = True

@@ -41,10 +41,12 @@ class KafkaRunner(Consumer):
     - `format`: the format of values and results: "json", "msgpack" or "bytes".
     - `decode`, `encode`: functions from bytes to the flow's input, and from a result to bytes. Each
       replaces `format` on its side. They may be async, and otherwise run in threads. One that
-      raises `OSError` or exceeds `timeout` is retried. Any other error makes a dead letter.
+      exceeds `timeout`, or raises `OSError` or a network error of httpx or aiohttp, is retried. Any
+      other error makes a dead letter.
     - `split`: the flow returns a list, and each item is written to `output` by itself.
     - `output_key`: a function from a result to its key: a string, bytes, or None for no key.
-    - `buffer_size`: the memory for records that are not running.
+    - `buffer_size`: the memory for records that are not running, and for results that wait for a
+      transaction.
     - `concurrency`: the number of records that are processed concurrently.
     - `timeout`: the flow's time limit, such as "30s". A rebalance or a stop waits that long for it.
     - `client`: aiokafka settings, such as those for a login.
@@ -64,15 +66,23 @@ class KafkaRunner(Consumer):
     runner pauses a partition when 1,000 of its records are waiting to start, or when it has read
     10,000 records past the oldest unfinished one. It pauses all partitions while 2,000 finished
     records are waiting for the broker to accept their results. The runner keeps polling meanwhile,
-    so it stays in its group. One partition fills at most half of `buffer_size`. Apart from that
-    buffer, aiokafka keeps each broker's last response, of at most `fetch_max_bytes`.
+    so it stays in its group.
+
+    One partition fills at most half of `buffer_size`. Those with more than 100 unread records fill
+    at most three quarters together, so that the others are still read. Apart from that buffer,
+    aiokafka keeps each broker's last response, of at most `fetch_max_bytes`. It also keeps up to
+    `max_partition_fetch_bytes` for each paused partition.
+
+    No flow starts while the results that wait for the next write would take about 2 seconds to
+    write, unless they have less than 256 KiB. A flow with `idempotent=False` is exempt.
 
     A `value_deserializer` in `client` gives the flow's input, or bytes that are read by `format`. A
     `value_serializer` gets the result in `format`, or the result itself if it rejects bytes. Unlike
     `decode` and `encode`, they run in the event loop.
 
     With an `idempotency-key`, `encode` and `output_key` get a stored copy of the result. The flow's
-    return type must then name its classes, and the flow must not return a `Response`.
+    return type must then name its classes, and the flow must not return a `Response`. If a result
+    cannot be stored, as a Protobuf message, what those functions return is stored in its place.
 
     The runner discovers added partitions, and a topic that was deleted and recreated, within
     `metadata_max_age_ms` (a setting of `client`, 5 minutes by default).

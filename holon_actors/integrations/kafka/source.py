@@ -35,7 +35,12 @@ from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.outages import RETRY_S, failure_reason, log_failure
 from holon_actors.integrations.consuming.session import Session
-from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled
+from holon_actors.integrations.consuming.source import (
+    BrokerRefused,
+    Message,
+    Settled,
+    Unacknowledged,
+)
 from holon_actors.integrations.kafka import budget
 from holon_actors.integrations.kafka.clients import (
     STRATEGY,
@@ -134,6 +139,7 @@ class KafkaSource:
         self._is_closed = True
         self._is_revoking = False  # True during a rebalance
         self._commit_at = 0.0  # when the next commit is due
+        self._short_polls_until = 0.0  # Until then, results may soon fill the next transaction.
 
     # --- life ---
 
@@ -158,7 +164,7 @@ class KafkaSource:
         )
         self._note_response()
         if self._is_exact:
-            self._writer = ExactWriter(clients, results, session, self._explain)
+            self._writer = ExactWriter(clients, results, session, self._explain, self._partitions)
         elif topics.written:
             with permissions_named("Write", ConfigError, *topics.written):
                 await clients.started_producer()
@@ -217,6 +223,12 @@ class KafkaSource:
             f" {' or '.join(offered)}: set the client's {STRATEGY}, or use another group"
         )
 
+    def count_unacknowledged(self) -> Unacknowledged:
+        """See `Source`. A record whose outcome a topic has rejected does not count as finished."""
+        states = self._partitions.values()
+        count = sum(len(state.unacknowledged - state.halted_by.keys()) for state in states)
+        return Unacknowledged(unwritten=count) if self._is_exact else Unacknowledged(written=count)
+
     async def flush(self) -> None:
         """Commit the finished records, and take back the attempts of those that were given up."""
         self._leave([*self._partitions, *self._unopened])
@@ -257,6 +269,11 @@ class KafkaSource:
         """
         limit_s = self._defaults["rebalance_timeout_ms"] / 1000
         self._session.pauses_until = asyncio.get_running_loop().time() + limit_s + ASK_S
+
+    def _expect_long_commit(self) -> None:
+        """Tell the session not to count a long transaction as a stall, though polls wait for it."""
+        now = asyncio.get_running_loop().time()
+        self._session.pauses_until = max(self._session.pauses_until, now + ASK_S)
 
     async def revoked(self, partitions: set[Any]) -> None:
         """Let the flows of partitions that may go to another member finish, and commit."""
@@ -355,7 +372,10 @@ class KafkaSource:
             return
         # Each partition takes its producer out of this dict. Those that remain are stopped.
         group = self._topics.group
-        producers = {name: PartitionTransactions(name, group, self._settings) for name in names}
+        producers = {
+            name: PartitionTransactions(name, group, self._settings, self._expect_long_commit)
+            for name in names
+        }
         starting = asyncio.Semaphore(STARTING_MAX)
 
         async def fence(name: Any) -> None:
@@ -512,9 +532,12 @@ class KafkaSource:
         await self._skip_markers()
         session.is_blocked = any(state.is_blocked for state in self._partitions.values())
         self._results.retry_held(tuple(self._partitions.values()), clock())
-        await self._poller.wait_for_capacity(POLL_MS / 1000)
+        if not self._is_behind:
+            await self._poller.wait_for_capacity(POLL_MS / 1000)
         await self._poll(session)
         now = clock()
+        if self._is_behind:
+            self._short_polls_until = now + COMMIT_S
         if now >= self._commit_at or self._has_waiting():
             await self._commit()
             self._commit_at = now + COMMIT_S
@@ -529,8 +552,13 @@ class KafkaSource:
                 task.result()
 
     def _has_waiting(self) -> bool:
-        """Return whether a partition that starts carefully has records that wait for a commit."""
-        return any(state.is_waiting for state in self._partitions.values())
+        """Return whether records wait for a commit before they can start."""
+        return self._is_behind or any(state.is_waiting for state in self._partitions.values())
+
+    @property
+    def _is_behind(self) -> bool:
+        """Whether so many results wait for a transaction that no flow starts."""
+        return isinstance(self._writer, ExactWriter) and self._writer.is_behind
 
     async def _skip_markers(self) -> None:
         """Let the offset to commit pass the transaction markers and aborted records at the end.
@@ -549,9 +577,11 @@ class KafkaSource:
         """Buffer new records. A partition that cannot be read holds up no other."""
         from aiokafka import errors  # noqa: PLC0415  # an extra
 
-        if asyncio.get_running_loop().time() >= self._rejected_until:
+        now = asyncio.get_running_loop().time()
+        if now >= self._rejected_until:
             session.note_problem("fetch", None)
-        has_other_work = self._has_waiting() or self._opening is not None
+        expects_commit = self._has_waiting() or now < self._short_polls_until
+        has_other_work = expects_commit or self._opening is not None
         wait_ms = POLL_MS // 20 if has_other_work else POLL_MS
         try:
             with permissions_named("Read", BrokerRefused):
@@ -661,11 +691,18 @@ class KafkaSource:
         return f"results wait to be written: {why}"
 
     async def _commit_last(self, partitions: set[Any]) -> None:
-        """Commit for the next owner. A transaction that has failed is repeated for some seconds."""
+        """Commit for the next owner, in as many transactions as the results need.
+
+        A transaction that has failed is repeated until nothing has succeeded for some seconds.
+        """
         clock = asyncio.get_running_loop().time
         deadline = clock() + LAST_COMMIT_S
         while True:
             failed = partitions & await self._commit(attempts=True)
+            committed = (partitions - failed) & self._partitions.keys()
+            if any(self._partitions[name].due_bytes for name in committed):
+                deadline = clock() + LAST_COMMIT_S
+                continue
             if not failed or not self._is_exact:
                 return
             states = [self._partitions[name] for name in failed & self._partitions.keys()]
@@ -692,7 +729,7 @@ class KafkaSource:
                 work = (
                     self._commit_exactly(self._writer, state, attempts) for state in states.values()
                 )
-                outcomes = zip(states, await asyncio.gather(*work), strict=True)
+                outcomes = zip(states, await self._writer.commit_together(work), strict=True)
                 return {name for name, has_succeeded in outcomes if not has_succeeded}
             changes = {}
             for name, state in states.items():

@@ -11,15 +11,18 @@ input records before its offset, and the later ones that its metadata lists as `
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.integrations.kafka.clients import new_client, start_client, stop_client
-from holon_actors.integrations.kafka.progress import Finished
+from holon_actors.integrations.kafka.progress import select_covered
 from holon_actors.integrations.kafka.rejections import record_fault
+from holon_actors.integrations.kafka.silence import silence_limit
 
-LIMIT_S = 30.0  # the time limit of a transaction; an idempotent producer has none
+LIMIT_S = 30.0  # how long a transaction may make no progress; an idempotent producer has no limit
+ABORT_S = 1.0  # the time limit of an abort
 
 
 @dataclass(slots=True)  # A frozen dataclass would take longer to create.
@@ -46,9 +49,19 @@ async def send(producer: Any, sent: Sent) -> asyncio.Future[Any]:
 
 
 class PartitionTransactions:
-    """Buffers the records to write for a partition until their offsets can be committed."""
+    """Buffers the records to write for a partition until their offsets can be committed.
 
-    def __init__(self, partition: Any, group: str, settings: Mapping[str, Any]) -> None:
+    `on_progress` is called every few seconds while a long transaction makes progress.
+    """
+
+    def __init__(
+        self,
+        partition: Any,
+        group: str,
+        settings: Mapping[str, Any],
+        on_progress: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._on_progress = on_progress
         self._partition = partition
         self._group = group
         self._settings = settings
@@ -110,17 +123,30 @@ class PartitionTransactions:
         if self._is_in_doubt:
             raise IllegalStateError("the last transaction may have been committed")
         self._is_in_doubt = True
-        due = _covered(offset, metadata, self._buffered)
-        async with asyncio.timeout(LIMIT_S) as limit, self._producer.transaction():
-            # Send the offset before the records, or aiokafka may mix up the two.
-            offsets = {self._partition: OffsetAndMetadata(offset, metadata)}
-            await self._producer.send_offsets_to_transaction(offsets, self._group)
-            await self._send_all(due, limit)
+        due = select_covered(offset, metadata, self._buffered)
+        # After an error, aiokafka's `transaction()` would wait for the abort without a time limit.
+        async with silence_limit(LIMIT_S, self._on_progress) as note_progress:
+            await self._producer.begin_transaction()
+            try:
+                # Send the offset before the records, or aiokafka may mix up the two.
+                offsets = {self._partition: OffsetAndMetadata(offset, metadata)}
+                await self._producer.send_offsets_to_transaction(offsets, self._group)
+                await self._send_all(due, note_progress)
+            except BaseException:
+                await self._try_abort()
+                raise
+            await self._producer.commit_transaction()
         self._is_in_doubt = False
         for covered_offset in due:
             del self._buffered[covered_offset]
 
-    async def _send_all(self, due: list[int], limit: asyncio.Timeout) -> None:
+    async def _try_abort(self) -> None:
+        """Abort the open transaction, which holds up the readers of its topics."""
+        with suppress(Exception):  # Otherwise the start of the next producer aborts it.
+            async with asyncio.timeout(ABORT_S):
+                await self._producer.abort_transaction()
+
+    async def _send_all(self, due: list[int], note_progress: Callable[[], None]) -> None:
         """Send the buffered records. Raise if one is rejected: aiokafka would commit without it."""
         sending: list[tuple[int, asyncio.Future[Any]]] = []
         records = [(offset, sent) for offset in due for sent in self._buffered[offset]]
@@ -129,12 +155,13 @@ class PartitionTransactions:
             sending.append((offset, future))
             if self.sends_alone:
                 await asyncio.wait([future])
-                limit.reschedule(asyncio.get_running_loop().time() + LIMIT_S)
+            note_progress()
             if future.done() and future.exception() is not None:
                 break
         for _, future in sending:
             if not future.done():
                 await asyncio.wait([future])
+                note_progress()
         errors: dict[int, BaseException] = {}
         for offset, future in sending:
             error = future.exception()
@@ -146,7 +173,7 @@ class PartitionTransactions:
 
     def forget(self, offset: int, metadata: str, *, among: Iterable[int]) -> list[int]:
         """After a commit, return the offsets in `among` that it covers, and drop their records."""
-        covered = _covered(offset, metadata, among)
+        covered = select_covered(offset, metadata, among)
         for covered_offset in covered:
             self._buffered.pop(covered_offset, None)
         return covered
@@ -156,9 +183,3 @@ class PartitionTransactions:
         producer, self._producer = self._producer, None
         if producer is not None:
             await stop_client(producer)
-
-
-def _covered(offset: int, metadata: str, among: Iterable[int]) -> list[int]:
-    """Return the offsets in `among` that a commit of `offset` and `metadata` marks as done."""
-    finished = Finished.read(metadata)
-    return sorted(candidate for candidate in among if candidate < offset or candidate in finished)

@@ -22,12 +22,12 @@ import math
 import os
 import time
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence, Sized
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from functools import cache, cached_property
 from inspect import signature
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from redis import exceptions
 from redis.asyncio import ConnectionPool, Redis, RedisCluster
@@ -55,7 +55,10 @@ from holon_actors.integrations.redis.urls import RedisUrl
 from holon_actors.util.loops.loop_states import LoopStates
 from holon_actors.util.private_names import missing_private_name
 
-RESPONSES_PER_TIMEOUT = 32  # `AppendingPipeline` reads this many responses under one timer
+# `AppendingPipeline` sends about this many bytes under one timer.
+BYTES_PER_TIMEOUT = 256 * 1024
+RESPONSES_PER_TIMEOUT = 32  # It reads at most this many responses under one timer.
+CLUSTER_PIPELINE_BYTES = 2**20  # Each pipeline to a cluster costs a round trip, so it takes more.
 
 # The time limit of a response. Reads that wait for entries ask Redis to wait for less.
 RESPONSE_S = 10.0
@@ -77,11 +80,25 @@ _OF_CLUSTER = {
 _has_permit = ContextVar("holon_redis_has_permit", default=False)
 
 
+# An entry to add: its stream, its fields, and the most entries that the stream may keep.
+Addition = tuple[str, dict[Any, Any], int | None]
+
+
+class _Part(NamedTuple):
+    """Whole commands in the wire format of Redis."""
+
+    packed: bytes
+    command_count: int
+
+
 class AppendingPipeline(Pipeline):
     """A pipeline for many XADD commands, which takes less CPU time than that of redis-py.
 
     redis-py starts a timer for each response, though nearly all have arrived with the first one,
     and converts each argument twice. Its pipeline still gets the connection and retries.
+
+    redis-py also gives all commands one `socket_timeout` to be sent. On a slow link it would send a
+    large write again and again, and Redis would keep each copy. Here each part has its own timer.
 
     `execute` returns responses as Redis sent them, and an error response as its exception.
     """
@@ -89,13 +106,15 @@ class AppendingPipeline(Pipeline):
     async def _execute_pipeline(
         self, connection: Any, commands: Any, raise_on_error: bool
     ) -> list[Any]:
-        await connection.send_packed_command(_packed(commands, connection.encoder.encode))
+        command_counts: list[int] = []
+        responses: list[Any] = []
         try:
-            responses = await _read(connection, 1, None)
-            while len(responses) < len(commands):
-                count = min(RESPONSES_PER_TIMEOUT, len(commands) - len(responses))
-                async with asyncio.timeout(connection.socket_timeout):
-                    responses += await _read(connection, count, math.inf)
+            for part in _pack(commands, connection.encoder.encode):
+                # A later health check would take the response to an XADD for its own.
+                await connection.send_packed_command(part.packed, check_health=not command_counts)
+                command_counts.append(part.command_count)
+            for command_count in command_counts:
+                responses += await _read_part(connection, command_count)
         except BaseException as error:
             # Otherwise the next command on this connection would get the remaining responses.
             await connection.disconnect(nowait=True)
@@ -115,15 +134,32 @@ def _can_replace_execution() -> bool:
     return list(signature(original).parameters) == list(signature(replacement).parameters)
 
 
-def _packed(commands: Any, encode: Callable[[Any], bytes]) -> bytes:
-    """Return commands in the wire format of Redis."""
-    parts = []
+def _pack(commands: Any, encode: Callable[[Any], bytes]) -> Iterator[_Part]:
+    """Yield commands in parts of about `BYTES_PER_TIMEOUT`."""
+    pieces: list[bytes] = []
+    size = command_count = 0
     for arguments, _ in commands:
-        parts.append(b"*%d\r\n" % len(arguments))
+        if size >= BYTES_PER_TIMEOUT:
+            yield _Part(b"".join(pieces), command_count)
+            pieces = []
+            size = command_count = 0
+        command_count += 1
+        pieces.append(b"*%d\r\n" % len(arguments))
         for argument in arguments:
             data = argument if type(argument) is bytes else encode(argument)
-            parts.append(b"$%d\r\n%b\r\n" % (len(data), data))
-    return b"".join(parts)
+            pieces.append(b"$%d\r\n%b\r\n" % (len(data), data))
+            size += len(data)
+    yield _Part(b"".join(pieces), command_count)
+
+
+async def _read_part(connection: Any, command_count: int) -> list[Any]:
+    """Read the responses to one part, whose commands may still be on their way to Redis."""
+    responses = await _read(connection, 1, None)
+    while len(responses) < command_count:
+        count = min(RESPONSES_PER_TIMEOUT, command_count - len(responses))
+        async with asyncio.timeout(connection.socket_timeout):
+            responses += await _read(connection, count, math.inf)
+    return responses
 
 
 async def _read(connection: Any, count: int, timeout_s: float | None) -> list[Any]:
@@ -135,6 +171,27 @@ async def _read(connection: Any, count: int, timeout_s: float | None) -> list[An
         except exceptions.ResponseError as error:
             responses.append(error)
     return responses
+
+
+async def _append(client: _Queueing, pipeline: Any, additions: Sequence[Addition]) -> list[Any]:
+    async with pipeline:
+        for stream, fields, maxlen in additions:
+            pipeline.xadd(stream, fields, maxlen=maxlen, approximate=False)
+        return await client.execute_pipeline(pipeline)
+
+
+def _split_by_size(additions: Sequence[Addition]) -> Iterator[list[Addition]]:
+    """Yield additions in parts of about `CLUSTER_PIPELINE_BYTES`."""
+    part: list[Addition] = []
+    size = 0
+    for stream, fields, maxlen in additions:
+        if size >= CLUSTER_PIPELINE_BYTES:
+            yield part
+            part = []
+            size = 0
+        part.append((stream, fields, maxlen))
+        size += sum(len(value) for value in fields.values() if isinstance(value, Sized))
+    yield part
 
 
 class _ToPrimary(AbstractConnection):
@@ -291,6 +348,13 @@ class _Queueing:
     def _permits(self) -> LoopStates[asyncio.Semaphore]:
         return LoopStates()
 
+    async def execute_pipeline(self, commands: Any) -> list[Any]:
+        """Run a pipeline once a connection is free. Error responses are returned, not raised."""
+        responses: list[Any] = await self._with_permit(
+            commands.execute, (), {"raise_on_error": False}
+        )
+        return responses
+
     async def _with_permit(
         self, execute: Callable[..., Awaitable[Any]], args: Any, options: Any
     ) -> Any:
@@ -318,6 +382,10 @@ class _Client(_ClosedWithLoop, _Queueing, Redis):  # type: ignore[misc]
         if not _can_replace_execution():
             return self.pipeline(transaction=False)  # slower, with the same effect
         return AppendingPipeline(self.connection_pool, self.response_callbacks, False, None)
+
+    async def append_entries(self, additions: Sequence[Addition]) -> list[Any]:
+        """Add entries to streams, in order. Return the id or the error for each."""
+        return await _append(self, self.appending_pipeline(), additions)
 
     async def execute_command(self, *args: Any, **options: Any) -> Any:
         self._note_loop()
@@ -390,9 +458,15 @@ class ClusterClient(_ClosedWithLoop, _Queueing, RedisCluster):  # type: ignore[m
         for node in self.nodes_manager.startup_nodes.values():
             node.connection_class = kind
 
-    def appending_pipeline(self) -> Any:
-        """Return an ordinary pipeline: the streams may be on different nodes."""
-        return self.pipeline(transaction=False)
+    async def append_entries(self, additions: Sequence[Addition]) -> list[Any]:
+        """Do as `_Client.append_entries`, with streams that may be on different nodes.
+
+        A cluster's pipeline has to be sent within one `socket_timeout`, so a large write is split.
+        """
+        responses = []
+        for part in _split_by_size(additions):
+            responses += await _append(self, self.pipeline(transaction=False), part)
+        return responses
 
     async def initialize(self, *args: Any, **kwargs: Any) -> RedisCluster:
         try:

@@ -42,7 +42,8 @@ class RedisStreamConsumer(Consumer):
       JSON, and gets only the fields for tracing.
     - `decode`, `encode`: functions from bytes to the flow's input, and from a result to bytes. Each
       replaces `format` on its side. They may be async, and otherwise run in threads. One that
-      raises `OSError` or exceeds `timeout` is retried. Any other error makes a dead letter.
+      exceeds `timeout`, or raises `OSError` or a network error of httpx or aiohttp, is retried. Any
+      other error makes a dead letter.
     - `split`: the flow returns a list, and each item is written to `output` by itself.
     - `concurrency`: the number of entries that are processed concurrently. Entries have no key, so
       they keep their order only with `concurrency=1`, in a group with one consumer.

@@ -133,6 +133,17 @@ FORGET_KEY = f"""{_IF_OWNER}
 return redis.call('DEL', KEYS[1])
 """
 
+# KEYS: a stream. ARGV: ids. Returns those that the stream does not have, and sends no entry.
+MISSING = """
+local missing = {}
+for _, id in ipairs(ARGV) do
+    if #redis.call('XRANGE', KEYS[1], id, id) == 0 then
+        missing[#missing + 1] = id
+    end
+end
+return missing
+"""
+
 FREE_S = 2.0  # The time limit of a release. It delays a cancelled caller if the server hangs.
 
 _logger = logging.getLogger("holon_actors")

@@ -38,7 +38,13 @@ from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.settings import CALL_HEADERS
-from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled, exact_key
+from holon_actors.integrations.consuming.source import (
+    BrokerRefused,
+    Message,
+    Settled,
+    Unacknowledged,
+    exact_key,
+)
 from holon_actors.integrations.redis.connection import disconnect, error_kinds, socket_timeout_s
 from holon_actors.integrations.redis.connection import rejection as denial
 from holon_actors.integrations.redis.dead_letters import letter_fields, original_fields
@@ -529,7 +535,7 @@ class RedisSource:
             raise rejected
 
     async def _write(self, due: Sequence[Settled]) -> BrokerRefused | None:
-        """Write results and dead letters in one pipeline. Return the first rejection, if any."""
+        """Write results and dead letters. Return the first rejection, if any."""
         settings = self._settings
         sent = []
         rejected = None
@@ -542,13 +548,12 @@ class RedisSource:
         if not sent:
             return None
         client: Any = self._client
-        async with client.appending_pipeline() as commands:
-            for settled, target, entries in sent:
-                is_result = settled.reason is None
-                limit = settings.output_maxlen if is_result else settings.dead_letters_maxlen
-                for fields in entries:
-                    commands.xadd(target, fields, maxlen=limit, approximate=False)
-            responses = iter(await commands.execute(raise_on_error=False))
+        additions = []
+        for settled, target, entries in sent:
+            is_result = settled.reason is None
+            limit = settings.output_maxlen if is_result else settings.dead_letters_maxlen
+            additions += [(target, fields, limit) for fields in entries]
+        responses = iter(await client.append_entries(additions))
         for settled, target, entries in sent:
             # The entries after a rejected one are sent again too, so that they follow it.
             settled.written = True
@@ -608,6 +613,10 @@ class RedisSource:
         if self._reserved is not None:
             begun.add(self._reserved.key)
         return begun
+
+    def count_unacknowledged(self) -> Unacknowledged:
+        """See `Source`. There are none, because `settle` acknowledges each entry itself."""
+        return Unacknowledged()
 
     async def flush(self) -> None:
         """See `Source`. Finished entries are already acknowledged, so this releases the others."""

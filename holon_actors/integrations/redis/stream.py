@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.rejections import Naming, is_group_missing, rejection
-from holon_actors.integrations.redis.scripts import LEAVE
+from holon_actors.integrations.redis.scripts import LEAVE, MISSING
 
 if TYPE_CHECKING:
     from redis.asyncio import Redis
@@ -217,10 +217,22 @@ class GroupReader:
 
     async def missing(self, keys: Sequence[Key]) -> list[Key]:
         """Return the entries that were trimmed or deleted."""
+        gone = []
+        try:
+            for stream, ids in _by_stream(keys).items():
+                with Naming("EVAL", stream):
+                    missing_ids = await self.client.eval(MISSING, 1, stream, *ids)
+                gone += [(stream, entry_id) for entry_id in missing_ids]
+        except BrokerRefused:  # A consumer also works without the permission for scripts.
+            return await self._missing_by_reading(keys)
+        return gone
+
+    async def _missing_by_reading(self, keys: Sequence[Key]) -> list[Key]:
+        """Do as `missing`, but download the entries, which a stop may not have the time for."""
         async with self.client.pipeline(transaction=False) as commands:
             for stream, entry_id in keys:
                 commands.xrange(stream, entry_id, entry_id)
-            responses = await _responses(commands, "XRANGE", keys)
+            responses = await self._execute(commands, "XRANGE", keys)
         return [key for key, entries in zip(keys, responses, strict=True) if not entries]
 
     async def claim(
@@ -235,7 +247,7 @@ class GroupReader:
             for entry in candidates:
                 place = entry.stream, self.group, self.consumer
                 commands.xclaim(*place, idle_ms, [entry.id], retrycount=entry.deliveries + added)
-            responses = await _responses(commands, "XCLAIM", [entry.key for entry in candidates])
+            responses = await self._execute(commands, "XCLAIM", [entry.key for entry in candidates])
         claimed = []
         for entry, response in zip(candidates, responses, strict=True):
             if not response:
@@ -298,16 +310,16 @@ class GroupReader:
                 commands.xclaim(
                     *place, 0, [entry_id], idle=_RELEASED_MS, retrycount=count, justid=True
                 )
-            await _responses(commands, "XCLAIM", deliveries)
+            await self._execute(commands, "XCLAIM", deliveries)
 
-
-async def _responses(commands: Any, name: str, keys: Iterable[Key]) -> list[Any]:
-    """Run a pipeline with one command for each key."""
-    responses: list[Any] = await commands.execute(raise_on_error=False)
-    for (stream, _), response in zip(keys, responses, strict=True):
-        if isinstance(response, Exception):
-            raise rejection(response, name, stream)
-    return responses
+    async def _execute(self, commands: Any, name: str, keys: Iterable[Key]) -> list[Any]:
+        """Run a pipeline with one command for each key."""
+        client: Any = self.client
+        responses: list[Any] = await client.execute_pipeline(commands)
+        for (stream, _), response in zip(keys, responses, strict=True):
+            if isinstance(response, Exception):
+                raise rejection(response, name, stream)
+        return responses
 
 
 def _pending(stream: str, row: dict[str, Any]) -> Pending:

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections import Counter
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from functools import partial
-from typing import Any, ClassVar
+from collections.abc import Callable
+from typing import ClassVar
 
 import pytest
-from aiokafka import TopicPartition
-from aiokafka.errors import CommitFailedError, IllegalStateError, KafkaConnectionError
+from aiokafka.errors import CommitFailedError, KafkaConnectionError
 from aiokafka.structs import OffsetAndMetadata
 
 from holon_actors import flow
@@ -20,127 +16,10 @@ from holon_actors.integrations.kafka import KafkaRunner, clients
 from holon_actors.integrations.kafka import source as sources
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
 from tests.actors.kit import virtual
+from tests.integrations.kafka.fake_kafka import PART, Kafka
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
-
-PART = TopicPartition("in", 0)
-
-
-@dataclass
-class Record:
-    topic: str
-    partition: int
-    offset: int
-    value: bytes
-    key: bytes | None = None
-    headers: tuple[Any, ...] = ()
-    timestamp: int = 0
-
-
-class Kafka:
-    """A broker with one partition, and the clients of one member, all in one."""
-
-    committed = clients.Clients.committed
-    _group = "group"
-
-    def __init__(self) -> None:
-        self.records: list[bytes] = []
-        self.offset = OffsetAndMetadata(-1, "")
-        self.position_now = 0
-        self.assigned: set[TopicPartition] = set()
-        self.listener: Any = None
-        self.sent: list[bytes | None] = []
-        self.failures: dict[str, Exception] = {}  # of the next call
-        self.gates: dict[str, asyncio.Event] = {}  # that calls wait for
-        self.at: set[str] = set()  # the gates that somebody waits at
-        self.is_loading = False  # the offsets, for the next call
-        self.consumer = self.admin = self.producer = self
-
-    async def _meet(self, what: str) -> None:
-        if what in self.gates:
-            self.at.add(what)
-            await self.gates[what].wait()
-        if what in self.failures:
-            raise self.failures.pop(what)
-
-    async def start(self) -> None:
-        pass
-
-    async def stop(self) -> None:
-        pass
-
-    async def join(self, topics: list[str], listener: Any, _: Any) -> None:
-        self.listener = listener
-        await self.assign(PART)
-
-    async def assign(self, *partitions: TopicPartition) -> None:
-        """Do what aiokafka does in a rebalance. It only logs the errors of listeners."""
-        for told in (self.listener.on_partitions_revoked, self.listener.on_partitions_assigned):
-            try:
-                await told(set(self.assigned))
-            except KafkaConnectionError:
-                pass
-            self.assigned = set(partitions)
-
-    async def started_producer(self) -> Kafka:
-        return self
-
-    async def has_topic(self, _: str) -> bool:
-        return True
-
-    async def list_topics(self) -> list[str]:
-        return ["in", "in.group.retry", "out"]
-
-    async def list_consumer_group_offsets(
-        self, _: str, partitions: list[TopicPartition] | None = None
-    ) -> Mapping[Any, OffsetAndMetadata]:
-        await self._meet("offsets")
-        if self.is_loading:  # aiokafka overlooks an error that is about the whole group
-            self.is_loading = False
-            return {}
-        return {PART: self.offset} if partitions or self.offset.offset >= 0 else {}
-
-    def assignment(self) -> set[TopicPartition]:
-        return self.assigned
-
-    def paused(self) -> set[TopicPartition]:
-        return set()
-
-    def pause(self, *_: TopicPartition) -> None:
-        pass
-
-    def seek(self, _: TopicPartition, offset: int) -> None:
-        self.position_now = offset
-
-    async def seek_to_beginning(self, _: TopicPartition) -> None:
-        self.position_now = 0
-
-    async def getmany(self, **_: Any) -> dict[TopicPartition, list[Record]]:
-        await asyncio.sleep(0.001)
-        first, self.position_now = self.position_now, len(self.records)
-        found = enumerate(self.records[first:], first)
-        records = [Record("in", 0, offset, value) for offset, value in found]
-        return {PART: records} if PART in self.assigned and records else {}
-
-    async def end_offsets(self, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
-        await self._meet("ends")
-        return dict.fromkeys(partitions, len(self.records))
-
-    async def position(self, partition: TopicPartition) -> int:
-        if partition not in self.assigned:
-            raise IllegalStateError("not assigned")
-        return self.position_now
-
-    async def send(self, _: str, value: bytes | None, **__: Any) -> asyncio.Future[None]:
-        self.sent.append(value)
-        written: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        written.set_result(None)
-        return written
-
-    async def commit(self, offsets: Mapping[Any, tuple[int, str]]) -> None:
-        await self._meet("commit")
-        self.offset = OffsetAndMetadata(*offsets[PART])
 
 
 @pytest.fixture
@@ -369,9 +248,9 @@ async def test_a_runner_whose_end_is_cancelled_stops_all_of_its_clients(
 
 @virtual
 async def test_a_crash_would_blame_only_the_running_record_of_a_flow_that_may_run_once(
-    kafka: Kafka, runner: Runner, monkeypatch: pytest.MonkeyPatch
+    kafka: Kafka, runner: Runner
 ) -> None:
-    monkeypatch.setattr(sys.modules[__name__], "Record", partial(Record, key=b"ada"))
+    kafka.keys = [b"ada"]
     committed = []
 
     @flow(idempotent=False)
