@@ -1,5 +1,6 @@
 """The Kafka commands of the manual's how-to pages work."""
 
+import asyncio
 import io
 import json
 
@@ -10,6 +11,8 @@ from aiohttp.test_utils import TestServer
 
 from tests.examples.consumer_page import consuming
 from tests.integrations.kafka.conftest import Topics
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.full
 
@@ -61,24 +64,49 @@ def change(op, before, after, schema_id=7):
     return b"\0" + schema_id.to_bytes(4) + body.getvalue()
 
 
-async def test_paid_orders_get_their_customers_key_after_an_outage_of_the_registry(broker):
-    outage = [503] * 8
+def make_registry(starting_count=0):
+    """Return a registry with the schema 7, whose first responses are 503."""
+    statuses = [503] * starting_count
 
     async def schema(request):
-        status = outage.pop() if outage else 200
-        return web.json_response({"schema": json.dumps(ENVELOPE)}, status=status)
+        if statuses:
+            return web.Response(status=statuses.pop(), text="starting")
+        if request.match_info["id"] != "7":
+            return web.json_response({"error_code": 40403, "message": "not found"}, status=404)
+        return web.json_response({"schema": json.dumps(ENVELOPE)})
 
     registry = web.Application()
-    registry.router.add_get("/schemas/ids/7", schema)
+    registry.router.add_get("/schemas/ids/{id}", schema)
+    return registry
+
+
+async def drop_connections(port, count):
+    """Close so many connections without a response, as the port of a stopped container does."""
+    dropped = []
+
+    def drop(reader, writer):
+        writer.close()
+        dropped.append(writer)
+
+    async with await asyncio.start_server(drop, "127.0.0.1", port):
+        await until(lambda: len(dropped) >= count, within_s=60)
+
+
+async def test_paid_orders_get_their_customers_key_though_the_registry_restarts(broker):
     topics = Topics(broker.address)
     await topics.make("db.orders", "paid", "billing.dead", partitions=1)
     unknown = change("c", None, "paid", schema_id=8)
-    updates = change("u", "new", "paid"), change("u", "paid", "paid")
-    await topics.fill(
-        "db.orders", change("c", None, "new"), *updates, change("d", "paid", None), None, unknown
-    )
-    async with TestServer(registry) as server:
-        with consuming(READ_CHANGES, 9092, broker.port, "read-avro-change-events", server.port):
+    await topics.fill("db.orders", unknown)
+    (port,) = free_ports(1)
+    with consuming(READ_CHANGES, 9092, broker.port, "read-avro-change-events", port):
+        async with TestServer(make_registry(), port=port):
+            await topics.until_committed("db.orders", group="billing", least=1)
+        updates = change("u", "new", "paid"), change("u", "paid", "paid")
+        deletion = change("d", "paid", None), None
+        await topics.fill("db.orders", change("c", None, "new"), *updates, *deletion)
+        # The client tries each request three times, so both faults reach the consumer.
+        await drop_connections(port, count=20)
+        async with TestServer(make_registry(starting_count=20), port=port):
             await topics.until_committed("db.orders", group="billing", least=6)
     (paid,) = await topics.read("paid")
     assert paid.key == b"ada"
