@@ -75,9 +75,8 @@ class Shell:
         outgoing = web.Response(status=response.status, headers=headers, body=response.body or None)
         # The event loop gives a TLS connection only 30 s to close, however much is left to send. So
         # after a large body, closing is left to the client.
-        if "Connection" in response.headers and not (
-            len(response.body) >= _PLAIN_MAX and incoming.secure
-        ):
+        is_large_over_tls = len(response.body) >= _PLAIN_MAX and incoming.secure
+        if "Connection" in response.headers and not is_large_over_tls:
             outgoing.force_close()  # The header alone would leave the connection open on this side.
         return outgoing
 

@@ -499,13 +499,12 @@ class HttpClient(ClosedByBlock):
                 # The job outlives its server, so keep polling.
                 with suppress(HttpServerUnreachable):
                     job = await self._get(path, request.left_s)
-            except HttpCallError as error:
-                # Behind a proxy, an unreachable server shows as a 5xx without Holon's `instance`.
-                is_unreachable = error.status >= 500 and error.instance is None
-                if not is_unreachable:
-                    if not isinstance(error, HttpCallTimeout):
-                        raise
+            except HttpCallTimeout as error:
+                if not _is_proxy_without_server(error):
                     request.ends_at = 0.0
+            except HttpCallError as error:
+                if not _is_proxy_without_server(error):
+                    raise
             if not request.left_s and job.keys().isdisjoint(("result", "error")):
                 late = f"has not finished within {request.timeout_s:g} s, and continues"
                 text = f"{request.path}: job {job['id']!r} {late}"
@@ -656,6 +655,11 @@ def _is_of_proxy(error: HttpCallError) -> bool:
     Holon's own errors all have an `instance`.
     """
     return error.status == 503 and error.instance is None
+
+
+def _is_proxy_without_server(error: HttpCallError) -> bool:
+    """Return whether an error is any 5xx of a proxy, as it sends for an unreachable server."""
+    return error.status >= 500 and error.instance is None
 
 
 def _was_refused(error: HttpServerUnreachable) -> bool:
