@@ -73,7 +73,7 @@ def test_ports_are_those_that_the_command_listens_at(workload: Document) -> None
     found = {name: int(text.rpartition(":")[2]) for name, text in listening.items() if text}
     assert ports == found
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
-        assert container[probe]["httpGet"]["port"] in ports
+        assert container[probe]["httpGet"]["port"] == "health"  # The others close in a drain.
     assert workload["spec"]["template"]["metadata"]["annotations"] == {
         "prometheus.io/scrape": "true",
         "prometheus.io/port": str(ports["health"]),
