@@ -62,10 +62,10 @@ async def stored_dead_letters(
             )
             changed_ids = set(await act(connection, [info.id for info in letters]))
             letters = [info for info in letters if info.id in changed_ids]
-    return [_described(info) for info in letters]
+    return [_describe_letter(info) for info in letters]
 
 
-def _described(letter: DeadLetterInfo) -> dict[str, Any]:
+def _describe_letter(letter: DeadLetterInfo) -> dict[str, Any]:
     return {
         "id": letter.id,
         "time": letter.time,

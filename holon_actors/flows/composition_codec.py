@@ -260,7 +260,7 @@ class _Writer:
         if depth > DEPTH_MAX:
             raise _too_large()
         if flow not in self._numbers:
-            named = self._named(flow, path)
+            named = self._find_served_flow(flow, path)
             node, text = self._leaf(named) if named else self._combinator(flow, path, depth)
             settings = _own_isolation(flow) if named else _settings_of(flow)
             self._numbers[flow] = len(self.nodes)
@@ -272,7 +272,7 @@ class _Writer:
             self.texts.append(text)
         return self._numbers[flow]
 
-    def _named(self, flow: AnyFlow, path: str) -> AnyFlow | None:
+    def _find_served_flow(self, flow: AnyFlow, path: str) -> AnyFlow | None:
         """Return the flow under the name by which workers serve it, or None for a combinator that
         can be sent as data. Raises `ConfigError` for a flow that is neither.
         """

@@ -180,7 +180,7 @@ def load_flow(where: str) -> Flow[Any, Any]:
     source, name = _split(where)
     module = _load(source)
     if name is not None:
-        return _named(source, module, name)
+        return _find_flow(source, module, name)
     flows = _flows_of(module)
     if not flows:
         raise _why_none(source, module)
@@ -214,7 +214,7 @@ def load_flows(where: str) -> dict[str, Flow[Any, Any]]:
     """
     source, name = _split(where)
     if name is not None:
-        return {name: _named(source, _load(source), name)}
+        return {name: _find_flow(source, _load(source), name)}
     module = _load(source)
     flows = _flows_of(module)
     if not flows:
@@ -403,7 +403,7 @@ def _source_of(module: ModuleType) -> str:
     return source or ""
 
 
-def _named(source: str, module: ModuleType, name: str) -> Flow[Any, Any]:
+def _find_flow(source: str, module: ModuleType, name: str) -> Flow[Any, Any]:
     value = getattr(module, name, None)
     if isinstance(value, Flow):
         return value

@@ -16,7 +16,7 @@ from holon_actors.flows.results import Err, Ok
 from holon_actors.util.wire_names import stable_name
 
 
-def _described(outcome: Err) -> list[Any]:
+def _describe_error(outcome: Err) -> list[Any]:
     error: object = outcome.error
     if not isinstance(error, BaseException):
         raise CodecError(f"an Err must contain an exception, not a {type(error).__name__}")
@@ -35,6 +35,6 @@ def _args(args: list[Any], kwargs: dict[str, Any]) -> Args:
 
 ADAPTERS = (
     shape_of(Ok, stable_name(Ok)),
-    adapter(Err, stable_name(Err), _described, _err),
+    adapter(Err, stable_name(Err), _describe_error, _err),
     adapter(Args, stable_name(Args), lambda call: [list(call.args), call.kwargs], _args),
 )

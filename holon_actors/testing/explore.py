@@ -22,7 +22,7 @@ from typing import Any, Literal, TypeAlias
 
 from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.schedules import Schedules
-from holon_actors.testing._choices.shrinking import Attempt, shrink
+from holon_actors.testing._choices.shrinking import FailingRun, shrink
 from holon_actors.testing._choices.sources import LenientChoices, ScheduledChoices
 from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.conditions import assert_not_false, call_check
@@ -313,7 +313,7 @@ class _Explorer:
         draws = sum(map(len, failed_run.tape.streams.values()))
         options = {**options, "steps_max": 4 * draws + 1_000}
 
-        def attempt(faults: Any, source: Tape | int) -> Attempt | None:
+        def attempt(faults: Any, source: Tape | int) -> FailingRun | None:
             if isinstance(source, int):
                 simulation = Simulation(source, faults=faults, **options)
             else:
@@ -322,12 +322,12 @@ class _Explorer:
             run = self._run(simulation)
             if run is None or _kind(run.error) != error_kind:
                 return None
-            return Attempt(faults, run.tape, run)
+            return FailingRun(faults, run.tape, run)
 
         best = shrink(
             attempt,
             lambda: time.perf_counter() > end,
-            Attempt(failed_run.faults, failed_run.tape, failed_run),
+            FailingRun(failed_run.faults, failed_run.tape, failed_run),
         )
         return None if best.failure is failed_run else replace(best.failure)
 

@@ -113,7 +113,7 @@ def _text(failure: SimulationFailure) -> str:
     error = failure.error
     simplest = failure.shrunk or _original_run(failure)
     parts = [
-        f"seed {failure.seed} fails, {_ordinal(failure.runs)}: {_named(error)}",
+        f"seed {failure.seed} fails, {_ordinal(failure.runs)}: {_describe_error(error)}",
         f"run it again: {failure.again or failure.replay}",
     ]
     if simplest.faults is not None:
@@ -131,7 +131,7 @@ def _ordinal(runs: int) -> str:
     return "on the first run" if runs == 1 else f"after {runs - 1} passing runs"
 
 
-def _named(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     text = str(error)
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 
@@ -148,7 +148,7 @@ def _shrunk_text(failure: SimulationFailure, shrunk: Run) -> str:
     if 0 < len(choices) <= _CHOICES_SHOWN:
         lines.append(f"with the choices: {'; '.join(choices)}")
     if str(shrunk.error) != str(failure.error):
-        lines.append(f"error of the shrunk run: {_named(shrunk.error)}")
+        lines.append(f"error of the shrunk run: {_describe_error(shrunk.error)}")
     return "\n".join(lines)
 
 

@@ -23,7 +23,7 @@ from holon_actors.testing._choices.tape import Stream
 from holon_actors.testing._loop.timing import Timing
 from holon_actors.testing._network.links import SimLink
 from holon_actors.testing._network.reach import Reach
-from holon_actors.testing._network.routes import Route
+from holon_actors.testing._network.routes import LinkRoute
 from holon_actors.testing._network.transport import SimChannel, SimPacket, SimTransport
 from holon_actors.testing.delays import Constant
 from holon_actors.testing.profiles import LinkProfile, LinkStatistics
@@ -69,7 +69,7 @@ class SimNetwork:
         self._reach = Reach()
         # The pairs of sender and receiver that the fault plan has cut off. See `storm`.
         self._storm: frozenset[tuple[str, str]] = frozenset()
-        self._routes: dict[tuple[str, str], Route] = {}
+        self._routes: dict[tuple[str, str], LinkRoute] = {}
         self._bound: dict[str, SimTransport] = {}
         self._owners: dict[str, str] = {}  # For each endpoint, the node that listened there last.
         self._transports: dict[str, list[SimTransport]] = {}
@@ -244,7 +244,7 @@ class SimNetwork:
 
     # For transports
 
-    def _checked(self, endpoint: str) -> str:
+    def _normalize_endpoint(self, endpoint: str) -> str:
         """Return the normalized form of an endpoint. Raises `InvalidEndpoint`."""
         if endpoint.startswith(_SCHEME):
             name = endpoint[len(_SCHEME) :].partition("?")[0]
@@ -257,7 +257,7 @@ class SimNetwork:
         """Let a transport listen at an endpoint, and return the endpoint; port 0 is replaced by a
         free port. Raises `EndpointInUse` and `InvalidEndpoint`.
         """
-        normalized = self._checked(endpoint)
+        normalized = self._normalize_endpoint(endpoint)
         if normalized.startswith("tcp:") and normalized.endswith(":0"):
             normalized = f"{normalized[:-1]}{self._port}"
             self._port += 1
@@ -343,7 +343,7 @@ class SimNetwork:
     @deprecated
     def checked(self, endpoint: str) -> str:
         """Return the normalized form of an endpoint."""
-        return self._checked(endpoint)
+        return self._normalize_endpoint(endpoint)
 
     @deprecated
     def bind(self, transport: SimTransport, endpoint: str) -> str:
@@ -380,18 +380,18 @@ class SimNetwork:
         dialled = connection.dialled
         return dialled.transport if dialled.transport.alive and not dialled.closed else None
 
-    def _route(self, from_: str, to: str) -> Route:
+    def _route(self, from_: str, to: str) -> LinkRoute:
         route = self._routes.get((from_, to))
         if route is None:
             link: SimLink[SimPacket] = SimLink(from_, to, self._profile_of(from_, to), self._stream)
-            route = Route(link, self._timing, self._blocked, self._receiver, self._report)
+            route = LinkRoute(link, self._timing, self._blocked, self._receiver, self._report)
             self._routes[from_, to] = route
         return route
 
     def _profile_of(self, from_: str, to: str) -> LinkProfile:
         return _SELF if from_ == to else self._profiles.get((from_, to), self.profile)
 
-    def _both(self, a: str, b: str, one_way: bool) -> list[Route]:
+    def _both(self, a: str, b: str, one_way: bool) -> list[LinkRoute]:
         return [self._route(*pair) for pair in _pairs(a, b, one_way)]
 
     def _hold(self, a: str, b: str, one_way: bool, until_ns: float) -> None:

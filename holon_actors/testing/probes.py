@@ -75,10 +75,10 @@ class Probe:
         """
         received = await self._next(within)
         if received is None:
-            raise ExpectationFailed(_named(wanted), None, within)
+            raise ExpectationFailed(_describe_wanted(wanted), None, within)
         self._latest = received
         if not await _fits(received.message, wanted):
-            raise ExpectationFailed(_named(wanted), describe(received.message), within)
+            raise ExpectationFailed(_describe_wanted(wanted), describe(received.message), within)
         return received.message
 
     async def expect_none(self, within: float = 1.0) -> None:
@@ -133,7 +133,7 @@ async def _fits(message: Any, wanted: Any) -> bool:
     return bool(message == wanted)
 
 
-def _named(wanted: Any) -> str:
+def _describe_wanted(wanted: Any) -> str:
     if wanted is object:
         return "a message"
     if isinstance(wanted, type):

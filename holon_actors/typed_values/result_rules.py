@@ -185,14 +185,16 @@ class ResultRules:
             if kind != "bytes" or not self._keeps_bytes or not is_utf8:
                 return None
             self.has_bytes = True
-            return partial(_checked, _OWN_FORMS["bytes"], _text_or_marked)
+            return partial(_write_instance, _OWN_FORMS["bytes"], _text_or_marked)
         if "items_schema" in schema and _has_rules(schema["items_schema"]):
             return None
         classes = schema["cls"] if kind == "is-instance" else _OWN_FORMS.get(kind)
         if classes is None and kind not in _OPEN:
             return None
         self.has_bytes |= kind not in ("datetime", "time", "timedelta")
-        return self._untyped if classes is None else partial(_checked, classes, self._untyped)
+        return (
+            self._untyped if classes is None else partial(_write_instance, classes, self._untyped)
+        )
 
     def _order_choices(self, union: Schema) -> None:
         """Put the members with more fields first. pydantic takes the first member that accepts a
@@ -260,7 +262,7 @@ def _has_rules(schema: Any) -> bool:
     return any(part["type"] in kinds or "serialization" in part for part in schemas_in(schema))
 
 
-def _checked(classes: Any, write: Callable[[Any], Any], value: Any) -> Any:
+def _write_instance(classes: Any, write: Callable[[Any], Any], value: Any) -> Any:
     """Return `write(value)` if the value is an instance of `classes`, and raise otherwise."""
     if not isinstance(value, classes):
         from pydantic_core import PydanticSerializationUnexpectedValue  # noqa: PLC0415

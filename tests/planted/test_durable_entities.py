@@ -9,7 +9,7 @@ from holon_actors.durable.entities.owner import activator, asks, drain
 from holon_actors.durable.entities.owner.activation import Activation, CrashGuard
 from holon_actors.durable.entities.owner.asks import Asks
 from holon_actors.durable.entities.owner.commits import Commits
-from holon_actors.durable.entities.owner.inbox import Inbox
+from holon_actors.durable.entities.owner.inbox import EntityInbox
 from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.rows.entity_layouts import Stored, delivery
 from holon_actors.storage.store import ABSENT, Write
@@ -96,7 +96,7 @@ def test_an_ask_that_crashes_one_host_too_many_is_found(monkeypatch):
 
 
 def test_a_stored_message_whose_id_is_not_checked_is_found(monkeypatch):
-    monkeypatch.setattr(Inbox, "_skip_if_applied", lambda *_: False)
+    monkeypatch.setattr(EntityInbox, "_skip_if_applied", lambda *_: False)
     scenario = mutant(takeovers, calls=["one_id"])
     assert_found(scenario, AssertionError, "applied twice", **OPTIONS)
 

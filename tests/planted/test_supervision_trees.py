@@ -87,7 +87,7 @@ def test_a_message_that_is_handled_again_after_its_failure_is_found(monkeypatch)
 
 
 def test_a_resize_that_stops_a_busy_worker_is_found(monkeypatch):
-    monkeypatch.setattr(pools.Worker, "is_idle", lambda worker, now: True)
+    monkeypatch.setattr(pools.PoolWorker, "is_idle", lambda worker, now: True)
     parts = {"actions": ["sleep"], "disturbances": ["tell", "tell", "tell", "resize"]}
     assert_reported("the pool has lost", tree=only_a_pool, **parts)
 

@@ -76,7 +76,7 @@ class EventHistory:
             self._dropped += 1
             return
         self._count += 1
-        path, text = _described(event)
+        path, text = _describe_event(event)
         kind = type(event).__name__
         # A file name may contain surrogates, which would make the whole page impossible to encode.
         text = text[:_TEXT_MAX].encode(errors="backslashreplace").decode()
@@ -100,7 +100,7 @@ class EventHistory:
         return ""
 
 
-def _described(event: ActorEvent) -> tuple[str, str]:
+def _describe_event(event: ActorEvent) -> tuple[str, str]:
     """Return the path and a description of an event, which names message types but no contents."""
     match event:
         case ActorFailed(ref=ref, error=error, message=message, directive=directive):

@@ -99,7 +99,7 @@ def of_task(task: asyncio.Task[Any]) -> Stack:
             innermost = part
         else:
             frames.append(frame)
-    return Stack("task", _described(_handlers_part(frames)), _awaited(frames, innermost))
+    return Stack("task", _to_stack_frames(_handlers_part(frames)), _awaited(frames, innermost))
 
 
 def of_thread(thread: threading.Thread) -> Stack:
@@ -137,7 +137,7 @@ def _of_ident(ident: int | None, where: str) -> Stack:
         frames.append(frame)
         frame = frame.f_back
     frames.reverse()
-    return Stack(where, _described(_handlers_part(frames)))
+    return Stack(where, _to_stack_frames(_handlers_part(frames)))
 
 
 def _chain(awaitable: Any) -> Iterator[Any]:
@@ -191,7 +191,7 @@ def is_call_of_user_code(file: str, function: str) -> bool:
     return file in _MACHINERY and function in _CALLERS
 
 
-def _described(frames: Iterable[FrameType]) -> list[StackFrame]:
+def _to_stack_frames(frames: Iterable[FrameType]) -> list[StackFrame]:
     described = [
         StackFrame(
             file=frame.f_code.co_filename,
@@ -209,7 +209,7 @@ def _code(frame: FrameType) -> str:
     return line.strip()[:_CODE_MAX]
 
 
-def _named(ref: ActorRef[Any]) -> str:
+def _describe_actor(ref: ActorRef[Any]) -> str:
     address = ref.address
     return ref.path if isinstance(ref, Cell) else f"{address.path} of {address.system}"
 
@@ -220,7 +220,7 @@ def _awaited(frames: list[FrameType], innermost: Any) -> str:
         asked = frame.f_locals.get("self") if frame.f_code.co_name == "ask" else None
         if isinstance(asked, ActorRef):
             kind = type(frame.f_locals.get("message")).__name__
-            return f"the reply of {_named(asked)} to {kind}"
+            return f"the reply of {_describe_actor(asked)} to {kind}"
     if innermost is None:
         return ""
     kind = type(innermost).__name__

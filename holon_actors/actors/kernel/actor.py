@@ -27,7 +27,7 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.cells import behaviours
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
 from holon_actors.actors.kernel.handlers import (
-    Route,
+    HandlerRoute,
     awaiting_handlers,
     find_route,
     install_handlers,
@@ -216,7 +216,9 @@ class Actor:
     # True for a `Supervisor`, whose children start in order.
     _orders_children: ClassVar[bool] = False
     _shutdown_s: ClassVar[float | None] = None  # The `shutdown=` of the class statement.
-    _holon_routes: ClassVar[dict[type, Route]] = {}  # The `@handler` methods, by message class.
+    _holon_routes: ClassVar[
+        dict[type, HandlerRoute]
+    ] = {}  # The `@handler` methods, by message class.
 
     def __init_subclass__(cls, *, shutdown: float | None = None, **kwargs: Any) -> None:
         super().__init_subclass__(**kwargs)

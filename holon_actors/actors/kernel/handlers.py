@@ -1,7 +1,7 @@
 """`@handler`: a method of an actor or an entity that is a message class too.
 
 The decorator only marks the method. When its class is defined, `install_handlers` makes the message
-classes, and gives the class a table with a `Route` for each. The default `receive` looks a message
+classes, and gives the class a table with a `HandlerRoute` for each. The default `receive` looks a message
 up in that table. So the rest of Holon sees only ordinary messages, and a `receive`.
 
 A message belongs to the first class that declares the method, and overrides share it.
@@ -123,7 +123,7 @@ def handler(
 
 
 @dataclass(frozen=True)
-class Route:
+class HandlerRoute:
     """How one class handles the messages of one method."""
 
     name: str  # The name of the method.
@@ -132,12 +132,12 @@ class Route:
     call: Function  # It takes the instance, the message, the sender, and resources by keyword.
 
 
-def routes_of(cls: type | None) -> dict[type, Route]:
+def routes_of(cls: type | None) -> dict[type, HandlerRoute]:
     """Return the routes of a class, by message class."""
     return getattr(cls, "_holon_routes", {})
 
 
-def find_route(routes: dict[type, Route], message: Any) -> tuple[Route | None, Any]:
+def find_route(routes: dict[type, HandlerRoute], message: Any) -> tuple[HandlerRoute | None, Any]:
     """Return the route of a message or None, and the message to pass to it.
 
     A class that was defined again, as in a notebook, has new message classes with the same wire
@@ -220,7 +220,7 @@ class _Installer:
     def __init__(
         self, cls: type, root: type, resources_of: Callable[[Function], Collection[str]]
     ) -> None:
-        self.routes: dict[type, Route] = {}
+        self.routes: dict[type, HandlerRoute] = {}
         self._cls = cls
         self._root = root
         self._resources_of = resources_of
@@ -245,7 +245,9 @@ class _Installer:
                 f" must have the same parameters and defaults: ({', '.join(map(str, fields))})"
             )
         call = _caller_of(function, self._resources_of(function))
-        self.routes[declared.message_class] = Route(name, function, _is_async(function), call)
+        self.routes[declared.message_class] = HandlerRoute(
+            name, function, _is_async(function), call
+        )
 
     def _message_class(
         self, owner: type, name: str, method: HandlerMethod[..., Any, Any], fields: list[Parameter]

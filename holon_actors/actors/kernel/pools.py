@@ -126,7 +126,7 @@ class PoolRef(ActorRef[M_contra]):
 
 
 @dataclass(slots=True, eq=False, repr=False)
-class Worker:
+class PoolWorker:
     """A worker, with its name and load for `routing`."""
 
     cell: Cell
@@ -183,7 +183,7 @@ class PoolCell(Cell, PoolRef[Any]):
         "_workers",
     )
 
-    _route: Callable[[tuple[Worker, ...], Any], tuple[Worker, ...]]
+    _route: Callable[[tuple[PoolWorker, ...], Any], tuple[PoolWorker, ...]]
     _routing: str
     _options: Options  # The options with which the workers are spawned.
     _spawn_cell: Callable[[Options], Cell]
@@ -193,10 +193,10 @@ class PoolCell(Cell, PoolRef[Any]):
         self._draining = False  # Whether the pool is to end with its last worker.
         self._error: BaseException | None = None  # The last failure that has ended a worker.
         self._size = 0  # The requested number of workers.
-        self._members: dict[Cell, Worker] = {}
-        self._removed: dict[Cell, Worker] = {}  # Removed by `resize`, but not stopped yet.
+        self._members: dict[Cell, PoolWorker] = {}
+        self._removed: dict[Cell, PoolWorker] = {}  # Removed by `resize`, but not stopped yet.
         self._unable: dict[Cell, None] = {}  # The members that keep failing to start.
-        self._workers: tuple[Worker, ...] = ()  # The members that get messages.
+        self._workers: tuple[PoolWorker, ...] = ()  # The members that get messages.
         self._idle_check: asyncio.TimerHandle | None = None
         # Held from the choice of a worker until it has the message, as any thread may send one.
         self._lock = threading.RLock()
@@ -261,7 +261,9 @@ class PoolCell(Cell, PoolRef[Any]):
             if is_broadcast or all(sent):
                 return
 
-    async def _send_to(self, worker: Worker, message: Any, sender: ActorRef[Any] | None) -> bool:
+    async def _send_to(
+        self, worker: PoolWorker, message: Any, sender: ActorRef[Any] | None
+    ) -> bool:
         """Return False if the worker has stopped or cannot start, while the pool continues."""
         try:
             return await self._send_while_able(worker, partial(worker.cell.send, message, sender))
@@ -270,7 +272,9 @@ class PoolCell(Cell, PoolRef[Any]):
                 raise
             return False
 
-    async def _send_while_able(self, worker: Worker, send: Callable[[], Awaitable[None]]) -> bool:
+    async def _send_while_able(
+        self, worker: PoolWorker, send: Callable[[], Awaitable[None]]
+    ) -> bool:
         """Await `send`, which may wait for room in the worker's mailbox. Returns False instead if
         the worker keeps failing to start, as it would never have room.
         """
@@ -305,7 +309,7 @@ class PoolCell(Cell, PoolRef[Any]):
         error = self._error if self._failure is None else self._failure
         return ActorStopped(self.address, self._reason or STOPPED, error)
 
-    def _pick(self, workers: tuple[Worker, ...], message: Any) -> tuple[Worker, ...]:
+    def _pick(self, workers: tuple[PoolWorker, ...], message: Any) -> tuple[PoolWorker, ...]:
         """Return the workers that get a message: one, or for a broadcast `workers` itself."""
         try:
             return self._route(workers, message)
@@ -388,7 +392,7 @@ class PoolCell(Cell, PoolRef[Any]):
                     options = replace(
                         self._options, name=name if is_free else None, is_deferred=is_deferred
                     )
-                    worker = Worker(self._spawn_worker(options), name)
+                    worker = PoolWorker(self._spawn_worker(options), name)
                 self._admit(worker)
         finally:
             self._update_routing()
@@ -401,7 +405,7 @@ class PoolCell(Cell, PoolRef[Any]):
         transitions.restart([cell])
         return cell
 
-    def _admit(self, worker: Worker) -> None:
+    def _admit(self, worker: PoolWorker) -> None:
         """Make a member of a worker that is new, or that `resize` has removed."""
         self._removed.pop(worker.cell, None)
         worker.removed_at = math.inf

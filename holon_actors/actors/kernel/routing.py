@@ -31,7 +31,7 @@ Routing: TypeAlias = Literal[
 W = TypeVar("W", bound="Worker")
 
 
-class Worker(Protocol):
+class RoutedWorker(Protocol):
     """The properties of a worker that the routing uses."""
 
     @property

@@ -132,8 +132,8 @@ def _can_be_imported(module: str) -> bool:
 
 def packed_error(error: BaseException) -> bytes:
     """Return an error as bytes, or else a `RemoteError` that describes it. Never raises."""
-    packed = pack_error(error, "In the actor's process", _described)
-    return pickle.dumps(packed or (pickle.dumps(_described(error)),))
+    packed = pack_error(error, "In the actor's process", _to_remote_error)
+    return pickle.dumps(packed or (pickle.dumps(_to_remote_error(error)),))
 
 
 def unpacked_error(data: bytes) -> BaseException:
@@ -144,7 +144,7 @@ def unpacked_error(data: bytes) -> BaseException:
         return RemoteError("unknown", f"an error that cannot be deserialized here: {broken!r}", "")
 
 
-def _described(error: BaseException) -> RemoteError:
+def _to_remote_error(error: BaseException) -> RemoteError:
     return RemoteError(type_name(error), error_text(error), _text_of(error))
 
 

@@ -319,7 +319,7 @@ class _Described(str):  # noqa: SLOT000  # Its instances need a `__dict__`.
         return self.repr_text
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _described, ([str(self), self.repr_text, type(self).__name__],)
+        return _rebuild_description, ([str(self), self.repr_text, type(self).__name__],)
 
 
 @lru_cache(256)
@@ -327,7 +327,7 @@ def _described_class(name: str) -> type[_Described]:
     return type(name, (_Described,), {})
 
 
-def _described(part: list[str]) -> _Described:
+def _rebuild_description(part: list[str]) -> _Described:
     text, repr_text, class_name = part
     described = _described_class(class_name)(text)
     described.repr_text = repr_text
@@ -420,11 +420,11 @@ class Reader:
 
     def _value_of(self, part: bytes | list[str]) -> Any:
         if not isinstance(part, bytes):
-            return _described(part)
+            return _rebuild_description(part)
         try:
             return decode(part, self._extensions, self._classes)
         except CodecError:
-            return _described(["<unreadable>", "<unreadable>", "object"])
+            return _rebuild_description(["<unreadable>", "<unreadable>", "object"])
 
     def _within(self, error: Exception) -> Extensions:
         """Return the extensions for an attribute that refers back to its own exception."""

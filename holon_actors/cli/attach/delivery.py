@@ -72,7 +72,7 @@ def message_text(word: str, form: Format | None, limit: int) -> str:
     checked here, before a connection is made.
     """
     if word != "-" and not word.startswith("@"):
-        return _checked(word, "message")
+        return _require_json(word, "message")
     path = word.removeprefix("@")
     if path == "-":
         where = "message on stdin"
@@ -83,14 +83,14 @@ def message_text(word: str, form: Format | None, limit: int) -> str:
     text = text_of(content, where, limit)
     form = form or format_of(path) or "json"
     if form == "json":
-        return _checked(text, where)
+        return _require_json(text, where)
     document = parse_text(text, where, form, exact=True)
     for remark in document.notes:
         note(f"note: {remark}")
     return exact_json(document.value)
 
 
-def _checked(text: str, where: str) -> str:
+def _require_json(text: str, where: str) -> str:
     try:
         parse_text(text, where, "json")
     except InputRejected as error:

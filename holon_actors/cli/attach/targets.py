@@ -156,7 +156,7 @@ def _local(word: str | None) -> AttachTarget:
             raise click.UsageError(f"{word!r} is not a valid endpoint: expected SCHEME://...")
         raise NoSystem(_no_system_text(word, systems))
     if len(matches) > 1:
-        raise SystemsAmbiguous(tuple(_described(system) for system in matches))
+        raise SystemsAmbiguous(tuple(_describe_system(system) for system in matches))
     return AttachTarget(label=f"{matches[0].name} (pid {matches[0].pid})", local=matches[0])
 
 
@@ -171,10 +171,10 @@ def _no_system_text(word: str | None, systems: list[LocalSystem]) -> str:
             "no system to attach to for this user on this machine: start one that listens on an "
             "endpoint or has HOLON_ATTACH=1, or pass an endpoint such as tcp://127.0.0.1:7400"
         )
-    listing = "; ".join(_described(system) for system in systems) or "none"
+    listing = "; ".join(_describe_system(system) for system in systems) or "none"
     return f"no system {word!r} is running for this user on this machine (found: {listing})"
 
 
-def _described(system: LocalSystem) -> str:
+def _describe_system(system: LocalSystem) -> str:
     location = "" if system.endpoint is None else f" at {system.endpoint}"
     return f"{system.name} (pid {system.pid}){location}"

@@ -104,7 +104,7 @@ def command(
             if acts and selected:
                 act = letters.drop if verb == "drop" else letters.replay
                 await act(selected)
-            return [_described(letter) for letter in selected]
+            return [_describe_letter(letter) for letter in selected]
 
     async def ask(ids: Sequence[str], *, acts: bool) -> list[Letter]:
         async with time_limit("the dead-letter queue request", timeout):
@@ -179,7 +179,7 @@ def _report(verb: str, letters: Sequence[Letter], *, as_json: bool, dry_run: boo
     )
 
 
-def _described(letter: DeadLetter) -> Letter:
+def _describe_letter(letter: DeadLetter) -> Letter:
     key = None if letter.key is None else letter.key.decode("utf-8", "backslashreplace")
     return {
         "id": letter.id,

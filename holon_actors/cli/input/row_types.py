@@ -84,19 +84,19 @@ class _Hints:
 
     def rows_in(self, table: Schema) -> RowType:
         """Return the type of the items of a collection."""
-        bare = self._bare(table)
+        bare = self._unwrap(table)
         items = bare.schema.get("items_schema") or ANY
         if isinstance(items, list):  # A tuple has a schema for each position.
             items = items[0]
         row_type = self.row(items) or RowType()
         if bare.has_own_parser:
             return _as_text(row_type)
-        is_lazy = bare.schema["type"] == "generator" and not self._bare(items).has_own_parser
+        is_lazy = bare.schema["type"] == "generator" and not self._unwrap(items).has_own_parser
         return replace(row_type, is_lazy=is_lazy)
 
     def row(self, row: Schema) -> RowType | None:
         """Return the type of a row, or None if the schema is that of a single value."""
-        schema, config, has_own_parser = self._bare(row)
+        schema, config, has_own_parser = self._unwrap(row)
         if schema["type"] == "dict":
             row_type = RowType(other_kind=self.kind(schema.get("values_schema", ANY)))
         elif schema["type"] in STRUCTS:
@@ -113,7 +113,7 @@ class _Hints:
 
     def kind(self, cell: Schema) -> Kind | None:
         """Return the kind of a cell, or None unless it is always a number, or always a date."""
-        schema, _, has_own_parser = self._bare(cell)
+        schema, _, has_own_parser = self._unwrap(cell)
         if has_own_parser:
             return None
         if schema["type"] != "union":
@@ -125,7 +125,7 @@ class _Hints:
             return "number"
         return "datetime" if kinds <= {"date", "datetime"} else None
 
-    def _bare(self, schema: Schema) -> _Bare:
+    def _unwrap(self, schema: Schema) -> _Bare:
         config: Mapping[str, Any] = {}
         has_own_parser = False
         while True:

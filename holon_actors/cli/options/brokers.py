@@ -42,13 +42,13 @@ class Broker:
     consumer_options: tuple[AddOption, ...]  # for `holon consume` only
     own_flags: tuple[str, ...] = ()  # parameters that are an error with any other broker
     # Makes the consumer. Its second argument has the keyword arguments that all consumers share.
-    consumer: Callable[[Source, dict[str, Any]], AbstractAsyncContextManager[Server]]
+    consumer: Callable[[BrokerSource, dict[str, Any]], AbstractAsyncContextManager[Server]]
     # Opens the dead-letter queue. Its second argument is the name of that topic or stream.
-    dead_letters: Callable[[Source, str], DeadLetters]
+    dead_letters: Callable[[BrokerSource, str], DeadLetters]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Source:
+class BrokerSource:
     """A topic or stream, and the consumer group that reads it."""
 
     broker: Broker
@@ -72,7 +72,9 @@ def _name_option(flag: str, metavar: str, text: str) -> AddOption:
 # --- Kafka ---
 
 
-def _kafka_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncContextManager[Server]:
+def _kafka_consumer(
+    source: BrokerSource, shared: dict[str, Any]
+) -> AbstractAsyncContextManager[Server]:
     from holon_actors.integrations.kafka import KafkaRunner  # noqa: PLC0415  # an optional dependency
 
     guarantee: Any = "exactly-once" if source.options["exactly_once"] else "at-least-once"
@@ -80,13 +82,13 @@ def _kafka_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncCont
     return KafkaRunner(**_kafka_arguments(source), guarantee=guarantee, **kafka_options, **shared)
 
 
-def _kafka_dead_letters(source: Source, dlq: str) -> DeadLetters:
+def _kafka_dead_letters(source: BrokerSource, dlq: str) -> DeadLetters:
     from holon_actors.integrations.kafka import KafkaDeadLetters  # noqa: PLC0415  # an optional dependency
 
     return KafkaDeadLetters(**_kafka_arguments(source), dlq=dlq)
 
 
-def _kafka_arguments(source: Source) -> dict[str, Any]:
+def _kafka_arguments(source: BrokerSource) -> dict[str, Any]:
     return {
         "bootstrap": source.server,
         "topic": source.name,
@@ -173,20 +175,22 @@ _KAFKA = Broker(
 # --- Redis ---
 
 
-def _redis_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncContextManager[Server]:
+def _redis_consumer(
+    source: BrokerSource, shared: dict[str, Any]
+) -> AbstractAsyncContextManager[Server]:
     from holon_actors.integrations.redis import RedisStreamConsumer  # noqa: PLC0415  # an optional dependency
 
     redis_options = {name: source.options[name] for name in _REDIS.own_flags}
     return RedisStreamConsumer(**_redis_arguments(source), **redis_options, **shared)
 
 
-def _redis_dead_letters(source: Source, dlq: str) -> DeadLetters:
+def _redis_dead_letters(source: BrokerSource, dlq: str) -> DeadLetters:
     from holon_actors.integrations.redis import RedisDeadLetters  # noqa: PLC0415  # an optional dependency
 
     return RedisDeadLetters(**_redis_arguments(source), dlq=dlq)
 
 
-def _redis_arguments(source: Source) -> dict[str, Any]:
+def _redis_arguments(source: BrokerSource) -> dict[str, Any]:
     return {"url": source.server, "stream": source.name, "group": source.group}
 
 
@@ -247,7 +251,7 @@ def consumer_options(function: F) -> F:
     return add_options(options, function)
 
 
-def source_of(options: Mapping[str, Any]) -> Source:
+def source_of(options: Mapping[str, Any]) -> BrokerSource:
     """Return the source that the values of `source_options` name. Raises `UsageError`.
 
     The environment may name the servers of several brokers: the option for the topic or stream
@@ -265,7 +269,7 @@ def source_of(options: Mapping[str, Any]) -> Source:
                     raise click.UsageError(text)
                 notice(f"warning: {text}, and is ignored")
 
-    return Source(
+    return BrokerSource(
         broker=broker,
         server=options[broker.server_option],
         name=options[broker.source_option],

@@ -30,7 +30,7 @@ from holon_actors.distributed import Coordinator
 from holon_actors.errors import HolonError
 from holon_actors.storage.addresses import store_at
 from holon_actors.viz.dashboard import Dashboard
-from holon_actors.viz.dashboard.routes import OwnSystem, RequestRefused, Source
+from holon_actors.viz.dashboard.routes import OwnSystem, RequestRefused, SystemSource
 
 _UPDATE_S = 0.5
 _TIMEOUT_S = 5.0
@@ -56,9 +56,9 @@ async def own_dashboard(server: Server, options: DashboardOptions) -> AsyncItera
         yield dashboard.address
 
 
-def sources_of(systems: Iterable[ActorSystem]) -> dict[str, Source]:
+def sources_of(systems: Iterable[ActorSystem]) -> dict[str, SystemSource]:
     """Return the systems of this process that can be attached to, each under its own name."""
-    by_name: dict[str, Source] = {}
+    by_name: dict[str, SystemSource] = {}
     for number, system in enumerate(systems, 1):
         if system.attach is not False:
             name = f"{system.name} ({number})" if system.name in by_name else system.name
@@ -67,14 +67,16 @@ def sources_of(systems: Iterable[ActorSystem]) -> dict[str, Source]:
 
 
 async def _follow(
-    sources: dict[str, Source], local_sources: dict[str, Source], server: Server
+    sources: dict[str, SystemSource], local_sources: dict[str, SystemSource], server: Server
 ) -> None:
     while True:
         await asyncio.sleep(_UPDATE_S)
         _update(sources, local_sources, server)
 
 
-def _update(sources: dict[str, Source], local_sources: dict[str, Source], server: Server) -> None:
+def _update(
+    sources: dict[str, SystemSource], local_sources: dict[str, SystemSource], server: Server
+) -> None:
     """Add and remove the sources of other processes, in place. A source that has not changed stays
     the same object.
     """
@@ -94,8 +96,8 @@ def _update(sources: dict[str, Source], local_sources: dict[str, Source], server
         sources.update(updated)
 
 
-def _of_processes(group: ProcessGroup) -> dict[str, Source]:
-    by_name: dict[str, Source] = {}
+def _of_processes(group: ProcessGroup) -> dict[str, SystemSource]:
+    by_name: dict[str, SystemSource] = {}
     for number, (link, systems) in group.links.items():
         for system in systems:
             name = f"process {number}" if len(systems) == 1 else f"process {number}: {system}"
@@ -109,7 +111,7 @@ class _Worker:
 
     system: ActorSystem
     worker: ActorRef[Any]
-    blocked = None  # a `Source` may know what blocks its event loop, but this one never does
+    blocked = None  # a `SystemSource` may know what blocks its event loop, but this one never does
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
         admin = self.system.ref(replace(self.worker.address, path="/system/admin", uid=None))
@@ -143,7 +145,7 @@ class _Process:
         return loads(answer)
 
 
-async def answer_of(source: Source, request: bytes, timeout_s: float) -> bytes | str:
+async def answer_of(source: SystemSource, request: bytes, timeout_s: float) -> bytes | str:
     """Return the encoded response to an encoded request, or the text of an error."""
     try:
         return dumps(await source.ask(loads(request), timeout_s))

@@ -32,7 +32,7 @@ from holon_actors.util.tcp import HANDSHAKE_S
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
     from holon_actors.telemetry.metric_values import Readings
-    from holon_actors.viz.dashboard.routes import Source
+    from holon_actors.viz.dashboard.routes import SystemSource
 
 
 _STORE_POLL_S = 0.2
@@ -69,7 +69,9 @@ class ServedProcess:
         self.link = ProcessLink(
             {"readings": self._readings, "systems": self._systems, "admin": self._admin}
         )
-        self._sources: dict[str, Source] = {}  # the systems that the dashboard can ask, by name
+        self._sources: dict[
+            str, SystemSource
+        ] = {}  # the systems that the dashboard can ask, by name
         self.store = LinkedStore(self.link)
         signal.signal(signal.SIGHUP, lambda *_: None)  # SIGHUP is meant for the supervisor
 

@@ -483,7 +483,7 @@ def _member(reader: ContentReader, value: Enum, depth_left: int) -> Any:
     return tagged("member", value.name)
 
 
-def _named(reader: ContentReader, value: Any, depth_left: int) -> Any:
+def _read_name(reader: ContentReader, value: Any, depth_left: int) -> Any:
     if isinstance(value, Flow):
         return tagged("name", value.meta.name)
     return tagged("name", getattr(value, "__name__", None) or type(value).__name__)
@@ -498,7 +498,7 @@ def _other(reader: ContentReader, value: Any, depth_left: int) -> Any:
     from holon_transports.codec.database_values import advice_for, stored_type  # noqa: PLC0415
 
     if isroutine(value):
-        return _named(reader, value, depth_left)
+        return _read_name(reader, value, depth_left)
     convert = stored_type(type(value))
     if convert is not None:
         return _content(reader, convert(value), depth_left)
@@ -621,7 +621,7 @@ def _reducer_for(cls: type) -> Reducer:
     if issubclass(cls, BaseException):
         return _tagged_as("error", _error_message)
     if issubclass(cls, Flow | type):
-        return _named
+        return _read_name
     if issubclass(cls, Enum):
         return _member
     if _is_struct(cls):

@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import Any, ClassVar, Generic, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import MessageUnhandled, NotInHandler, Request, message
-from holon_actors.actors.kernel.handlers import Route, find_route, install_handlers
+from holon_actors.actors.kernel.handlers import HandlerRoute, find_route, install_handlers
 from holon_actors.durable.client import check_id
 from holon_actors.durable.connection import current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
@@ -92,7 +92,9 @@ class Entity(Generic[S]):
     _state_class: ClassVar[Any] = None
     # The effects of the running turn, or None between turns.
     _effects: Effects | None = None
-    _holon_routes: ClassVar[dict[type, Route]] = {}  # The `@handler` methods, by message class.
+    _holon_routes: ClassVar[
+        dict[type, HandlerRoute]
+    ] = {}  # The `@handler` methods, by message class.
     # Returns the resources of the method with a name. The host sets it if there are routes.
     _holon_resources: Callable[[str], dict[str, Any]] | None = None
 

@@ -23,7 +23,7 @@ class _Recipient(RunningJob, Protocol):
     def terminate(self) -> None: ...
 
 
-class Inbox:
+class JobInbox:
     """Reads a job's inbox, and gives `waits` its rows and the store's time. At most one read is in
     flight.
     """

@@ -9,7 +9,7 @@ ownership, and leaves it in the queue, in the wait list of a limit, or waiting f
 message. Any engine may then claim and replay it. A job is *dropped* when it is removed from memory,
 after its last write or because another engine has taken it over.
 
-`_TRANSITIONS` has the states of a run. `Inbox` reads what others have sent to the job.
+`_TRANSITIONS` has the states of a run. `JobInbox` reads what others have sent to the job.
 
 A *replay* runs the job's code again, and answers its calls from their *records* in the store. A
 job's *head* is the row with its state, and its *journal* writes all its changes. A step needs a
@@ -29,7 +29,7 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.client import read_job
 from holon_actors.durable.connection import Cancellable
 from holon_actors.durable.host.crash_guard import CrashGuard
-from holon_actors.durable.host.inbox import LINGER_S, Inbox
+from holon_actors.durable.host.inbox import LINGER_S, JobInbox
 from holon_actors.durable.host.journal import (
     Journal,
     LargeResults,
@@ -112,7 +112,7 @@ class JobRun:
         self._possible = _TRANSITIONS[self._state]
         self._reason: _Reason = "released"  # Why the job is finishing or closing.
         self.is_undisturbed = True  # True until the job is first woken or dropped.
-        self._inbox = Inbox(self, services, self.operations.waits)
+        self._inbox = JobInbox(self, services, self.operations.waits)
         self._exit_timer: Cancellable | None = None  # Ends the wait of `release_now` for the steps.
         # The local time since which the job has had nothing to do but to wait.
         self._waiting_since: float | None = None

@@ -1,6 +1,6 @@
 """Runs the steps of a test: in this process, in a repeatable order, and with fakes and faults.
 
-An `Attempt` is one call of a step. It stops before its function, and in a crash test also after it,
+An `WatchedAttempt` is one call of a step. It stops before its function, and in a crash test also after it,
 so that a fault can be injected there. The *driver* (`driver.py`), which runs the jobs of a test,
 lets it continue when the engine has nothing else to do. The attempt's *phase* says where it is. A
 *fake* is a function that the test has put in place of a step's own.
@@ -37,7 +37,7 @@ T = TypeVar("T")
 RunStep = Callable[["Attempt", Callable[[Any], Any], Any], Any]
 Phase = Literal["before", "running", "after", "ending"]
 
-current_attempt: ContextVar[Attempt | None] = ContextVar("holon_test_attempt", default=None)
+current_attempt: ContextVar[WatchedAttempt | None] = ContextVar("holon_test_attempt", default=None)
 
 
 class WaitingThread:
@@ -120,7 +120,7 @@ class _Lost(Exception):
     """The attempt has not run, as its engine has crashed or closed."""
 
 
-class Attempt:
+class WatchedAttempt:
     """One attempt of a step. `on_change` is called in any thread when it stops or ends.
 
     It runs on the event loop if its function, or the fake of that, is async. Otherwise it runs in

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from holon_actors.durable.testing.attempts import Attempt
+from holon_actors.durable.testing.attempts import WatchedAttempt
 from holon_actors.durable.testing.engine import DrivenEngine
 from holon_actors.flows import Flow
 from holon_actors.flows.calling.stepping import NodeRunner
@@ -35,7 +35,9 @@ class DebugEngine(DrivenEngine):
         self._path_of = path_of
         self._steps.run_step = self._run_step
 
-    def _run_step(self, attempt: Attempt, apply: Callable[[Any], Any], step_input: Any) -> Any:
+    def _run_step(
+        self, attempt: WatchedAttempt, apply: Callable[[Any], Any], step_input: Any
+    ) -> Any:
         def timed(value: Any) -> Any:
             with self._in_real_time(attempt):
                 return apply(value)
@@ -51,13 +53,13 @@ class DebugEngine(DrivenEngine):
         return self._node_runner.run(self._path_of(flow), flow, timed, step_input)
 
     @contextmanager
-    def _in_real_time(self, attempt: Attempt) -> Iterator[None]:
+    def _in_real_time(self, attempt: WatchedAttempt) -> Iterator[None]:
         attempt.started_at = self._clock.now(), time.monotonic()
         try:
             yield
         finally:
             self._stop_time_of(attempt)
 
-    def _stop_time_of(self, attempt: Attempt) -> None:
+    def _stop_time_of(self, attempt: WatchedAttempt) -> None:
         # The driver counts the real time since the start, so a start in the future counts none.
         attempt.started_at = self._clock.now(), math.inf

@@ -19,7 +19,7 @@ from typing import Literal, NamedTuple
 
 from holon_actors.durable.replay import Submission
 from holon_actors.durable.rows import Head, JobRecord, Name
-from holon_actors.durable.testing.attempts import Attempt
+from holon_actors.durable.testing.attempts import WatchedAttempt
 from holon_actors.durable.testing.errors import InjectedError
 from holon_actors.durable.testing.store import wait_name
 from holon_actors.durable.testing.timeline import Timeline
@@ -98,7 +98,7 @@ class Faults:
         """True in a crash test, until its invariant is checked."""
         return self._points is not None and self._points.is_on
 
-    async def at_step(self, attempt: Attempt) -> bool:
+    async def at_step(self, attempt: WatchedAttempt) -> bool:
         """Act before or after the function of a step. Returns True after a crash or a cancel."""
         if self._points is None or not self._points.is_on:
             return False

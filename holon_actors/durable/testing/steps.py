@@ -1,6 +1,6 @@
 """Decides which step of a test continues next, and holds the fakes that replace steps.
 
-The engine submits its steps to `Steps` instead of running them. Each becomes an `Attempt`, which
+The engine submits its steps to `Steps` instead of running them. Each becomes an `WatchedAttempt`, which
 waits until the *driver* (`driver.py`), which runs the jobs of a test, calls `continue_some`. That
 makes their order the same in every run.
 """
@@ -12,7 +12,7 @@ from typing import Any
 
 from holon_actors.durable.replay import JobCall
 from holon_actors.durable.rows import Head
-from holon_actors.durable.testing.attempts import Attempt, RunStep, WaitingThread
+from holon_actors.durable.testing.attempts import RunStep, WaitingThread, WatchedAttempt
 from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.durable.testing.faults import Faults
 from holon_actors.durable.testing.timeline import Call, Timeline, shown
@@ -35,17 +35,17 @@ class Steps:
         self.thread: WaitingThread | None = None
         # If this is true, steps start at once, and run where a real engine would run them.
         self.keeps_isolation = False
-        # A debugger sets this, to make each call of a step's function: see `Attempt`.
+        # A debugger sets this, to make each call of a step's function: see `WatchedAttempt`.
         self.run_step: RunStep | None = None
         self.on_change: Callable[[], None] = lambda: None
         self._clock = clock
         self._timeline = timeline
         self._committed: dict[str, Any] = {}  # the results of transactions, by idempotency key
-        self._attempts: dict[Attempt, None] = {}
+        self._attempts: dict[WatchedAttempt, None] = {}
 
     def submit(self, engine: Engine, head: Head, call: JobCall) -> Execution[Any]:
         """See `StandIn.submit`."""
-        attempt = Attempt(
+        attempt = WatchedAttempt(
             head,
             call,
             fake=self.fakes.get(call.name),
@@ -62,7 +62,7 @@ class Steps:
         attempt.execution.add_done_callback(lambda _: self._note_end(attempt))
         return attempt.execution
 
-    def _note_end(self, attempt: Attempt) -> None:
+    def _note_end(self, attempt: WatchedAttempt) -> None:
         del self._attempts[attempt]
         self.ended += 1
         execution = attempt.execution
@@ -76,7 +76,7 @@ class Steps:
             self._timeline.add(attempt.head.id, "error", text)
 
     @property
-    def in_flight(self) -> list[Attempt]:
+    def in_flight(self) -> list[WatchedAttempt]:
         """The attempts that will continue by themselves, and whose jobs wait for them."""
         return [
             attempt
@@ -105,7 +105,7 @@ class Steps:
             has_changed = True
         return has_changed
 
-    def _note_start(self, attempt: Attempt) -> None:
+    def _note_start(self, attempt: WatchedAttempt) -> None:
         name = attempt.step.name
         job_id = attempt.head.id
         value = attempt.input()
@@ -121,7 +121,7 @@ class Steps:
         return any(attempt.step.at_most_once for attempt in attempts)
 
 
-def _waits(attempt: Attempt) -> bool:
+def _waits(attempt: WatchedAttempt) -> bool:
     """Return whether an attempt waits for another job, or for a call of its own job."""
     open_step = attempt.call.position.opens
     if open_step is not None and open_step.is_waiting and not attempt.is_stopped:
@@ -129,5 +129,5 @@ def _waits(attempt: Attempt) -> bool:
     return attempt.waits > 0
 
 
-def _uses_thread(attempt: Attempt) -> bool:
+def _uses_thread(attempt: WatchedAttempt) -> bool:
     return attempt.phase == "running" and not attempt.is_async and not attempt.waits

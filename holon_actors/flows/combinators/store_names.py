@@ -20,7 +20,7 @@ def shared_name(flow: Flow[Any, Any]) -> str:
     """Return the name of a flow, without its version."""
     if _has_own_name(flow):
         return flow.meta.name
-    text = _described(flow.body, ()).encode("utf-8", "backslashreplace")
+    text = _describe_value(flow.body, ()).encode("utf-8", "backslashreplace")
     return f"{flow.meta.name}#{hashlib.blake2b(text, digest_size=12).hexdigest()}"
 
 
@@ -30,7 +30,7 @@ def _has_own_name(flow: Flow[Any, Any]) -> bool:
     return flow.meta.name not in (flow.body.kind, "<lambda>", type(function).__name__)
 
 
-def _described(value: Any, above: tuple[int, ...]) -> str:
+def _describe_value(value: Any, above: tuple[int, ...]) -> str:
     """Return a string without addresses. `above` has the ids of the enclosing values."""
     if id(value) in above:
         return "..."
@@ -42,7 +42,7 @@ def _described(value: Any, above: tuple[int, ...]) -> str:
         if isinstance(value, str | bytes) or " at 0x" not in text:
             return text
         return str(getattr(value, "__qualname__", type(value).__qualname__))
-    texts = [_described(part, (*above, id(value))) for part in parts]
+    texts = [_describe_value(part, (*above, id(value))) for part in parts]
     if isinstance(value, set | frozenset):
         texts.sort()
     return f"{type(value).__name__}({', '.join(texts)})"

@@ -33,7 +33,7 @@ from types import BuiltinFunctionType, CodeType, FunctionType, MethodType
 from typing import Any
 
 from holon_actors.flows.fingerprints.loaded_sources import (
-    Source,
+    SourceText,
     has_source,
     is_standard_or_holon,
     namespace_of,
@@ -219,7 +219,7 @@ class _Walk:
             inner = [wrapped] if wrapped else filter(callable, _closure(function))
             self._write(f"library {function.__name__}", inner)
             return
-        source = source_at(path, space) if path else Source("", b"", space, None)
+        source = source_at(path, space) if path else SourceText("", b"", space, None)
         index = index_of(source.text)
         node = index.function(code)
         if node is None:
@@ -233,7 +233,7 @@ class _Walk:
             keywords = sorted((function.__kwdefaults__ or {}).items())
             self._write("defaults", (function.__defaults__, *keywords))
 
-    def _bytecode(self, source: Source, function: FunctionType) -> None:
+    def _bytecode(self, source: SourceText, function: FunctionType) -> None:
         """Describe a function without a source by its bytecode and the globals that it reads."""
         code = function.__code__
         space = function.__globals__
@@ -248,7 +248,7 @@ class _Walk:
         else:
             self._write(code_digest(code), (space.get(n) for n in used if n not in assigned))
 
-    def _definition(self, source: Source, definition: Definition) -> None:
+    def _definition(self, source: SourceText, definition: Definition) -> None:
         """Add the digest of a definition, and queue the globals and imports that it uses."""
         self._files.add(source.path)
         self._lines.append(definition.digest)
@@ -258,7 +258,7 @@ class _Walk:
             elif (source.path, use) not in self._names:
                 self._pending.append(partial(self._global, source, use))
 
-    def _global(self, source: Source, dotted: Dotted) -> None:
+    def _global(self, source: SourceText, dotted: Dotted) -> None:
         """Describe the statements and imports that give a global name its value."""
         if (source.path, dotted) in self._names or len(dotted) > _DOTS_MAX:
             return
@@ -282,7 +282,7 @@ class _Walk:
                 # too.
                 self._lines.append(code_digest(loaded.__code__))
 
-    def _import(self, source: Source, imported: Import) -> None:
+    def _import(self, source: SourceText, imported: Import) -> None:
         """Queue what an import takes from a module of the user's. Other imports count by name."""
         path, rest = _locate(source.path, imported)
         if path is None or not self._is_own(path):

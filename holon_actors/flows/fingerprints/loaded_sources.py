@@ -26,7 +26,7 @@ _STANDARD = os.path.dirname(os.__file__) + os.sep
 _FILES_MAX = 500
 
 
-class Source(NamedTuple):
+class SourceText(NamedTuple):
     """The text of a file, and the module that was made of it, if any."""
 
     path: str
@@ -38,8 +38,8 @@ class Source(NamedTuple):
 
 
 # By path. Like `sys.modules`, which it describes, there is one in each process.
-_SOURCES: dict[str, Source] = {}
-_SCANNED: dict[str, Source] = {}  # The files with flows, for which `keep_sources` has run.
+_SOURCES: dict[str, SourceText] = {}
+_SCANNED: dict[str, SourceText] = {}  # The files with flows, for which `keep_sources` has run.
 
 
 def keep_sources(function: Any) -> None:
@@ -61,7 +61,7 @@ def keep_sources(function: Any) -> None:
             source_at(other["__file__"], other)
 
 
-def source_at(path: str, namespace: dict[str, Any] | None = None) -> Source:
+def source_at(path: str, namespace: dict[str, Any] | None = None) -> SourceText:
     """Return the text that a file had for a module, or else when it was first read. It is empty if
     the file is no readable Python source.
     """
@@ -69,7 +69,7 @@ def source_at(path: str, namespace: dict[str, Any] | None = None) -> Source:
     is_outdated = namespace is not None and not _is_of(source, namespace)
     if source is None or is_outdated:
         space = namespace or {}
-        source = Source(os.path.abspath(path), _read(path), space, space.get("__spec__"))
+        source = SourceText(os.path.abspath(path), _read(path), space, space.get("__spec__"))
         _SOURCES[path] = _SOURCES[source.path] = source
     return source
 
@@ -114,7 +114,7 @@ def is_standard_or_holon(path: str) -> bool:
     return path.startswith(_STANDARD) and not is_installed(path)
 
 
-def _is_of(source: Source | None, namespace: dict[str, Any]) -> bool:
+def _is_of(source: SourceText | None, namespace: dict[str, Any]) -> bool:
     """Return whether a source was read for this module, and the module was not reloaded since."""
     return (
         source is not None

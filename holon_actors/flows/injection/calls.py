@@ -145,7 +145,7 @@ class _Injector:
         shared = current_resources()
         if shared is None:
             with _own_resources() as resource_set:
-                return self._checked(self.call(*args, **kwargs), len(resource_set))
+                return self._check_result(self.call(*args, **kwargs), len(resource_set))
         args, kwargs, needed = self._bind(args, kwargs)
         # A call that begins after the stop is cleanup, and has to run.
         may_stop = self._is_stage and not is_stopped()
@@ -162,7 +162,7 @@ class _Injector:
                 if reader is not None:
                     result = reader.read(self._body, result, resources.values())
                 if type(result) in _GENERATORS:
-                    return self._checked(result, _of_call(needed))
+                    return self._check_result(result, _of_call(needed))
         except UnsendableResult as unsendable:
             return unsendable.result
         if reader is None or _opened_by_engine():
@@ -175,7 +175,7 @@ class _Injector:
             raise_if_stopped()
         return self._function(*args, **kwargs)
 
-    def _checked(self, result: Any, closing_count: int) -> Any:
+    def _check_result(self, result: Any, closing_count: int) -> Any:
         """Return a result. Warn if it is a generator, and resources close before it can be read."""
         if closing_count and type(result) in _GENERATORS:
             warn_once(_CLOSED_EARLY, self._flow)
@@ -185,7 +185,7 @@ class _Injector:
         shared = current_resources()
         if shared is None:
             async with _own_resources_async() as resource_set:
-                return self._checked(await self.call_async(*args, **kwargs), len(resource_set))
+                return self._check_result(await self.call_async(*args, **kwargs), len(resource_set))
         args, kwargs, needed = self._bind(args, kwargs)
         reader = result_reader.get() if self._closes and self._is_stage else None
         try:
@@ -195,7 +195,7 @@ class _Injector:
                 if reader is not None:
                     result = await reader.read_async(self._body, result, resources.values())
                 if type(result) in _GENERATORS:
-                    return self._checked(result, _of_call(needed))
+                    return self._check_result(result, _of_call(needed))
         except UnsendableResult as unsendable:
             return unsendable.result
         if reader is None or _opened_by_engine():

@@ -108,7 +108,7 @@ class TransactionBody(FunctionBody):
             if receipt is None:
                 result = self.function(*args, **kwargs)
             else:
-                connection = run_now(self._checked(label, raw_connection, receipt))
+                connection = run_now(self._adapt_connection(label, raw_connection, receipt))
                 try:
                     result = self.function(*args, **kwargs)
                     run_now(receipt.write(connection, result))
@@ -125,7 +125,7 @@ class TransactionBody(FunctionBody):
             if receipt is None:
                 result = await self.function(*args, **kwargs)
             else:
-                connection = await self._checked(label, raw_connection, receipt)
+                connection = await self._adapt_connection(label, raw_connection, receipt)
                 try:
                     result = await self.function(*args, **kwargs)
                     await receipt.write(connection, result)
@@ -135,7 +135,7 @@ class TransactionBody(FunctionBody):
             commit.start(label)
             return result
 
-    async def _checked(
+    async def _adapt_connection(
         self, label: str, raw_connection: object, receipt: OpenReceipt
     ) -> AppConnection:
         """Adapt the resource's connection, and check that it can write the receipt."""

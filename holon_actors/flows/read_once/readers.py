@@ -8,7 +8,7 @@ Readers that take turns get the real file, which is rewound between them. They g
 if they *overlap*: after a timeout, the thread of an attempt may go on reading during the next one.
 
 The *input of a reader* is the whole value that it gets. The *inputs in a value* are its iterators
-and files. Each of these has a `Source`, which decides what the next reader gets in its place. A
+and files. Each of these has a `InputSource`, which decides what the next reader gets in its place. A
 `Substitution` puts those replacements into the value, for one reader.
 """
 
@@ -26,7 +26,12 @@ from holon_actors.flows.flow import Flow
 from holon_actors.flows.read_once.containers import BranchCopy, Substitution, entries_of
 from holon_actors.flows.read_once.hints import SCALARS
 from holon_actors.flows.read_once.search import is_input, is_plain, search
-from holon_actors.flows.read_once.sources import IteratorSource, Source, needs_buffer, source_of
+from holon_actors.flows.read_once.sources import (
+    InputSource,
+    IteratorSource,
+    needs_buffer,
+    source_of,
+)
 from holon_actors.flows.stages import STAGE_THREAD, summary_of
 
 # An async branch exchanges changes with the original containers whenever it is suspended. If its
@@ -115,7 +120,7 @@ class Readers:
         self._is_finished = False
         self._branches_started = 0
         self._lock = RLock()
-        self.sources: list[Source] = []
+        self.sources: list[InputSource] = []
         findings = search(value)
         for original in findings.inputs:
             source = source_of(original, label, overlaps=bool(overlap), are_branches=are_branches)
@@ -200,7 +205,7 @@ class Readers:
                 self.finish()
         return reader_input, branch
 
-    def _substitute(self, stand_in_of: Callable[[Source], Any]) -> Any:
+    def _substitute(self, stand_in_of: Callable[[InputSource], Any]) -> Any:
         """Return the value with `stand_in_of(source)` in place of each input."""
         # The thread of an earlier attempt may still be running, and take a stand-in out of its
         # container only now. So that container stays as it is, and later readers get copies.

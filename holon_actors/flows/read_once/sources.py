@@ -23,7 +23,9 @@ from holon_actors.flows.read_once.iterators import IN_MEMORY, Buffer, unwrapped
 from holon_actors.flows.read_once.search import kind_of, position_of, search
 
 
-def source_of(original: Any, label: str, *, overlaps: bool, are_branches: bool) -> Source | None:
+def source_of(
+    original: Any, label: str, *, overlaps: bool, are_branches: bool
+) -> InputSource | None:
     """Return the source of an input, or None if all readers share it as it is.
 
     `overlaps` means that the thread of a reader may still be reading when the next reader starts.
@@ -67,7 +69,7 @@ def needs_buffer(original: Any) -> bool:
     return is_sync_cursor and not any("psycopg2" in base.__module__ for base in cls.__mro__)
 
 
-class Source:
+class InputSource:
     """Hands one input to each of its readers. `Readers` has a source for each input in a value."""
 
     original: Any
@@ -94,7 +96,7 @@ class Source:
         self.release()
 
 
-class _ListSource(Source):
+class _ListSource(InputSource):
     """An iterator over a list, a tuple or a range. It can be copied, so it needs no buffer."""
 
     def __init__(self, items: Any) -> None:
@@ -106,7 +108,7 @@ class _ListSource(Source):
         return self._latest
 
 
-class IteratorSource(Source):
+class IteratorSource(InputSource):
     """Any other iterator, or a cursor."""
 
     def __init__(self, buffer: Buffer, original: Any, overlaps: bool) -> None:
@@ -141,7 +143,7 @@ class IteratorSource(Source):
         self.buffer.release(self)
 
 
-class _FileSource(Source):
+class _FileSource(InputSource):
     """A file that can seek. `original` is the file or its upload. `start` is None for an output."""
 
     def __init__(

@@ -18,7 +18,7 @@ from celery.worker.state import revoked
 
 from holon_actors import flows
 from holon_actors.integrations.celery import publishing, requests, time_limits
-from holon_actors.integrations.celery.lifecycle import Worker
+from holon_actors.integrations.celery.lifecycle import WorkerView
 from holon_actors.integrations.celery.messages import (
     Attempt,
     Interruption,
@@ -36,7 +36,7 @@ _START_BACKOFF = timedelta(seconds=5)
 _log = logging.getLogger("holon_actors.celery")
 
 
-def run_attempt(worker: Worker, attempt: Attempt) -> Outcome:
+def run_attempt(worker: WorkerView, attempt: Attempt) -> Outcome:
     """Run a task once. Raises `TaskFailed`."""
     for variable, value in worker.variables.items():
         variable.set(value)
@@ -72,7 +72,7 @@ def run_attempt(worker: Worker, attempt: Attempt) -> Outcome:
     raise failure
 
 
-def handle_interruption(worker: Worker, interruption: Interruption) -> Outcome:
+def handle_interruption(worker: WorkerView, interruption: Interruption) -> Outcome:
     """Report an attempt that has not returned, and decide whether the task runs again."""
     attempt = interruption.attempt
     message = attempt.message
@@ -99,7 +99,7 @@ def handle_interruption(worker: Worker, interruption: Interruption) -> Outcome:
 
 
 def _fail(
-    worker: Worker, request: Any, interruption: Interruption, *, has_timed_out: bool
+    worker: WorkerView, request: Any, interruption: Interruption, *, has_timed_out: bool
 ) -> Outcome:
     """Fail an interrupted task, unless an option such as `reject_on_worker_lost` repeats it."""
     attempt = interruption.attempt
@@ -124,7 +124,7 @@ def _fail(
     return Outcome(states.FAILURE, error=requests.text_of(error))
 
 
-def _request_of(worker: Worker, attempt: Attempt) -> Any:
+def _request_of(worker: WorkerView, attempt: Attempt) -> Any:
     """Return Celery's `Request`. Fails the task if its message cannot or may not be decoded."""
     message = attempt.message
     try:
@@ -133,7 +133,7 @@ def _request_of(worker: Worker, attempt: Attempt) -> Any:
         raise job_failure(requests.report_invalid(worker.app, message, error)) from None
 
 
-def _execute(worker: Worker, request: Any) -> Any:
+def _execute(worker: WorkerView, request: Any) -> Any:
     """Run the task within its time limits. Returns its result, or an `ExceptionInfo`."""
     hard_s = _hard_limit_s(request)
     _, soft_s = request.time_limits
@@ -160,7 +160,7 @@ def _has_timed_out(request: Any, interruption: Interruption) -> bool:
 
 
 def _continue_with(
-    worker: Worker, attempt: Attempt, published: list[TaskMessage]
+    worker: WorkerView, attempt: Attempt, published: list[TaskMessage]
 ) -> TaskMessage | None:
     """Return the message that this job runs next, if any, and submit the others."""
     next_message = None

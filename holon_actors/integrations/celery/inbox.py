@@ -17,7 +17,7 @@ _TIME_SLICE_S = 0.05
 Action = Callable[[], object]
 
 
-class Inbox:
+class ActionInbox:
     """The actions that wait for the consuming thread, such as the delivery of a message.
 
     That thread either calls `run_next`, or runs a *hub*, which is kombu's event loop.

@@ -33,7 +33,7 @@ class WorkerSettings:
     has_processes: bool  # False if tasks run in threads.
 
 
-class Worker:
+class WorkerView:
     """The worker as one of its processes sees it, and the `sender` of its signals."""
 
     def __init__(self, settings: WorkerSettings) -> None:
@@ -84,7 +84,7 @@ class _TaskNamer(logging.NullHandler):
         return True
 
 
-def main_process(worker: Worker) -> Iterator[Worker]:
+def main_process(worker: WorkerView) -> Iterator[WorkerView]:
     """The resource of the worker's main process."""
     signals.worker_ready.send(sender=worker)
     try:
@@ -93,10 +93,10 @@ def main_process(worker: Worker) -> Iterator[Worker]:
         signals.worker_shutdown.send(sender=worker)
 
 
-def task_process(settings: WorkerSettings) -> Iterator[Worker]:
+def task_process(settings: WorkerSettings) -> Iterator[WorkerView]:
     """The resource of a process that runs tasks."""
     before_setup = copy_context()
-    worker = Worker(settings)
+    worker = WorkerView(settings)
     worker.app.loader.init_worker_process()
     signals.worker_process_init.send(sender=worker.hostname)
     # A resource has a context of its own. But tasks expect what imports and signals have set in it,

@@ -25,7 +25,7 @@ from kombu.utils.imports import symbol_by_name
 from holon_actors.durable import StoreUnavailable
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.celery import broadcasts, publishing, queues
-from holon_actors.integrations.celery.inbox import Inbox
+from holon_actors.integrations.celery.inbox import ActionInbox
 from holon_actors.integrations.celery.task_store import TaskStore, no_redis_client
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class Channel(virtual.Channel):
 
     def __init__(self, connection: Transport, **options: Any) -> None:
         super().__init__(connection, **options)
-        self.inbox: Inbox = connection.inbox
+        self.inbox: ActionInbox = connection.inbox
         self.deliveries: Deliveries | None = None  # A worker sets this on its channel for tasks.
         self.task_queues: dict[str, str] = {}  # By the tags of their consumers.
         self._app = connection.client.transport_options["app"]
@@ -232,7 +232,7 @@ class Transport(virtual.Transport):
 
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
-        self.inbox = Inbox()
+        self.inbox = ActionInbox()
         self._pid = os.getpid()
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:

@@ -14,7 +14,7 @@ from holon_actors import flows, needs
 from holon_actors.flows import flow, resource
 from holon_actors.integrations.celery import attempts, lifecycle
 from holon_actors.integrations.celery.application import BOOTSTEP, DEFAULT_SCHEDULER
-from holon_actors.integrations.celery.lifecycle import Worker, WorkerSettings
+from holon_actors.integrations.celery.lifecycle import WorkerSettings, WorkerView
 from holon_actors.integrations.celery.messages import (
     ATTEMPT_STEP,
     Attempt,
@@ -48,7 +48,7 @@ _REPLACED_SIGNALS = {
 }
 
 
-def start_worker(app: Any, app_path: str, store: str, concurrency: int | None) -> Worker:
+def start_worker(app: Any, app_path: str, store: str, concurrency: int | None) -> WorkerView:
     """Set up the main process of a worker, which imports the application's tasks."""
     pool = app.conf.worker_pool
     default_concurrency = app.conf.worker_concurrency or math.ceil(available_cores())
@@ -60,10 +60,10 @@ def start_worker(app: Any, app_path: str, store: str, concurrency: int | None) -
         concurrency=concurrency or int(default_concurrency),
         has_processes=IS_POSIX and pool not in ("threads", *_GREEN_POOLS),
     )
-    return Worker(settings)
+    return WorkerView(settings)
 
 
-def flows_of(worker: Worker, queues: Sequence[str]) -> list[AnyFlow]:
+def flows_of(worker: WorkerView, queues: Sequence[str]) -> list[AnyFlow]:
     """Return the flows of all tasks in these queues, by default in those of the application."""
     app = worker.app
     run_attempt, handle_interruption = _steps_of(worker)
@@ -82,16 +82,16 @@ def flows_of(worker: Worker, queues: Sequence[str]) -> list[AnyFlow]:
     return task_flows
 
 
-def _steps_of(main_worker: Worker) -> tuple[AnyFlow, AnyFlow]:
+def _steps_of(main_worker: WorkerView) -> tuple[AnyFlow, AnyFlow]:
     """Return the two steps. All tasks share them, and thereby their limit and their processes."""
     settings = main_worker.settings
 
     @resource
-    def celery_worker() -> Iterator[Worker]:
+    def celery_worker() -> Iterator[WorkerView]:
         yield from lifecycle.main_process(main_worker)
 
     @resource
-    def celery_process() -> Iterator[Worker]:
+    def celery_process() -> Iterator[WorkerView]:
         yield from lifecycle.task_process(settings)
 
     place = celery_process if settings.has_processes else celery_worker
@@ -102,17 +102,17 @@ def _steps_of(main_worker: Worker) -> tuple[AnyFlow, AnyFlow]:
         max_concurrency=settings.concurrency,
         idempotent=False,
     )
-    def run_attempt(attempt: Attempt, worker: Worker = needs(place)) -> Outcome:
+    def run_attempt(attempt: Attempt, worker: WorkerView = needs(place)) -> Outcome:
         return attempts.run_attempt(worker, attempt)
 
     @flow(name="celery.interruption", isolation="thread")
-    def handle(interruption: Interruption, worker: Worker = needs(celery_worker)) -> Outcome:
+    def handle(interruption: Interruption, worker: WorkerView = needs(celery_worker)) -> Outcome:
         return attempts.handle_interruption(worker, interruption)
 
     return run_attempt, handle
 
 
-def warnings_of(worker: Worker) -> Iterator[str]:
+def warnings_of(worker: WorkerView) -> Iterator[str]:
     """Yield a sentence for each part of the application that has no effect on Holon's worker."""
     app = worker.app
     if worker.other_store is not None:

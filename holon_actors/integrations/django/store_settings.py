@@ -84,7 +84,7 @@ setting_changed.connect(_forget_store)
 
 @cache
 def _store(*, is_test: bool) -> ProjectStore:
-    holon_settings = _checked(getattr(settings, "HOLON", {}))
+    holon_settings = _check_settings(getattr(settings, "HOLON", {}))
     alias = holon_settings.get("DATABASE", DEFAULT_DB_ALIAS)
     if is_test:
         return ProjectStore(":memory:", alias)
@@ -108,7 +108,7 @@ def _store(*, is_test: bool) -> ProjectStore:
     return ProjectStore(str(file.absolute().with_name("holon.db")), alias)
 
 
-def _checked(holon_settings: object) -> Mapping[str, Any]:
+def _check_settings(holon_settings: object) -> Mapping[str, Any]:
     """Return the setting `HOLON`. Raises `InvalidSettings` if a key or a value is invalid."""
     if not isinstance(holon_settings, Mapping):
         raise InvalidSettings(f"HOLON is a {type(holon_settings).__name__}: expected {_CHOICES}")

@@ -124,7 +124,8 @@ def options_by_pattern() -> dict[str, dict[str, Any]]:
     """Return `HOLON["TASKS"]`. Raises `ConfigError` with the path of what is invalid."""
     by_pattern = _mapping('HOLON["TASKS"]', getattr(settings, "HOLON", {}).get("TASKS", {}))
     return {
-        key: _checked(f'HOLON["TASKS"]["{key}"]', options) for key, options in by_pattern.items()
+        key: _check_options(f'HOLON["TASKS"]["{key}"]', options)
+        for key, options in by_pattern.items()
     }
 
 
@@ -146,7 +147,7 @@ def _mapping(where: str, value: object) -> dict[str, Any]:
     return dict(value)
 
 
-def _checked(where: str, setting: object) -> dict[str, Any]:
+def _check_options(where: str, setting: object) -> dict[str, Any]:
     """Return the options of one pattern. Raises `InvalidSettings`, which names them as `where`."""
     options = _mapping(where, setting)
     for name, value in options.items():

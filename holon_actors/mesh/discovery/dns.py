@@ -77,10 +77,10 @@ class DnsDiscovery:
             if not view.nodes and not has_warned:
                 _logger.warning("DNS discovery found %s", self._client.explain_absence())
             has_warned = not view.nodes
-            yield [self._named(node) for node in view.nodes]
+            yield [self._add_peer_name(node) for node in view.nodes]
             await asyncio.sleep(view.pause_s(response, rng))
 
-    def _named(self, node: NodeAddress) -> NodeAddress:
+    def _add_peer_name(self, node: NodeAddress) -> NodeAddress:
         return node if self._peer is None else replace(node, url=with_peer(node.url, self._peer))
 
     async def announce(self, node: NodeAddress, service: str, instance: str) -> None:

@@ -25,7 +25,7 @@ _SEEDS_TRIED = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class FailingRun:
     """A failing run with fault plan, tape and result (`failure`)."""
 
     faults: Any
@@ -41,11 +41,11 @@ class Shrinker:
     that fails in the same way, else None. The search ends when `_expired()` returns True.
     """
 
-    _attempt: Callable[[Any, Tape | int], Attempt | None]
+    _attempt: Callable[[Any, Tape | int], FailingRun | None]
     _expired: Callable[[], bool]
-    best: Attempt
+    best: FailingRun
 
-    def run(self) -> Attempt:
+    def run(self) -> FailingRun:
         """Return the simplest attempt that was found."""
         self._leave_out_faults()
         for stream in _STREAMS:
@@ -107,10 +107,10 @@ class Shrinker:
 
 
 def shrink(
-    attempt: Callable[[Any, Tape | int], Attempt | None],
+    attempt: Callable[[Any, Tape | int], FailingRun | None],
     expired: Callable[[], bool],
-    original: Attempt,
-) -> Attempt:
+    original: FailingRun,
+) -> FailingRun:
     """Return the simplest run found before `expired()` returns True. The arguments are those of
     `Shrinker`.
     """

@@ -158,10 +158,10 @@ class Tape:
 def _draws(name: str, triples: Any) -> tuple[Draw, ...]:
     if not isinstance(triples, list):
         raise TapeMalformed(f"stream {name!r} is not a list")
-    return tuple(_checked(name, place, triple) for place, triple in enumerate(triples))
+    return tuple(_parse_draw(name, place, triple) for place, triple in enumerate(triples))
 
 
-def _checked(name: str, place: int, triple: Any) -> Draw:
+def _parse_draw(name: str, place: int, triple: Any) -> Draw:
     match triple:
         case [str(label), int(bound), int(value)] if 0 <= value < bound:
             return Draw(label, bound, value)

@@ -90,7 +90,7 @@ class Waits:
             if cell is first:
                 break
         assert self._on_cycle is not None
-        self._on_cycle(AskCycle([_described(wait) for wait in steps]))
+        self._on_cycle(AskCycle([_describe_wait(wait) for wait in steps]))
 
     def node_crashed(self, life: Life, deadlines: AskDeadlines) -> None:
         """End the asks from outside that are pending at a crashed node, and forget the asks of the
@@ -115,7 +115,7 @@ def _needs_the_handler(wait: Wait) -> bool:
     return not is_deferred(wait.target, specific_reply)
 
 
-def _described(wait: Wait) -> tuple[str, str, str]:
+def _describe_wait(wait: Wait) -> tuple[str, str, str]:
     message = wait.envelope[0]
     return _name(wait.asker), _name(wait.target), type(message).__name__
 

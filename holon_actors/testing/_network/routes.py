@@ -31,7 +31,7 @@ Report = Callable[[str, str, str, str], None]
 
 
 @dataclass(eq=False, repr=False)
-class Route:
+class LinkRoute:
     """The link from one node to another, with its timer.
 
     `blocked` returns True if two nodes are cut off, `receiver` returns the transport that gets a

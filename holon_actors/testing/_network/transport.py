@@ -110,7 +110,7 @@ class SimTransport:
     def dial(self, endpoint: str, *, peer: str | None = None) -> SimChannel:
         self._must_be_alive()
         channel = SimChannel(endpoint, self)
-        channel.connection = SimConnection(self.network._checked(endpoint), channel)
+        channel.connection = SimConnection(self.network._normalize_endpoint(endpoint), channel)
         return channel
 
     def close(self) -> None:

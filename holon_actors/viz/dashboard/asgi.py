@@ -20,7 +20,7 @@ from holon_actors.storage.store import Store
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.viz.dashboard.guards import HEADERS, is_same_origin
 from holon_actors.viz.dashboard.page_files import page_files
-from holon_actors.viz.dashboard.routes import BODY_MAX, Facts, Route, Shown, apis_of
+from holon_actors.viz.dashboard.routes import BODY_MAX, ApiRoute, Facts, Shown, apis_of
 
 _Scope = Mapping[str, Any]
 _Receive = Callable[[], Awaitable[Mapping[str, Any]]]
@@ -71,7 +71,10 @@ class _Application:
         self._owns_store = owns_store
         self._authorize = authorize
         self._files = page_files()
-        self._routes_of_loop: tuple[asyncio.AbstractEventLoop | None, dict[str, Route]] = None, {}
+        self._routes_of_loop: tuple[asyncio.AbstractEventLoop | None, dict[str, ApiRoute]] = (
+            None,
+            {},
+        )
 
     async def __call__(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
         if scope["type"] == "lifespan":
@@ -148,7 +151,7 @@ class _Application:
             _log.error(text, rights)
         return None
 
-    def _routes(self) -> dict[str, Route]:
+    def _routes(self) -> dict[str, ApiRoute]:
         """Return the routes by their paths. They belong to an event loop, and a test client may
         start a new one for each request.
         """
@@ -160,7 +163,7 @@ class _Application:
             routes = {}
             for api in apis:
                 routes |= {f"/api/{route.name}": route for route in api.routes}
-            routes["/api/facts"] = Route("facts", lambda _: facts.read())
+            routes["/api/facts"] = ApiRoute("facts", lambda _: facts.read())
             self._routes_of_loop = asyncio.get_running_loop(), routes
         return routes
 

@@ -3,7 +3,7 @@
 Every few seconds the reader looks for the engines of each process, and about once a second it asks
 them for their new counts. It reads only while a page asks for them.
 
-An *engine* runs the flows of a process, and counts their calls. A `Source` is the dashboard's
+An *engine* runs the flows of a process, and counts their calls. A `SystemSource` is the dashboard's
 connection to one process, and a *page* is a browser tab that shows the dashboard.
 """
 
@@ -22,7 +22,7 @@ from holon_actors.runtime.engine_actors import ReadCalls, WatchFlows
 from holon_actors.runtime.monitoring.call_log import INTERVAL_S, INTERVALS
 from holon_actors.viz.dashboard.call_history import EngineHistory
 from holon_actors.viz.dashboard.parts import KINDS
-from holon_actors.viz.dashboard.routes import Source
+from holon_actors.viz.dashboard.routes import SystemSource
 
 _ENGINE = KINDS["flows"].actor_class  # the class name of the actor that speaks for an engine
 _ENGINES_MAX = 50  # for each process
@@ -38,7 +38,7 @@ class SeenEngine:
 
     id: str
     process: str
-    source: Source
+    source: SystemSource
     path: str  # the path of the engine's actor
     read_at: float  # when its counts were last read
     described: Mapping[str, Any]  # its last reply to `WatchFlows`
@@ -61,7 +61,7 @@ class CallReader:
     `clock` returns seconds. `errors` has the reason for each process that cannot be read.
     """
 
-    def __init__(self, sources: Mapping[str, Source], clock: Callable[[], float]) -> None:
+    def __init__(self, sources: Mapping[str, SystemSource], clock: Callable[[], float]) -> None:
         self.clock = clock
         self.engines: dict[str, SeenEngine] = {}
         self.errors: dict[str, str] = {}
@@ -110,7 +110,7 @@ class CallReader:
                 if not engine.is_running and now - engine.read_at > INTERVALS * INTERVAL_S:
                     del self.engines[engine.id]
 
-    async def _read(self, name: str, source: Source) -> None:
+    async def _read(self, name: str, source: SystemSource) -> None:
         """Read the engines of the process `name`, after looking for new ones if that is due."""
         try:
             is_search_due = self.clock() - self._found_at.get(name, -inf) >= _FIND_EVERY_S
@@ -128,7 +128,7 @@ class CallReader:
         finally:
             del self._reading[name]
 
-    async def _find(self, name: str, source: Source) -> None:
+    async def _find(self, name: str, source: SystemSource) -> None:
         """Find the engines of a process. One that is visible in several sources counts once."""
         engines = []
         for path in (await source.ask(FindActors([_ENGINE])))[_ENGINE][:_ENGINES_MAX]:

@@ -24,7 +24,7 @@ from holon_actors.viz.dashboard.call_history import (
     merged,
 )
 from holon_actors.viz.dashboard.call_reader import CallReader, SeenEngine
-from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
+from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown
 
 _WINDOWS = ("60", "300", "600")  # seconds
 _FLOWS_MAX = 100
@@ -46,7 +46,11 @@ def api(shown: Shown) -> Api:
     """Return the routes."""
     reader = CallReader(shown.sources, asyncio.get_running_loop().time)
     calls = CallRoutes(reader)
-    routes = [Route("flows", calls.flows), Route("flow", calls.flow), Route("call", calls.call)]
+    routes = [
+        ApiRoute("flows", calls.flows),
+        ApiRoute("flow", calls.flow),
+        ApiRoute("call", calls.call),
+    ]
     return Api(routes, calls.facts, reader.stop)
 
 

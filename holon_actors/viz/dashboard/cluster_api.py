@@ -1,7 +1,7 @@
 """The routes for the jobs and workers of a coordinator.
 
 A *coordinator* is the actor that hands the jobs of a cluster to its workers. Of several
-coordinators, only one *leads*, and only the leader replies to these questions. A `Source` is the
+coordinators, only one *leads*, and only the leader replies to these questions. A `SystemSource` is the
 dashboard's connection to one actor system.
 """
 
@@ -16,7 +16,14 @@ from typing import Any
 
 from holon_actors.actors.admin import AskActor, FindActors
 from holon_actors.errors import HolonError
-from holon_actors.viz.dashboard.routes import Api, Request, RequestRefused, Route, Shown, Source
+from holon_actors.viz.dashboard.routes import (
+    Api,
+    ApiRoute,
+    Request,
+    RequestRefused,
+    Shown,
+    SystemSource,
+)
 
 COORDINATOR = "holon_actors.distributed.coordinator.coordinator_actor.CoordinatorActor"
 PAGE_SIZE = 50
@@ -32,9 +39,9 @@ def api(shown: Shown) -> Api:
     """Return the routes. A coordinator may start at any time."""
     cluster = Cluster(shown.sources, asyncio.get_running_loop().time)
     routes = [
-        Route("cluster/jobs", cluster.jobs),
-        Route("cluster/job", cluster.job),
-        Route("cluster/workers", cluster.workers),
+        ApiRoute("cluster/jobs", cluster.jobs),
+        ApiRoute("cluster/job", cluster.job),
+        ApiRoute("cluster/workers", cluster.workers),
     ]
     return Api(routes, cluster.facts)
 
@@ -42,10 +49,12 @@ def api(shown: Shown) -> Api:
 class Cluster:
     """Asks the coordinator that leads, among the systems of a dashboard."""
 
-    def __init__(self, sources: Mapping[str, Source], clock: Callable[[], float]) -> None:
+    def __init__(self, sources: Mapping[str, SystemSource], clock: Callable[[], float]) -> None:
         self._sources = sources
         self._clock = clock
-        self._located: list[tuple[Source, str]] = []  # The system and path of each coordinator.
+        self._located: list[
+            tuple[SystemSource, str]
+        ] = []  # The system and path of each coordinator.
         self._found_at = float("-inf")  # when the coordinators were last looked for
 
     async def facts(self) -> _Json:
@@ -114,7 +123,7 @@ class Cluster:
             )
         raise problem
 
-    async def _coordinators(self) -> list[tuple[Source, str]]:
+    async def _coordinators(self) -> list[tuple[SystemSource, str]]:
         """Return the coordinators. One whose system does not respond is kept."""
         if self._clock() - self._found_at >= _FIND_EVERY_S:
             # Once a coordinator is known, only its system is asked. The other systems are its
@@ -128,7 +137,7 @@ class Cluster:
             self._found_at = self._clock()
         return self._located
 
-    async def _coordinators_of(self, source: Source) -> list[tuple[Source, str]]:
+    async def _coordinators_of(self, source: SystemSource) -> list[tuple[SystemSource, str]]:
         """Return the coordinators of one system, or the last known ones if it does not respond."""
         try:
             paths_by_class = await source.ask(FindActors([COORDINATOR]), _ASK_S)

@@ -1,7 +1,7 @@
 """`Dashboard`: a page that shows a running system.
 
 This module has the settings and the life cycle, and `server` handles the requests. The dashboard
-reads each actor system through a `Source`, which is a connection to it, and reads durable jobs from
+reads each actor system through a `SystemSource`, which is a connection to it, and reads durable jobs from
 a *store*, which is their database.
 """
 
@@ -22,7 +22,7 @@ from holon_actors.errors import ConfigError, HolonError, MissingExtra
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.lifecycle import DRAIN_S, DRAINING, STARTING, Lifecycle, check_first_start
 from holon_actors.storage.addresses import store_at
-from holon_actors.viz.dashboard.routes import OwnSystem, Shown, Source
+from holon_actors.viz.dashboard.routes import OwnSystem, Shown, SystemSource
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -79,7 +79,7 @@ class Dashboard(Lifecycle):
 
     def __init__(
         self,
-        system: ActorSystem | Source | Mapping[str, ActorSystem | Source] | None = None,
+        system: ActorSystem | SystemSource | Mapping[str, ActorSystem | SystemSource] | None = None,
         *,
         store: str | os.PathLike[str] | Store | None = None,
         port: int = 0,
@@ -196,8 +196,8 @@ class Dashboard(Lifecycle):
 
 
 def _sources_of(
-    system: ActorSystem | Source | Mapping[str, ActorSystem | Source] | None,
-) -> Mapping[str, Source]:
+    system: ActorSystem | SystemSource | Mapping[str, ActorSystem | SystemSource] | None,
+) -> Mapping[str, SystemSource]:
     """Return the sources by name. A mapping of sources is not copied, so its owner may change
     it.
     """
@@ -209,5 +209,5 @@ def _sources_of(
     return {name: _source_of(target) for name, target in by_name.items()}
 
 
-def _source_of(target: ActorSystem | Source) -> Source:
+def _source_of(target: ActorSystem | SystemSource) -> SystemSource:
     return OwnSystem(target) if isinstance(target, ActorSystem) else target

@@ -3,7 +3,7 @@
 Each part is an actor of Holon's that describes itself when asked. The reader finds these actors by
 the names of their classes, and imports the class of a question only if there is such an actor.
 
-The dashboard shows the parts beside the actors. A `Source` is its connection to one actor system.
+The dashboard shows the parts beside the actors. A `SystemSource` is its connection to one actor system.
 
 A *page* is a browser tab that shows the dashboard.
 """
@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.actors import admin
 from holon_actors.errors import HolonError
-from holon_actors.viz.dashboard.routes import Source
+from holon_actors.viz.dashboard.routes import SystemSource
 
 
 class PartKind(NamedTuple):
@@ -57,7 +57,7 @@ _ASK_S = 2.0
 class PartsReader:
     """Reads the parts of one system, once for all pages that look at the same time."""
 
-    def __init__(self, source: Source, clock: Callable[[], float]) -> None:
+    def __init__(self, source: SystemSource, clock: Callable[[], float]) -> None:
         self._source = source
         self._clock = clock
         self._read_lock = asyncio.Lock()  # held during a read, which other pages then share

@@ -1,7 +1,7 @@
 """How the views of the page get their data.
 
 Each module in `MODULES` offers an `Api` of JSON routes. The routes read from what the dashboard is
-`Shown`: a store, and a `Source` for each actor system, which talks to its `/system/admin` actor.
+`Shown`: a store, and a `SystemSource` for each actor system, which talks to its `/system/admin` actor.
 
 The *page* is the dashboard in a browser, and a *view* is one of its screens, such as Flows. A
 *store* is the database of durable jobs. A request *may control* if it has a valid token, or
@@ -46,7 +46,7 @@ class RequestRefused(HolonError):
     """The system has rejected a request; the message has the reason."""
 
 
-class Source(Protocol):
+class SystemSource(Protocol):
     """A connection to a system. `holon dashboard` has one to another process."""
 
     @property
@@ -80,7 +80,7 @@ class OwnSystem:
 class Shown:
     """What a dashboard shows. `sources` has the processes by name, and may change at any time."""
 
-    sources: Mapping[str, Source]
+    sources: Mapping[str, SystemSource]
     store: Store | None = None
 
 
@@ -94,7 +94,7 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class ApiRoute:
     """`GET /api/NAME`, or with `control`, `POST /api/NAME`, which requires a token.
 
     `respond` returns the types of JSON. If it raises `HolonError` or `ValueError`, the page gets
@@ -128,7 +128,7 @@ class Api:
     views apply and what needs attention; open pages ask for it every two seconds.
     """
 
-    routes: Sequence[Route]
+    routes: Sequence[ApiRoute]
     facts: Callable[[], Awaitable[Mapping[str, Any]]] | None = None
     stop: Callable[[], Awaitable[None]] | None = None  # called when the dashboard stops
 

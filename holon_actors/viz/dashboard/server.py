@@ -3,7 +3,7 @@
 It serves the page's files, the JSON routes of the views, and a stream of *news*: the changes of
 actors, events and log lines. `feed` decides what that stream has, and `admission` who may ask.
 
-A *page* is a browser tab that shows the dashboard, and a *view* is one of its screens. A `Source`
+A *page* is a browser tab that shows the dashboard, and a *view* is one of its screens. A `SystemSource`
 is the connection to the actor system of one process. A `Look` is what that system has replied at
 one time, and a `Cursor` records how much of it a page already has. Each module with routes, such as
 `call_routes`, offers them as an `Api`. Its *facts* are what a page needs on every view, such as
@@ -41,12 +41,12 @@ from holon_actors.viz.dashboard.page_files import page_files
 from holon_actors.viz.dashboard.parts import PartsReader
 from holon_actors.viz.dashboard.routes import (
     BODY_MAX,
+    ApiRoute,
     Facts,
     Request,
     RequestRefused,
-    Route,
     Shown,
-    Source,
+    SystemSource,
     apis_of,
 )
 
@@ -86,13 +86,16 @@ class PageServer:
         application.router.add_get("/control", self._check_control)
         application.router.add_post("/control", self._control)
         routes = list(chain.from_iterable(api.routes for api in self._apis))
-        routes += [Route("facts", lambda _: self.facts.read()), Route("news", self._news_once)]
+        routes += [
+            ApiRoute("facts", lambda _: self.facts.read()),
+            ApiRoute("news", self._news_once),
+        ]
         for route in routes:
             method = "POST" if route.control else "GET"
             application.router.add_route(method, f"/api/{route.name}", self._handler(route))
         return application
 
-    def _handler(self, route: Route) -> _Handler:
+    def _handler(self, route: ApiRoute) -> _Handler:
         """Return the aiohttp handler of a JSON route, which checks the token if required."""
 
         async def respond(request: web.Request) -> web.Response:
@@ -105,7 +108,7 @@ class PageServer:
 
         return respond
 
-    def _process(self, query: Mapping[str, str]) -> tuple[str, Source]:
+    def _process(self, query: Mapping[str, str]) -> tuple[str, SystemSource]:
         """Return the process that a request names, or the first. Raises `RequestRefused`."""
         sources = self._shown.sources
         name = query.get("process") or next(iter(sources), "")
@@ -241,7 +244,7 @@ def _file(data: bytes, kind: str) -> _Handler:
 class Watcher:
     """Asks a system for what a page lacks. `clock` returns seconds."""
 
-    def __init__(self, source: Source, clock: Callable[[], float]) -> None:
+    def __init__(self, source: SystemSource, clock: Callable[[], float]) -> None:
         self.source = source
         self._parts = PartsReader(source, clock)
 

@@ -53,7 +53,7 @@ from holon_actors.durable.client import (
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
-from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
+from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown
 
 PAGE = 50  # the rows in one page of a list
 
@@ -211,9 +211,9 @@ def api(shown: Shown) -> Api | None:
     if shown.store is None:
         return None
     views = _Views(shown.store)
-    routes = [Route(f"store/{name}", partial(views.read, name)) for name in _VIEWS]
-    routes.append(Route("store/errors", views.errors))
-    return Api([*routes, Route("store/command", views.carry_out, control=True)], views.facts)
+    routes = [ApiRoute(f"store/{name}", partial(views.read, name)) for name in _VIEWS]
+    routes.append(ApiRoute("store/errors", views.errors))
+    return Api([*routes, ApiRoute("store/command", views.carry_out, control=True)], views.facts)
 
 
 async def check_store(store: Store) -> None:

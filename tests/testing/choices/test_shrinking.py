@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.testing import FaultPlan, Tape
-from holon_actors.testing._choices.shrinking import Attempt, shrink
+from holon_actors.testing._choices.shrinking import FailingRun, shrink
 from holon_actors.testing._choices.tape import Draw
 
 
@@ -23,11 +23,11 @@ def values(of: Tape, stream: str = "sched") -> list[int]:
 def shrunk(
     start: list[int], fails: Callable[[list[int]], bool], stream: str = "sched"
 ) -> list[int]:
-    def attempt(faults: Any, source: Tape | int) -> Attempt | None:
+    def attempt(faults: Any, source: Tape | int) -> FailingRun | None:
         assert isinstance(source, Tape)
-        return Attempt(None, source, None) if fails(values(source, stream)) else None
+        return FailingRun(None, source, None) if fails(values(source, stream)) else None
 
-    best = shrink(attempt, lambda: False, Attempt(None, tape(start, stream), None))
+    best = shrink(attempt, lambda: False, FailingRun(None, tape(start, stream), None))
     return values(best.tape, stream)
 
 
@@ -45,9 +45,9 @@ def test_numbers_of_the_workload_get_smaller() -> None:
 
 
 def test_nothing_is_tried_once_the_time_is_up() -> None:
-    found = Attempt(None, tape([1, 2]), None)
+    found = FailingRun(None, tape([1, 2]), None)
 
-    def attempt(faults: Any, source: Tape | int) -> Attempt | None:
+    def attempt(faults: Any, source: Tape | int) -> FailingRun | None:
         raise AssertionError
 
     assert shrink(attempt, lambda: True, found) is found
@@ -56,9 +56,9 @@ def test_nothing_is_tried_once_the_time_is_up() -> None:
 def test_the_seed_of_the_workload_is_left_alone() -> None:
     start = Tape({"work": (Draw("seed", 1000, 7), Draw("value", 1000, 7))})
     best = shrink(
-        lambda faults, source: Attempt(None, source, None) if isinstance(source, Tape) else None,
+        lambda faults, source: FailingRun(None, source, None) if isinstance(source, Tape) else None,
         lambda: False,
-        Attempt(None, start, None),
+        FailingRun(None, start, None),
     )
     assert values(best.tape, "work") == [7, 0]
 
@@ -66,10 +66,10 @@ def test_the_seed_of_the_workload_is_left_alone() -> None:
 def test_faults_that_are_not_needed_go_even_if_it_takes_another_seed() -> None:
     plan = FaultPlan(loss=0.1, duplicate=0.1, crash_every_s=1.0)
 
-    def attempt(faults: FaultPlan, source: Tape | int) -> Attempt | None:
+    def attempt(faults: FaultPlan, source: Tape | int) -> FailingRun | None:
         by_seed = isinstance(source, int) and source == 2
         needed = "loss" in faults.active and (by_seed or "duplicate" in faults.active)
-        return Attempt(faults, tape([0]), None) if needed else None
+        return FailingRun(faults, tape([0]), None) if needed else None
 
-    best = shrink(attempt, lambda: False, Attempt(plan, tape([1]), None))
+    best = shrink(attempt, lambda: False, FailingRun(plan, tape([1]), None))
     assert best.faults.active == ("loss",)

@@ -6,7 +6,7 @@ from contextvars import copy_context
 from types import SimpleNamespace
 from typing import Any
 
-from holon_actors.testing._network.routes import Route
+from holon_actors.testing._network.routes import LinkRoute
 
 
 class OneAfterTheOther:
@@ -50,7 +50,7 @@ def test_the_next_packet_gets_its_own_timer_when_that_of_a_crashed_node_is_lost(
     receivers: dict[str, Any] = {"first": crashed, "second": living}
     link: Any = OneAfterTheOther("first", "second")
     timing: Any = clock
-    route = Route(link, timing, lambda *_: False, receivers.__getitem__, lambda *_: None)
+    route = LinkRoute(link, timing, lambda *_: False, receivers.__getitem__, lambda *_: None)
     route.arm()
     route.lose("crash", receiver=crashed)
     assert list(clock.armed.values()) == [crashed.context, living.context]

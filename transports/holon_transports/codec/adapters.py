@@ -133,11 +133,11 @@ def adapter_named(sent: str, kind: str) -> Shape | None:
     """
     if kind != _KIND and sent != _OK:
         return None
-    return _named(sent.removesuffix(_FOR_EARLIER_RELEASES))
+    return _find_shape(sent.removesuffix(_FOR_EARLIER_RELEASES))
 
 
 @lru_cache(256)
-def _named(name: str) -> Shape:
+def _find_shape(name: str) -> Shape:
     provider = _PROVIDERS.get(name.rpartition(".")[0])
     adapters: tuple[Shape, ...] = ()
     if provider is not None:

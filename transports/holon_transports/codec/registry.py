@@ -83,7 +83,7 @@ class Registry:
         name = name or _name_for(cls)
         if aliases is None:
             aliases = cls.__dict__.get("__wire_aliases__", ())
-        aliases = _checked(aliases)
+        aliases = _check_aliases(aliases)
         for wanted in (name, *aliases):
             present = self._by_name.get(wanted) or self._aliases.get(wanted)
             if present is not None and _origin(present) != _origin(cls):
@@ -112,7 +112,7 @@ class Registry:
         name = self.name_of(cls)
         if name is None:
             name = script_name(cls) or _name_for(cls)
-            if self._named(name) is not None:
+            if self._find_class(name) is not None:
                 return
             self._only_hinted.add(name)
         self._set_name(name, cls)
@@ -154,7 +154,7 @@ class Registry:
 
     def find(self, name: str) -> type | None:
         """Return the class that has a name, of any of the three kinds, or None."""
-        cls = self._named(name) or self._places.get(name)
+        cls = self._find_class(name) or self._places.get(name)
         if cls is not None:
             return cls
         for spelling in other_spellings(name):
@@ -162,7 +162,7 @@ class Registry:
                 return self._places[spelling]
         return closest(name, list(self._hinted.values()))
 
-    def _named(self, name: str) -> type | None:
+    def _find_class(self, name: str) -> type | None:
         if name not in self._by_name:
             self._explore()
         return self._by_name.get(name) or self._aliases.get(name)
@@ -182,7 +182,7 @@ class Registry:
         name, for values made before the replacement.
         """
         name = _name_for(cls)
-        present = self._named(name)
+        present = self._find_class(name)
         if present is None:
             name = script_name(cls) or name
             present = self._by_name.get(name)
@@ -267,7 +267,7 @@ def allowed_classes(hints: Iterable[Any]) -> list[type]:
     return list(dict.fromkeys([*classes, *origins]))
 
 
-def _checked(aliases: Iterable[Any]) -> tuple[str, ...]:
+def _check_aliases(aliases: Iterable[Any]) -> tuple[str, ...]:
     if isinstance(aliases, str):
         raise ConfigError(
             f"aliases={aliases!r}: must be a sequence of names, such as ({aliases!r},)"

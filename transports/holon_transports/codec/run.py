@@ -92,7 +92,7 @@ def _generated(sources: tuple[str, ...], accepted: tuple[frozenset[type], ...]) 
     # fill or close the run. So the run is checked last, and no object is created after the check.
     put = [
         "def put(run, message):",
-        *_checked(reads, tests, "False"),
+        *_generate_checks(reads, tests, "False"),
         f" fields = ({', '.join(values or ['None'])},)",
         " messages = run.messages",
         " if len(messages) >= run.most: return False",
@@ -100,13 +100,17 @@ def _generated(sources: tuple[str, ...], accepted: tuple[frozenset[type], ...]) 
         " messages.append(message)",
         " return True",
     ]
-    take = ["def take(message):", *_checked(reads, tests, "None"), f" return [{', '.join(values)}]"]
+    take = [
+        "def take(message):",
+        *_generate_checks(reads, tests, "None"),
+        f" return [{', '.join(values)}]",
+    ]
     names: dict[str, Any] = {"NoneType": type(None)}
     exec("\n".join([*put, *take]), names)  # noqa: S102  # the names of fields are checked
     return RunKind(names["put"], names["take"], FIELDS_MAX // max(1, len(sources)))
 
 
-def _checked(reads: list[str], tests: list[str], otherwise: str) -> list[str]:
+def _generate_checks(reads: list[str], tests: list[str], otherwise: str) -> list[str]:
     """Return lines of code that read and test the fields, and return `otherwise` on a failure."""
     return [
         " try:",

@@ -61,7 +61,7 @@ class Home(Protocol):
     leaves_at: float  # When the shutdown of this host kills the guest, or infinity.
 
     def progressed(self) -> None:
-        """Report the messages that the `Inbox` has noted as handled or stashed, if any."""
+        """Report the messages that the `GuestInbox` has noted as handled or stashed, if any."""
 
     def started(self) -> None:
         """An instance has returned from its first hook."""
@@ -85,7 +85,7 @@ class Home(Protocol):
         """Undo `watch`, also when its `Terminated` has been received."""
 
 
-class Inbox(deque[Any], QueueBase):
+class GuestInbox(deque[Any], QueueBase):
     """The queue of a guest. It tracks which of home's numbered messages are handled or stashed.
 
     A message counts as handled when the next one is taken, or at `finish`. The dispatcher thus
@@ -162,7 +162,7 @@ class _Stash(list[Any]):
 
     __slots__ = ("_inbox",)
 
-    def __init__(self, inbox: Inbox) -> None:
+    def __init__(self, inbox: GuestInbox) -> None:
         super().__init__()
         self._inbox = inbox
 
@@ -188,7 +188,7 @@ class GuestCell(Cell):
         self.home = home
         self.finishing: GuestFinishing | None = None  # Set while the guest prepares to move.
         super().__init__(*args)
-        self.inbox = self._queue = Inbox(self._dispatcher.clock, self._announce_news)
+        self.inbox = self._queue = GuestInbox(self._dispatcher.clock, self._announce_news)
         self.inbox.capacity = home.stash_capacity  # This limits only the stash, not `append`.
         self._uncommon().stash = _Stash(self.inbox)
         self._attended = True  # Have `_after_messages` run after each turn, to report to home.
@@ -362,7 +362,7 @@ class GuestCell(Cell):
         inbox = self.inbox
         stash = self._uncommon().stash
         items = list(stash)
-        # `Inbox.popleft` would note each message as handled.
+        # `GuestInbox.popleft` would note each message as handled.
         items += [_popleft(inbox) for _ in range(len(inbox))]
         stash.clear()
         inbox.extendleft(item for item in reversed(items) if not is_wanted(item))

@@ -51,7 +51,7 @@ from holon_actors.actors.kernel.mailbox import (
     is_pooled,
     opened,
 )
-from holon_actors.actors.kernel.pools import IDLE_CHECK_S, PerNode, PoolCell, Worker
+from holon_actors.actors.kernel.pools import IDLE_CHECK_S, PerNode, PoolCell, PoolWorker
 from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal
@@ -190,9 +190,9 @@ class NodePoolCell(PoolCell):
         # The host of each worker that has not ended, and the worker's number on that host.
         self._places: dict[Cell, tuple[Host, int]] = {}
         self._staffed: dict[Host, None] = {}  # The hosts that have been given their workers.
-        self._ending: dict[Cell, Worker] = {}  # The workers that have started to stop.
+        self._ending: dict[Cell, PoolWorker] = {}  # The workers that have started to stop.
         self._starting: dict[Cell, None] = {}  # The workers that have never been ready.
-        self._routed: tuple[Worker, ...] = ()  # The workers when the backlog was last shared.
+        self._routed: tuple[PoolWorker, ...] = ()  # The workers when the backlog was last shared.
         self._is_update_due = False
         # Whether a draining pool's messages are all handled, and the workers were told to drain.
         self._is_drained = False
@@ -292,7 +292,7 @@ class NodePoolCell(PoolCell):
             if await self._enter(cell, envelope, workers):
                 return
 
-    async def _send_to_all(self, workers: Iterable[Worker], envelope: Envelope) -> None:
+    async def _send_to_all(self, workers: Iterable[PoolWorker], envelope: Envelope) -> None:
         for worker in workers:
             await self._send_while_able(worker, partial(self._send_copy, worker.cell, envelope))
 
@@ -304,7 +304,7 @@ class NodePoolCell(PoolCell):
             self._give_up(envelope, cell, STOPPED, cell._ended_error())
 
     async def _enter(
-        self, cell: Cell, envelope: Envelope, workers: tuple[Worker, ...] | None
+        self, cell: Cell, envelope: Envelope, workers: tuple[PoolWorker, ...] | None
     ) -> bool:
         """Put a message into the mailbox of `cell` as soon as there is space.
 
@@ -383,7 +383,7 @@ class NodePoolCell(PoolCell):
             cell._after_messages()
             cell._reschedule()
 
-    def _take_unserved(self, workers: tuple[Worker, ...]) -> list[Any]:
+    def _take_unserved(self, workers: tuple[PoolWorker, ...]) -> list[Any]:
         """Take the messages that have no worker, or one that is no longer among `workers`."""
         items = take_pooled(_queue_of(self))
         if self._routing != "broadcast":
@@ -393,7 +393,7 @@ class NodePoolCell(PoolCell):
                     items += take_pooled(_queue_of(cell))
         return by_arrival(items)
 
-    def _share_by_key(self, workers: tuple[Worker, ...], items: list[Any]) -> None:
+    def _share_by_key(self, workers: tuple[PoolWorker, ...], items: list[Any]) -> None:
         """Put each item into the mailbox of the worker that its key belongs to."""
         shares: dict[Cell, list[Any]] = {}
         for item in items:
@@ -485,7 +485,7 @@ class NodePoolCell(PoolCell):
         self._places[cell] = (host, number)
         self._starting[cell] = None
         # "consistent-hash" assigns keys by this name, so they follow the node and the number there.
-        self._members[cell] = Worker(cell, f"{host.node}/{number}")
+        self._members[cell] = PoolWorker(cell, f"{host.node}/{number}")
 
     def note_ready(self, cell: Cell) -> None:
         """Give a worker its share of the messages, as it has started."""
@@ -555,7 +555,7 @@ def _has_pooled(cell: Cell) -> bool:
     return any(map(is_pooled, in_any_order(_queue_of(cell))))
 
 
-def _broadcast(workers: tuple[Worker, ...], item: Any) -> None:
+def _broadcast(workers: tuple[PoolWorker, ...], item: Any) -> None:
     """Give each worker a pooled item. An ask gets the list of their replies, or the first error."""
     message, sender, reply, *rest = item
     if reply is None:

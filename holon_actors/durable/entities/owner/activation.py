@@ -34,7 +34,7 @@ from holon_actors.durable.connection import BackgroundTasks
 from holon_actors.durable.entities.messages import MOVED
 from holon_actors.durable.entities.owner.asks import Asks, Turn
 from holon_actors.durable.entities.owner.commits import Commits
-from holon_actors.durable.entities.owner.inbox import PAGE, CheckInbox, Inbox
+from holon_actors.durable.entities.owner.inbox import PAGE, CheckInbox, EntityInbox
 from holon_actors.durable.entities.owner.turns import Handled, Turns
 from holon_actors.durable.entities.owner.used_ids import UsedIds
 from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
@@ -186,7 +186,7 @@ class Activation:
         self._differs_from_store = self.turns.state != stored
         self.asks = Asks(self)
         self.held_asks = self.asks.held
-        self.inbox = Inbox(self)
+        self.inbox = EntityInbox(self)
         self.used_ids = UsedIds(self.commits, lambda: self.asks.last_admitted)
         uncommitted_max = 1 if self.turns.is_async else PAGE
         self.crash_guard = CrashGuard(host, buffer, self.commits, uncommitted_max)

@@ -96,7 +96,7 @@ def message_of(stored: Stored, entity_class: type | None = None) -> Any:
     return JobUpdate(job_id, status, result, error)
 
 
-class Inbox:
+class EntityInbox:
     """The stored messages and the reminders of one activation."""
 
     def __init__(self, activation: Activation) -> None:

@@ -36,7 +36,7 @@ def object_array(items: list[Any]) -> Any:
     return np.fromiter(items, object, len(items))
 
 
-def _described(dtype: Any) -> Any:
+def _describe_dtype(dtype: Any) -> Any:
     """Describe a dtype with values that the codec can send. It must not contain objects.
 
     The description is a string for a simple dtype, a tuple for a subarray, an integer for raw
@@ -47,13 +47,13 @@ def _described(dtype: Any) -> Any:
     if dtype.hasobject or dtype.metadata or dtype.kind != "V":
         raise CodecError(f"a numpy dtype of {dtype!s} cannot be serialized")
     if dtype.subdtype is not None:
-        return _described(dtype.base), dtype.shape
+        return _describe_dtype(dtype.base), dtype.shape
     if dtype.names is None:
         return dtype.itemsize
     fields = [_RecordField(*dtype.fields[name]) for name in dtype.names]
     return {
         "names": list(dtype.names),
-        "formats": [_described(field.dtype) for field in fields],
+        "formats": [_describe_dtype(field.dtype) for field in fields],
         "offsets": [field.offset for field in fields],
         "titles": [field.title for field in fields],
         "itemsize": dtype.itemsize,
@@ -62,7 +62,7 @@ def _described(dtype: Any) -> Any:
 
 
 def _dtype_of(described: Any) -> Any:
-    """Return the dtype that `_described` was given. It never has objects, which are pointers."""
+    """Return the dtype that `_describe_dtype` was given. It never has objects, which are pointers."""
     if type(described) is int:
         return np.dtype(f"V{described}")
     if type(described) is tuple:
@@ -87,7 +87,7 @@ def _read_array(value: Any) -> list[Any]:
     if dtype.kind == "T":
         options = {key: getattr(dtype, key) for key in _STRING_KEYS if hasattr(dtype, key)}
         return [[_STRINGS, options], shape, value.reshape(-1).tolist()]
-    described = _described(dtype)
+    described = _describe_dtype(dtype)
     # The gaps between the fields of a view may hold other fields of the array. A copy has zeros.
     records = np.zeros(shape, dtype)
     records[...] = value
@@ -142,7 +142,7 @@ def _masked_constant() -> Any:
 def _read_dtype(value: Any) -> list[Any]:
     if value.kind == "O":
         return [_OBJECTS]
-    return [_described(value)]
+    return [_describe_dtype(value)]
 
 
 def _dtype(described: Any) -> Any:

@@ -49,7 +49,7 @@ def lift_zone(zone: Any) -> dt.tzinfo | None:
     if zone is None:
         return None
     if type(zone) is str:
-        return _named(zone)
+        return _load_zone(zone)
     if zone == 0:
         return dt.UTC
     offset, *name = zone if type(zone) is list else [zone]
@@ -57,7 +57,7 @@ def lift_zone(zone: Any) -> dt.tzinfo | None:
 
 
 @lru_cache(_ZONES_KEPT)
-def _named(key: str) -> zoneinfo.ZoneInfo:
+def _load_zone(key: str) -> zoneinfo.ZoneInfo:
     if not _KEY.fullmatch(key):
         raise ValueError(f"{key[:64]!r} is not a time zone")
     is_in_system = any(Path(root, key).is_file() for root in zoneinfo.TZPATH)
