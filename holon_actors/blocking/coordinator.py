@@ -8,13 +8,25 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, Unpack, overload
 
 from holon_actors import distributed
 from holon_actors.blocking._exchange import exchanged
 from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import JobInfo, JobStatus, Progress
+
+if TYPE_CHECKING:
+    from holon_actors.distributed.client.options import (
+        ClientOptions,
+        CoordinatorOptions,
+        ExecuteOptions,
+        MapOptions,
+        SubmitOptions,
+    )
+    from holon_actors.flows import Flow
+
+T = TypeVar("T")
 
 
 class Job:
@@ -68,18 +80,50 @@ class _JobApi(EndedByBlock):
             self._loop.close()
             raise
 
+    @overload
+    def execute(
+        self,
+        served: Flow[Any, T],
+        data: Any = NO_INPUT,
+        *,
+        each: Literal[False] = False,
+        **options: Unpack[ExecuteOptions],
+    ) -> T: ...
+    @overload
+    def execute(
+        self,
+        served: Flow[Any, T],
+        data: Any = NO_INPUT,
+        *,
+        each: Literal[True],
+        **options: Unpack[ExecuteOptions],
+    ) -> list[T]: ...
+    @overload
+    def execute(self, served: Any, data: Any = NO_INPUT, **options: Any) -> Any: ...
     def execute(self, served: Any, data: Any = NO_INPUT, **options: Any) -> Any:
         """Run a flow on the workers and return its result. See
         `holon_actors.distributed.Coordinator.execute` for arguments and errors.
         """
         return self._loop.run(self._coordinator.execute(served, data, **options))
 
+    @overload
+    def map(
+        self, served: Flow[Any, T], items: Iterable[Any], **options: Unpack[MapOptions]
+    ) -> Iterator[T]: ...
+    @overload
+    def map(self, served: Any, items: Iterable[Any], **options: Any) -> Iterator[Any]: ...
     def map(self, served: Any, items: Iterable[Any], **options: Any) -> Iterator[Any]:
         """Run a flow on each item, and yield the results. `items` is read in this thread."""
         return exchanged(
             self._loop, lambda source: self._coordinator.map(served, source, **options), items
         )
 
+    @overload
+    def submit(
+        self, served: Any, data: Any = NO_INPUT, **options: Unpack[SubmitOptions]
+    ) -> Job: ...
+    @overload
+    def submit(self, served: Any, data: Any = NO_INPUT, **options: Any) -> Job: ...
     def submit(self, served: Any, data: Any = NO_INPUT, **options: Any) -> Job:
         """Submit a job, and return it once it is accepted."""
         return Job(self._loop, self._loop.run(self._coordinator.submit(served, data, **options)))
@@ -121,6 +165,12 @@ class Coordinator(_JobApi):
     `holon_actors.distributed.Coordinator`, except `system`.
     """
 
+    @overload
+    def __init__(
+        self, workers: Sequence[str] = (), **options: Unpack[CoordinatorOptions]
+    ) -> None: ...
+    @overload
+    def __init__(self, workers: Sequence[str] = (), **options: Any) -> None: ...
     def __init__(self, workers: Sequence[str] = (), **options: Any) -> None:
         super().__init__(lambda: distributed.Coordinator(workers, **options))
 
@@ -132,6 +182,10 @@ class CoordinatorClient(_JobApi):
     cluster and its submitted jobs keep running when the client stops.
     """
 
+    @overload
+    def __init__(self, coordinators: Sequence[str], **options: Unpack[ClientOptions]) -> None: ...
+    @overload
+    def __init__(self, coordinators: Sequence[str], **options: Any) -> None: ...
     def __init__(self, coordinators: Sequence[str], **options: Any) -> None:
         super().__init__(lambda: distributed.CoordinatorClient(coordinators, **options))
 

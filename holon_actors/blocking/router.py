@@ -6,11 +6,14 @@ It wraps `holon_actors.mesh.Router`, and passes its calls to an event loop in a 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any, Unpack, overload
 
 from holon_actors import mesh
 from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows.inputs import NO_INPUT
+
+if TYPE_CHECKING:
+    from holon_actors.mesh.options import CallOptions, RouterOptions, RoutingOptions
 
 
 class Router(EndedByBlock):
@@ -18,6 +21,10 @@ class Router(EndedByBlock):
     `holon_actors.mesh.Router`, except `system`.
     """
 
+    @overload
+    def __init__(self, **options: Unpack[RouterOptions]) -> None: ...
+    @overload
+    def __init__(self, **options: Any) -> None: ...
     def __init__(self, **options: Any) -> None:
         self._router = mesh.Router(**options)
         self._loop = Loop("router")
@@ -27,18 +34,34 @@ class Router(EndedByBlock):
             self._loop.close()
             raise
 
+    @overload
+    def call(self, service: str, data: Any = NO_INPUT, **options: Unpack[CallOptions]) -> Any: ...
+    @overload
+    def call(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any: ...
     def call(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Run a flow on a node and return its result. See `holon_actors.mesh.Router.call` for
         arguments and errors.
         """
         return self._loop.run(self._router.call(service, data, **options))
 
+    @overload
+    def hedge(
+        self, service: str, data: Any = NO_INPUT, **options: Unpack[RoutingOptions]
+    ) -> Any: ...
+    @overload
+    def hedge(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any: ...
     def hedge(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Like `call`, but ask a second node if the first is slow. See
         `holon_actors.mesh.Router.hedge`.
         """
         return self._loop.run(self._router.hedge(service, data, **options))
 
+    @overload
+    def stream(
+        self, service: str, data: Any = NO_INPUT, **options: Unpack[RoutingOptions]
+    ) -> Iterator[Any]: ...
+    @overload
+    def stream(self, service: str, data: Any = NO_INPUT, **options: Any) -> Iterator[Any]: ...
     def stream(self, service: str, data: Any = NO_INPUT, **options: Any) -> Iterator[Any]:
         """Yield the items of a flow that is a generator. See `holon_actors.mesh.Router.stream`."""
         items = self._loop.call(self._router.stream, service, data, **options)

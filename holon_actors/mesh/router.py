@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack, overload
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.kernel.component import Component
@@ -36,6 +36,8 @@ from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
+
+    from holon_actors.mesh.options import RoutingOptions
 
 
 TIMEOUT_S = 30.0
@@ -188,6 +190,12 @@ class Router(SystemUser, Startable):
         with hop(f"call {service}"):
             return await caller.run(state)
 
+    @overload
+    async def hedge(
+        self, service: str, data: Any = NO_INPUT, **options: Unpack[RoutingOptions]
+    ) -> Any: ...
+    @overload
+    async def hedge(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any: ...
     async def hedge(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Like `call`, but also calls a second node if the first takes longer than usual. The first
         result wins, and the other call is cancelled. `options` are those of `call`, except
@@ -198,6 +206,14 @@ class Router(SystemUser, Startable):
         """
         return await hedged(self._caller, await self._start(service, data, **options))
 
+    @overload
+    def stream(
+        self, service: str, data: Any = NO_INPUT, **options: Unpack[RoutingOptions]
+    ) -> AsyncGenerator[Any, None]: ...
+    @overload
+    def stream(
+        self, service: str, data: Any = NO_INPUT, **options: Any
+    ) -> AsyncGenerator[Any, None]: ...
     def stream(
         self, service: str, data: Any = NO_INPUT, **options: Any
     ) -> AsyncGenerator[Any, None]:
