@@ -14,7 +14,9 @@ from __future__ import annotations
 
 import asyncio
 import traceback
+from collections.abc import Callable
 from datetime import timedelta
+from enum import IntEnum
 from functools import cache
 from typing import Any, ClassVar
 
@@ -69,6 +71,17 @@ from holon_actors.util.loops.asyncio_private import running_loop
 from holon_actors.util.user_errors import add_note
 
 
+class _Phase(IntEnum):
+    """How far an actor's exit has come. An instance in a process reaches an `ActorExitRequest` only
+    after its earlier messages, so each of these phases can last.
+    """
+
+    RUNNING = 0
+    EXIT_REQUESTED = 1  # The instance gets no more messages of the program.
+    EXITING = 2  # The instance has reached the request, and gets no more children.
+    EXITED = 3  # The instance has handled the request.
+
+
 class _Unknown(Actor):
     """The base of stand-ins for actor classes that the main process cannot load."""
 
@@ -105,11 +118,7 @@ class Adapter(actors.Actor):
         self._started: asyncio.Future[None] | None = None  # for the caller of `wait_started`
         # The living children, and whether each is an adapter.
         self._living_children: dict[ActorRef[Any], bool] = {}
-        # An instance in a process reaches an `ActorExitRequest` only after the earlier messages, so
-        # these three become true one after the other.
-        self._exit_requested = False  # the instance gets no more messages of the program
-        self._exiting = False  # the instance has reached the request, and gets no more children
-        self._exited = False  # the instance has handled the request
+        self._phase = _Phase.RUNNING
         self._reported = False  # the parent has been notified of the exit
         if begin:
             self.begin()
@@ -177,16 +186,15 @@ class Adapter(actors.Actor):
         self._process = None
         if self._started is not None and not self._started.done():
             self._started.set_exception(self._process_error or ActorStopped(self.address, reason))
-        if not self._exited:
+        if self._phase < _Phase.EXITED:
             self.leave(recursive=True)
 
     # --- messages ---
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        # An order from the process names a method of this class.
         if self._process is not None and sender == self._process and isinstance(message, tuple):
             name, data = message
-            getattr(self, name)(*unpacked(data))
+            _ORDERS[name](self, *unpacked(data))
         elif isinstance(message, Terminated):
             if message.ref in self._living_children:
                 # Holon delivers `Terminated` ahead of the messages in the mailbox. Queue the news
@@ -204,7 +212,7 @@ class Adapter(actors.Actor):
             if was_living or sender != message.childAddress:
                 self._hand_over(message, sender)
             self._stop_if_alone()
-        elif self._exit_requested:
+        elif self._phase > _Phase.RUNNING:
             self.system.dead_letter(self.shared.for_event(message), sender, self.ref, STOPPED)
         else:
             self._hand_over(message, self._asker() or sender)
@@ -227,7 +235,8 @@ class Adapter(actors.Actor):
         if isinstance(message, WakeupMessage) and self.alarms:
             self.alarms.remove(min(self.alarms))
         exits = isinstance(message, ActorExitRequest)
-        self._exit_requested = self._exit_requested or exits
+        if exits:
+            self._phase = max(self._phase, _Phase.EXIT_REQUESTED)
 
         try:
             if self._process is not None:
@@ -342,11 +351,11 @@ class Adapter(actors.Actor):
 
     def exiting(self) -> None:
         """Note that the instance is about to handle the request to exit."""
-        self._exiting = True
+        self._phase = max(self._phase, _Phase.EXITING)
 
     def leave(self, recursive: bool) -> None:
         """End the actor, whose instance has exited, once its children have ended."""
-        self._exit_requested = self._exiting = self._exited = True
+        self._phase = _Phase.EXITED
         self.shared.forget(self.ref)
         if recursive:
             for child, is_adapter in self._living_children.items():
@@ -365,7 +374,7 @@ class Adapter(actors.Actor):
 
     def _stop_if_alone(self) -> None:
         """Stop the adapter if its instance has exited and no child is left."""
-        if self._exited and not self._living_children:
+        if self._phase is _Phase.EXITED and not self._living_children:
             self._tell_parent()  # do not wait for the process, which may be slow to end
             self.stop()
 
@@ -377,7 +386,7 @@ class Adapter(actors.Actor):
 
     def stopped(self) -> None:
         """Let the instance clean up if it got no exit request, as after `ref.stop()`."""
-        if self._instance is not None and not self._exit_requested:
+        if self._instance is not None and self._phase is _Phase.RUNNING:
             attempt(self._instance, ActorExitRequest(), self.my_address)
         self.shared.forget(self.ref)
 
@@ -404,14 +413,14 @@ class Adapter(actors.Actor):
         """Create a child. If that fails, tell the instance that the child has ended. An actor that
         is exiting gets no more children, and is not notified.
         """
-        if not self._exiting:
+        if self._phase < _Phase.EXITING:
             try:
                 return self.bring_up(kind, requirements, global_name, address, recipe)
             except Exception as error:  # raised by the child's constructor
                 self.log.warning("createActor(%s) failed", kind, exc_info=error)
         # There is no child, but `createActor` must return an address. Give it one without an actor.
         child = address_of(self.system.ref(address or self._unused_address()))
-        if not self._exiting:
+        if self._phase < _Phase.EXITING:
             self._living_children[child] = False
             self.ref.tell(ChildActorExited(child), child)
         return child
@@ -496,6 +505,22 @@ class Adapter(actors.Actor):
 
     def shut_down(self) -> None:
         self.shared.shut_down()
+
+
+# What the `Worker` in an actor's process can ask of its adapter. The adapter sends itself the last.
+_ORDERS: dict[str, Callable[..., None]] = {
+    "ready": Adapter.ready,
+    "deliver_packed": Adapter.deliver_packed,
+    "create_packed": Adapter.create_packed,
+    "wake_packed": Adapter.wake_packed,
+    "report_failure": Adapter.report_failure,
+    "handle_dead_letters": Adapter.handle_dead_letters,
+    "update_capability": Adapter.update_capability,
+    "shut_down": Adapter.shut_down,
+    "exiting": Adapter.exiting,
+    "leave": Adapter.leave,
+    "process_ended": Adapter.process_ended,
+}
 
 
 def _holon_actor(ref: ActorRef[Any]) -> object:
