@@ -28,7 +28,7 @@ from traceback import walk_tb
 from typing import Any
 
 from holon_actors.flows.calling.engine_hooks import FunctionCalls, RunningFunction, running_function
-from holon_actors.flows.calling.result_hook import UnsendableResult, result_reader
+from holon_actors.flows.calling.result_hook import UnsendableResult, result_converter
 from holon_actors.flows.injection.calls import CallResources
 from holon_actors.flows.injection.resource_set import ResourceSet
 from holon_actors.flows.probe import IdleProbe, active_probe
@@ -74,14 +74,14 @@ class ScopedCalls(FunctionCalls):
             with ExitStack() as resources:
                 scope.resources.open(self._resources, resources)
                 result = call(value)
-                reader = result_reader.get()
-                if reader is None or function.body is None:
+                converter = result_converter.get()
+                if converter is None or function.body is None:
                     return result
                 if function.body.closes_resources:  # The result was read before those closed.
-                    reader.check(result)
+                    converter.check(result)
                 else:
-                    result = reader.read(function.body, result, is_final=not self._resources)
-            return reader.finish(result)
+                    result = converter.convert(function.body, result, is_final=not self._resources)
+            return converter.finish(result)
 
     async def call_async(self, function: RunningFunction, call: Call, value: Any) -> Any:
         running = self._call_async(function, call, value)
@@ -100,15 +100,15 @@ class ScopedCalls(FunctionCalls):
             async with AsyncExitStack() as resources:
                 await scope.resources.open_async(self._resources, resources)
                 result = await call(value)
-                reader = result_reader.get()
-                if reader is None or function.body is None:
+                converter = result_converter.get()
+                if converter is None or function.body is None:
                     return result
                 if function.body.closes_resources:  # The result was read before those closed.
-                    reader.check(result)
+                    converter.check(result)
                 else:
                     is_final = not self._resources
-                    result = await reader.read_async(function.body, result, is_final=is_final)
-            return await reader.finish_async(result)
+                    result = await converter.convert_async(function.body, result, is_final=is_final)
+            return await converter.finish_async(result)
 
     async def call_durable(self, function: RunningFunction, call: Call, value: Any) -> Any:
         # Under a probe, a direct call of a flow uses its compiled callable, and so comes here.

@@ -14,7 +14,7 @@ from holon_actors.runtime.result_reading import EarlyEncoder, RowCopier
 from holon_actors.serving.large_results import is_large
 
 if TYPE_CHECKING:
-    from holon_actors.flows.calling.result_hook import ResultReader
+    from holon_actors.flows.calling.result_hook import ResultConverter
     from holon_actors.flows.signatures.last_functions import LastFunctions
     from holon_actors.runtime.result_changes import EncodedResult
     from holon_actors.serving.call import Call, Code
@@ -31,7 +31,7 @@ class Delivery:
     uncounted: tuple[FlowStatistics, float] | None = None
     early_encoder: EarlyEncoder | None = None
 
-    def new_reader(self, last: LastFunctions, clock: Callable[[], float]) -> ResultReader:
+    def new_converter(self, last: LastFunctions, clock: Callable[[], float]) -> ResultConverter:
         """Return what reads the result before the resources of the flow's last functions close."""
         if self.encode is None or not last.return_whole_result:
             return RowCopier(last.names)

@@ -28,7 +28,7 @@ from weakref import WeakSet
 
 from holon_actors.flows import Context, Flow, FlowInputError, coerce_input, running
 from holon_actors.flows.calling.engine_hooks import PLAIN_CALLS
-from holon_actors.flows.calling.result_hook import result_reader
+from holon_actors.flows.calling.result_hook import result_converter
 from holon_actors.flows.signatures.json_input import InputTypes
 from holon_actors.flows.signatures.last_functions import last_functions
 from holon_actors.flows.signatures.schema import ExternalInput, prepare_input
@@ -546,8 +546,8 @@ class FlowServer:
         function_calls = submitter.common_resources.function_calls()
         reader = None
         if last.close_resources or function_calls is not PLAIN_CALLS:
-            reader = delivery_of(call).new_reader(last, self._clock)
-            result_reader.set(reader)
+            reader = delivery_of(call).new_converter(last, self._clock)
+            result_converter.set(reader)
         if call.context:
             with Context(call.context).active():
                 execution = self._submitted(submitter, call, served, put, timeout_s)

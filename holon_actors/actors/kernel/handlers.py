@@ -1,8 +1,8 @@
 """`@handler`: a method of an actor or an entity that is a message class too.
 
 The decorator only marks the method. When its class is defined, `install_handlers` makes the message
-classes, and gives the class a table with a `HandlerRoute` for each. The default `receive` looks a message
-up in that table. So the rest of Holon sees only ordinary messages, and a `receive`.
+classes, and gives the class a table with a `HandlerRoute` for each. The default `receive` looks a
+message up in that table. So the rest of Holon sees only ordinary messages, and a `receive`.
 
 A message belongs to the first class that declares the method, and overrides share it.
 """

@@ -28,7 +28,7 @@ Routing: TypeAlias = Literal[
     "round-robin", "least-loaded", "random", "consistent-hash", "broadcast"
 ]
 
-W = TypeVar("W", bound="Worker")
+W = TypeVar("W", bound="RoutedWorker")
 
 
 class RoutedWorker(Protocol):

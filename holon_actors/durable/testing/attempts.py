@@ -1,9 +1,9 @@
 """Runs the steps of a test: in this process, in a repeatable order, and with fakes and faults.
 
-An `WatchedAttempt` is one call of a step. It stops before its function, and in a crash test also after it,
-so that a fault can be injected there. The *driver* (`driver.py`), which runs the jobs of a test,
-lets it continue when the engine has nothing else to do. The attempt's *phase* says where it is. A
-*fake* is a function that the test has put in place of a step's own.
+A `WatchedAttempt` is one call of a step. It stops before its function, and in a crash test also
+after it, so that a fault can be injected there. The *driver* (`driver.py`), which runs the jobs of
+a test, lets it continue when the engine has nothing else to do. The attempt's *phase* says where it
+is. A *fake* is a function that the test has put in place of a step's own.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from holon_actors.runtime.submission import submitter_of
 T = TypeVar("T")
 
 # Takes an attempt, the callable of its step and the input, and returns what that callable does.
-RunStep = Callable[["Attempt", Callable[[Any], Any], Any], Any]
+RunStep = Callable[["WatchedAttempt", Callable[[Any], Any], Any], Any]
 Phase = Literal["before", "running", "after", "ending"]
 
 current_attempt: ContextVar[WatchedAttempt | None] = ContextVar("holon_test_attempt", default=None)

@@ -1,8 +1,8 @@
 """Decides which step of a test continues next, and holds the fakes that replace steps.
 
-The engine submits its steps to `Steps` instead of running them. Each becomes an `WatchedAttempt`, which
-waits until the *driver* (`driver.py`), which runs the jobs of a test, calls `continue_some`. That
-makes their order the same in every run.
+The engine submits its steps to `Steps` instead of running them. Each becomes a `WatchedAttempt`,
+which waits until the *driver* (`driver.py`), which runs the jobs of a test, calls `continue_some`.
+That makes their order the same in every run.
 """
 
 from __future__ import annotations

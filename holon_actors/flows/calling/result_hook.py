@@ -1,8 +1,8 @@
-"""Lets a server read the result of a function before the function's resources close.
+"""Lets a server convert the result of a function before the function's resources close.
 
-The server puts a `ResultReader` into `result_reader`. The code that holds the innermost resources
-of a function passes the result to that reader, and the code that holds the outermost ones lets it
-finish. `runtime.result_reading` has the readers.
+The server puts a `ResultConverter` into `result_converter`. The code that holds the innermost
+resources of a function passes the result to that converter, and the code that holds the outermost
+ones lets it finish. `runtime.result_reading` has the converters.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ if TYPE_CHECKING:
     from holon_actors.flows.calling.function_body import FunctionBody
 
 
-class ResultReader(Protocol):
-    """Reads the results of some functions, and passes those of all others on unchanged."""
+class ResultConverter(Protocol):
+    """Converts the results of some functions, and passes those of all others on unchanged."""
 
-    functions: frozenset[str]  # the `qualified_name` of each function whose result it reads
+    functions: frozenset[str]  # the `qualified_name` of each function whose result it converts
 
-    def read(
+    def convert(
         self,
         body: FunctionBody,
         result: Any,
@@ -34,7 +34,7 @@ class ResultReader(Protocol):
         `is_final` means that no resource closes before the value is sent, so no `finish` follows.
         """
 
-    async def read_async(
+    async def convert_async(
         self,
         body: FunctionBody,
         result: Any,
@@ -42,16 +42,17 @@ class ResultReader(Protocol):
         *,
         is_final: bool = False,
     ) -> Any:
-        """Like `read`, for an async function."""
+        """Like `convert`, for an async function."""
 
     def finish(self, value: Any) -> Any:
-        """Return a value from `read`, with the changes that the resources have made in closing."""
+        """Return a value from `convert`, with the changes that the resources have made in closing.
+        """
 
     async def finish_async(self, value: Any) -> Any:
         """Like `finish`, for an async function."""
 
     def check(self, result: Any) -> None:
-        """Raise `UnsendableResult` again if `read` has, for the resources further out."""
+        """Raise `UnsendableResult` again if `convert` has, for the resources further out."""
 
 
 class UnsendableResult(Exception):
@@ -66,4 +67,6 @@ class UnsendableResult(Exception):
         self.result = result
 
 
-result_reader: ContextVar[ResultReader | None] = ContextVar("holon_result_reader", default=None)
+result_converter: ContextVar[ResultConverter | None] = ContextVar(
+    "holon_result_converter", default=None
+)

@@ -18,7 +18,7 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.calling.engine_hooks import RunningFunction, running_function
-from holon_actors.flows.calling.result_hook import UnsendableResult, result_reader
+from holon_actors.flows.calling.result_hook import UnsendableResult, result_converter
 from holon_actors.flows.calling.stopping import is_stopped, raise_if_stopped
 from holon_actors.flows.injection.opening import Instance
 from holon_actors.flows.injection.resource_set import (
@@ -154,20 +154,20 @@ class _Injector:
             for name, resource in needed.items():
                 kwargs[name] = shared.get(resource, self._flow)
             return self._started(args, kwargs, may_stop=may_stop)
-        reader = result_reader.get() if self._is_stage else None
+        converter = result_converter.get() if self._is_stage else None
         try:
             with ExitStack() as stack:
                 resources = self._resources(shared).open(needed, stack)
                 result = self._started(args, kwargs | resources, may_stop=may_stop)
-                if reader is not None:
-                    result = reader.read(self._body, result, resources.values())
+                if converter is not None:
+                    result = converter.convert(self._body, result, resources.values())
                 if type(result) in _GENERATORS:
                     return self._check_result(result, _of_call(needed))
         except UnsendableResult as unsendable:
             return unsendable.result
-        if reader is None or _opened_by_engine():
+        if converter is None or _opened_by_engine():
             return result
-        return reader.finish(result)
+        return converter.finish(result)
 
     def _started(self, args: tuple[Any, ...], kwargs: Keywords, *, may_stop: bool) -> Any:
         """Call the function, unless its thread was cancelled while the resources opened."""
@@ -187,20 +187,20 @@ class _Injector:
             async with _own_resources_async() as resource_set:
                 return self._check_result(await self.call_async(*args, **kwargs), len(resource_set))
         args, kwargs, needed = self._bind(args, kwargs)
-        reader = result_reader.get() if self._closes and self._is_stage else None
+        converter = result_converter.get() if self._closes and self._is_stage else None
         try:
             async with AsyncExitStack() as stack:
                 resources = await self._resources(shared).open_async(needed, stack)
                 result = await self._function(*args, **kwargs, **resources)
-                if reader is not None:
-                    result = await reader.read_async(self._body, result, resources.values())
+                if converter is not None:
+                    result = await converter.convert_async(self._body, result, resources.values())
                 if type(result) in _GENERATORS:
                     return self._check_result(result, _of_call(needed))
         except UnsendableResult as unsendable:
             return unsendable.result
-        if reader is None or _opened_by_engine():
+        if converter is None or _opened_by_engine():
             return result
-        return await reader.finish_async(result)
+        return await converter.finish_async(result)
 
     def generate(
         self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords

@@ -8,8 +8,8 @@ Readers that take turns get the real file, which is rewound between them. They g
 if they *overlap*: after a timeout, the thread of an attempt may go on reading during the next one.
 
 The *input of a reader* is the whole value that it gets. The *inputs in a value* are its iterators
-and files. Each of these has a `InputSource`, which decides what the next reader gets in its place. A
-`Substitution` puts those replacements into the value, for one reader.
+and files. Each of these has an `InputSource`, which decides what the next reader gets in its place.
+A `Substitution` puts those replacements into the value, for one reader.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from holon_actors.flows import running
-from holon_actors.flows.calling.result_hook import result_reader
+from holon_actors.flows.calling.result_hook import result_converter
 from holon_actors.flows.calling.stopping import Stop, raise_if_stopped
 from holon_actors.flows.job_output import current_sink
 from holon_actors.interprocess.context_parts import set_variables
@@ -43,7 +43,7 @@ def surrounded(
         if request.read_results is not None:
             from holon_actors.runtime.result_reading import RowCopier  # noqa: PLC0415
 
-            result_reader.set(RowCopier(request.read_results))
+            result_converter.set(RowCopier(request.read_results))
         if request.otel_span is not None:
             _continue_span(request.otel_span)
         if request.origin is not None:

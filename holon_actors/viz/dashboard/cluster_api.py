@@ -1,8 +1,8 @@
 """The routes for the jobs and workers of a coordinator.
 
 A *coordinator* is the actor that hands the jobs of a cluster to its workers. Of several
-coordinators, only one *leads*, and only the leader replies to these questions. A `SystemSource` is the
-dashboard's connection to one actor system.
+coordinators, only one *leads*, and only the leader replies to these questions. A `SystemSource` is
+the dashboard's connection to one actor system.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """`Dashboard`: a page that shows a running system.
 
 This module has the settings and the life cycle, and `server` handles the requests. The dashboard
-reads each actor system through a `SystemSource`, which is a connection to it, and reads durable jobs from
-a *store*, which is their database.
+reads each actor system through a `SystemSource`, which is a connection to it, and reads durable
+jobs from a *store*, which is their database.
 """
 
 from __future__ import annotations
@@ -205,7 +205,7 @@ def _sources_of(
         return {}
     by_name = system if isinstance(system, Mapping) else {"main": system}
     if not any(isinstance(target, ActorSystem) for target in by_name.values()):
-        return cast("Mapping[str, Source]", by_name)
+        return cast("Mapping[str, SystemSource]", by_name)
     return {name: _source_of(target) for name, target in by_name.items()}
 
 

@@ -3,7 +3,8 @@
 Each part is an actor of Holon's that describes itself when asked. The reader finds these actors by
 the names of their classes, and imports the class of a question only if there is such an actor.
 
-The dashboard shows the parts beside the actors. A `SystemSource` is its connection to one actor system.
+The dashboard shows the parts beside the actors. A `SystemSource` is its connection to one actor
+system.
 
 A *page* is a browser tab that shows the dashboard.
 """

@@ -1,7 +1,8 @@
 """How the views of the page get their data.
 
 Each module in `MODULES` offers an `Api` of JSON routes. The routes read from what the dashboard is
-`Shown`: a store, and a `SystemSource` for each actor system, which talks to its `/system/admin` actor.
+`Shown`: a store, and a `SystemSource` for each actor system, which talks to its `/system/admin`
+actor.
 
 The *page* is the dashboard in a browser, and a *view* is one of its screens, such as Flows. A
 *store* is the database of durable jobs. A request *may control* if it has a valid token, or

@@ -3,12 +3,12 @@
 It serves the page's files, the JSON routes of the views, and a stream of *news*: the changes of
 actors, events and log lines. `feed` decides what that stream has, and `admission` who may ask.
 
-A *page* is a browser tab that shows the dashboard, and a *view* is one of its screens. A `SystemSource`
-is the connection to the actor system of one process. A `Look` is what that system has replied at
-one time, and a `Cursor` records how much of it a page already has. Each module with routes, such as
-`call_routes`, offers them as an `Api`. Its *facts* are what a page needs on every view, such as
-which views apply. `Shown` has the sources and the store that the dashboard shows. The *parts* of a
-system are its engines, mesh nodes, coordinators and Raft members.
+A *page* is a browser tab that shows the dashboard, and a *view* is one of its screens. A
+`SystemSource` is the connection to the actor system of one process. A `Look` is what that system
+has replied at one time, and a `Cursor` records how much of it a page already has. Each module with
+routes, such as `call_routes`, offers them as an `Api`. Its *facts* are what a page needs on every
+view, such as which views apply. `Shown` has the sources and the store that the dashboard shows. The
+*parts* of a system are its engines, mesh nodes, coordinators and Raft members.
 """
 
 from __future__ import annotations
