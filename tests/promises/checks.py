@@ -17,7 +17,7 @@ def check_all(ledger: Ledger) -> None:
     order_per_pair(ledger)
     asks_end(ledger)
     nothing_vanishes(ledger)
-    watchers_are_told(ledger)
+    watchers_are_notified(ledger)
 
 
 def one_at_a_time(ledger: Ledger) -> None:
@@ -32,7 +32,7 @@ def order_per_pair(ledger: Ledger) -> None:
     latest: dict[tuple[str, str], int] = defaultdict(int)
     for number, key in ledger.begun:
         note = ledger.sent[number].note
-        if note.fate == "open" or not ledger.members[key].keeps_order:
+        if note.behavior == "open" or not ledger.members[key].keeps_order:
             continue  # taken while the others are put aside
         pair = note.sender, key
         assert note.place > latest[pair], (
@@ -71,19 +71,19 @@ def nothing_vanishes(ledger: Ledger) -> None:
     """What is told is handled, or fails its handler, or is a dead letter: one of them, once."""
     begun = Counter(number for number, _ in ledger.begun)
     for number, sent in ledger.sent.items():
-        fates = begun[number] + len(ledger.buried[number])
+        outcomes = begun[number] + len(ledger.dead_letters[number])
         if not begun[number]:
-            fates += ledger.failed[number]  # refused by a stash that is full
+            outcomes += ledger.failed[number]  # refused by a stash that is full
         about = f"note {number} ({sent.verb} to {sent.receiver})"
-        assert fates <= 1, f"{about} has {fates} fates"
-        assert fates == 1 or _sender_knows(sent), f"{about} is lost"
+        assert outcomes <= 1, f"{about} has {outcomes} outcomes"
+        assert outcomes == 1 or _sender_knows(sent), f"{about} is lost"
 
 
 def _sender_knows(sent: Sent) -> bool:
     return sent.verb != "tell" and isinstance(sent.outcome, BaseException)
 
 
-def watchers_are_told(ledger: Ledger) -> None:
+def watchers_are_notified(ledger: Ledger) -> None:
     """Whoever watches and lives has been told of every end."""
     for watcher, target in sorted(ledger.watched):
         if ledger.members[watcher].ended_index is None:

@@ -21,7 +21,7 @@ class Note:
     number: int  # of all that were ever sent
     sender: str
     place: int  # among those from this sender to this receiver
-    fate: str  # what its handler does
+    behavior: str  # what its handler does
     then: tuple[Any, ...] = ()  # what its handler performs first
 
 
@@ -79,7 +79,7 @@ class Ledger:
     sent: dict[int, Sent] = field(default_factory=dict)
     begun: list[tuple[int, str]] = field(default_factory=list)  # number of a note, and by whom
     active: dict[str, int] = field(default_factory=dict)  # what each actor is at
-    buried: dict[int, list[str]] = field(default_factory=lambda: defaultdict(list))
+    dead_letters: dict[int, list[str]] = field(default_factory=lambda: defaultdict(list))
     failed: dict[int, int] = field(default_factory=lambda: defaultdict(int))
     watched: set[tuple[str, str]] = field(default_factory=set)  # watcher and watched, not yet told
     # Of each watcher: the ends that it is to be told of, and when they were due.
@@ -130,11 +130,11 @@ class Ledger:
 
     # --- messages ---
 
-    def posts(self, verb: str, sender: str, receiver: str, fate: str, then: Any) -> Note:
+    def posts(self, verb: str, sender: str, receiver: str, behavior: str, then: Any) -> Note:
         """A message is about to be sent."""
         number = len(self.sent)
         place = self.places[sender, receiver] = self.places[sender, receiver] + 1
-        note = Note(number, sender, place, fate, then)
+        note = Note(number, sender, place, behavior, then)
         self.index += 1
         self.sent[number] = Sent(note, verb, receiver, self.time(), index=self.index)
         return note
@@ -205,7 +205,7 @@ class Ledger:
             if (
                 (sent.note.sender, sent.receiver) == (target, watcher)
                 and sent.index < ended_at
-                and not (sent.is_received or self.buried[number] or self.failed[number])
+                and not (sent.is_received or self.dead_letters[number] or self.failed[number])
                 and (sent.verb == "tell" or sent.is_in_the_mailbox)
             ):
                 self.faults.append(f"{watcher} was told of the end of {target} before {sent.note}")

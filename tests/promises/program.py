@@ -37,7 +37,13 @@ VERBS = (
     *("spawn",) * 4,
     *("unwatch", "stop", "drain", "kill"),
 )
-FATES = (*("done",) * 6, *("slow",) * 3, *("late",) * 2, *("pipe",) * 2, *("close", "open", "stop"))
+BEHAVIORS = (
+    *("done",) * 6,
+    *("slow",) * 3,
+    *("late",) * 2,
+    *("pipe",) * 2,
+    *("close", "open", "stop"),
+)
 DIRECTIVES = (*("restart",) * 5, *("resume",) * 2, *("stop", "escalate"))
 MAILBOXES = (
     Unbounded(),
@@ -73,7 +79,7 @@ class World:
         hear = system.events.subscribe
         self.heard += [
             hear(ActorTerminated, lambda event: self.ledger.ended(event.ref)),
-            hear(DeadLetter, self._buried),
+            hear(DeadLetter, self._note_dead_letter),
             hear(ActorFailed, self._failed),
         ]
 
@@ -82,9 +88,9 @@ class World:
         for subscription in self.heard:
             subscription.cancel()
 
-    def _buried(self, letter: DeadLetter) -> None:
+    def _note_dead_letter(self, letter: DeadLetter) -> None:
         if isinstance(letter.message, Note):
-            self.ledger.buried[letter.message.number].append(letter.reason)
+            self.ledger.dead_letters[letter.message.number].append(letter.reason)
 
     def _failed(self, failure: ActorFailed) -> None:
         if isinstance(failure.message, Note):
@@ -94,11 +100,11 @@ class World:
         draw = self.sim.draw
         verb = VERBS[draw("verb", len(VERBS))]
         target = draw("target", 8)
-        fate = FATES[draw("fate", len(FATES))]
+        behavior = BEHAVIORS[draw("fate", len(BEHAVIORS))]
         if draw("fails", 6) == 5:
-            fate = DIRECTIVES[draw("directive", len(DIRECTIVES))]
+            behavior = DIRECTIVES[draw("directive", len(DIRECTIVES))]
         more = draw("then", 3) if depth else 0
-        return verb, target, fate, tuple(self.draw_operation(depth - 1) for _ in range(more))
+        return verb, target, behavior, tuple(self.draw_operation(depth - 1) for _ in range(more))
 
     def spawn(self, spawner: Any, parent: str | None = None) -> str:
         """A new member, below an actor or a system."""
@@ -119,15 +125,15 @@ class World:
 
     async def perform(self, operation: Operation, key: str, system: Any, actor: Any = None) -> None:
         """Do one operation, as an actor or from outside."""
-        verb, number, fate, then = operation
+        verb, number, behavior, then = operation
         member = self.target(number)
         ref = member.ref if member.node == system.name else system.ref(str(member.ref.address))
         match verb:
             case "tell":
-                note = self.ledger.posts(verb, key, member.key, fate, then)
+                note = self.ledger.posts(verb, key, member.key, behavior, then)
                 ref.tell(note, actor and actor.ref)
             case "ask" | "send":
-                note = self.ledger.posts(verb, key, member.key, fate, then)
+                note = self.ledger.posts(verb, key, member.key, behavior, then)
                 await self._converse(verb, note, ref, actor)
             case "watch" if actor is not None and ref != actor.ref:
                 self.ledger.watches(key, member.key)
@@ -186,10 +192,10 @@ class Obedient(Actor):
         if not isinstance(message, Note):
             return None
         ledger.receives(message)
-        if self.closed and message.fate != "open":
+        if self.closed and message.behavior != "open":
             return self.stash()
         ledger.begins(self.key, message)
-        if message.then or message.fate in ("slow", "late"):
+        if message.then or message.behavior in ("slow", "late"):
             return self.work(message)
         try:
             return self.conclude(message)
@@ -198,18 +204,18 @@ class Obedient(Actor):
 
     async def work(self, note: Note) -> Any:
         try:
-            if note.fate == "slow":
+            if note.behavior == "slow":
                 await asyncio.sleep(1)
             for operation in note.then:
                 await self.world.perform(operation, self.key, self.system, self)
-            if note.fate == "late":
+            if note.behavior == "late":
                 await asyncio.sleep(0.5)
             return self.conclude(note)
         finally:
             self.world.ledger.finishes(self.key)
 
     def conclude(self, note: Note) -> Any:
-        match note.fate:
+        match note.behavior:
             case "close":
                 self.closed = not self.world.is_settling
             case "open":
@@ -219,8 +225,8 @@ class Obedient(Actor):
                 self.stop()
             case "pipe":
                 self.pipe_to_self(self.answer_later(note.number, self.defer_reply()))
-            case fate if fate in DIRECTIVES:
-                raise Boom(note.number, fate)
+            case behavior if behavior in DIRECTIVES:
+                raise Boom(note.number, behavior)
         return note.number
 
     async def answer_later(self, number: int, reply: Any) -> None:

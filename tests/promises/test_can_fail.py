@@ -48,12 +48,12 @@ def test_two_messages_at_a_time_are_noticed(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_unread_messages_without_dead_letters_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    def bury_asks_only(cell: Any, envelope: Any, ended: Any) -> None:
+    def reject_asks_only(cell: Any, envelope: Any, ended: Any) -> None:
         if envelope[2] is not None:
-            bury(cell, envelope, ended)
+            reject(cell, envelope, ended)
 
-    bury = termination._reject
-    monkeypatch.setattr(termination, "_reject", bury_asks_only)
+    reject = termination._reject
+    monkeypatch.setattr(termination, "_reject", reject_asks_only)
     assert_noticed("is lost")
 
 
@@ -77,7 +77,7 @@ def test_a_failing_message_that_comes_again_is_noticed(monkeypatch: pytest.Monke
 
     known = handling.failed
     monkeypatch.setattr(handling, "failed", failed)
-    assert_noticed("has 2 fates|order: ")
+    assert_noticed("has 2 outcomes|order: ")
 
 
 def test_a_restart_that_changes_the_address_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:

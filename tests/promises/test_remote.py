@@ -1,7 +1,8 @@
 """The promises between nodes, over random programs and bad networks.
 
-What is told to another node may be lost only when the link to it was: a `LinkDown` says so. It is
-never handled twice and never out of order.
+A message to another node may be lost only if a `LinkDown` reports that its link was. It is never
+handled twice, and never out of order. Its *outcome* is that it was handled, became a dead letter or
+was rejected.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ def check_all(ledger: Ledger, lost: Lost) -> None:
     checks.order_per_pair(ledger)
     asks_end(ledger, lost)
     nothing_vanishes(ledger, lost)
-    watchers_are_told(ledger, lost)
+    watchers_are_notified(ledger, lost)
 
 
 def node_of(ledger: Ledger, key: str) -> str:
@@ -74,7 +75,7 @@ def nothing_vanishes(ledger: Ledger, lost: Lost) -> None:
     begun = [number for number, _ in ledger.begun]
     for number, sent in ledger.sent.items():
         refused = 0 if number in begun else ledger.failed[number]
-        fates = begun.count(number) + len(ledger.buried[number]) + refused
+        outcomes = begun.count(number) + len(ledger.dead_letters[number]) + refused
         about = f"note {number} ({sent.verb} to {sent.receiver})"
         assert begun.count(number) <= 1, f"{about} was handled twice"
         if sent.note.sender == "settle":
@@ -82,15 +83,16 @@ def nothing_vanishes(ledger: Ledger, lost: Lost) -> None:
         pair = frozenset((node_of(ledger, sent.note.sender), node_of(ledger, sent.receiver)))
         if not pair & lost.nodes and pair not in lost.links:
             known = sent.verb != "tell" and isinstance(sent.outcome, BaseException)
-            assert fates == 1 or known, f"{about} has {fates} fates, and no link was lost"
+            assert outcomes == 1 or known, f"{about} has {outcomes} outcomes, and no link was lost"
 
 
-def watchers_are_told(ledger: Ledger, lost: Lost) -> None:
+def watchers_are_notified(ledger: Ledger, lost: Lost) -> None:
     for watcher, target in sorted(ledger.watched):
-        by, of = ledger.members[watcher], ledger.members[target]
-        if by.ended_index is None and by.node not in lost.nodes:
-            gone = of.ended_index is not None or of.node in lost.nodes
-            assert not gone, f"{watcher} was never told of the end of {target}"
+        watching = ledger.members[watcher]
+        watched = ledger.members[target]
+        if watching.ended_index is None and watching.node not in lost.nodes:
+            has_ended = watched.ended_index is not None or watched.node in lost.nodes
+            assert not has_ended, f"{watcher} was never notified of the end of {target}"
 
 
 async def over_a_bad_network(sim: Any) -> None:
@@ -104,8 +106,8 @@ async def over_a_bad_network(sim: Any) -> None:
     check_all(world.ledger, lost)
 
 
-async def over_what_comes(sim: Any) -> None:
-    """Whatever the simulation's fault plan brings."""
+async def under_planned_faults(sim: Any) -> None:
+    """Run a random program under the faults of the simulation's plan."""
     systems = systems_of(sim)
     lost = Lost(systems)
     world = await random_program(sim, systems=systems, drivers=3, settle_s=SETTLE_S)
@@ -182,7 +184,7 @@ def test_the_promises_hold_between_nodes(scenario: Any) -> None:
 def test_the_promises_hold_between_nodes_under_any_mix_of_faults() -> None:
     # Clocks that are wrong make time limits wrong: that is no fault of an ask.
     swarm = FaultPlan.swarm(skew_every_s=None)
-    explore(over_what_comes, seeds=SEEDS_REMOTE, ask_cycles="ignore", faults=swarm)
+    explore(under_planned_faults, seeds=SEEDS_REMOTE, ask_cycles="ignore", faults=swarm)
 
 
 def assert_noticed(scenario: Any, text: str) -> None:
@@ -213,13 +215,13 @@ def test_packets_that_are_taken_as_they_come_are_noticed(monkeypatch: pytest.Mon
     take = ReceiveWindow.take
     monkeypatch.setattr(ReceiveWindow, "take", take_as_it_comes)
     assert_noticed(
-        over_a_bad_network, "place .* after|fates, and no link was lost|ended with CodecError"
+        over_a_bad_network, "place .* after|outcomes, and no link was lost|ended with CodecError"
     )
 
 
 @pytest.mark.slow
-def test_watchers_that_are_not_told_of_a_lost_node_are_noticed(
+def test_watchers_that_are_not_notified_of_a_lost_node_are_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Watches, "close", lambda self: None)
-    assert_noticed(over_a_crash, "was never told of the end")
+    assert_noticed(over_a_crash, "was never notified of the end")
