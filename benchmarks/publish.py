@@ -42,10 +42,16 @@ def _measure_row(row: Row) -> list[str]:
     for peer in row.peers:
         setups = [entrant.system for entrant in rivals if entrant.is_among([peer])]
         ratio, best = min((unit.ratio(medians[OURS], medians[setup]), setup) for setup in setups)
-        line = f"| {first_cells} | {best} | {unit.show(medians[best])} | {ratio:.2f}x |\n"
+        line = f"| {first_cells} | {best} | {unit.show(medians[best])} | {round_ratio(ratio)}x |\n"
         lines.append(line.replace(" us |", " µs |"))
         first_cells = "|"
     return lines
+
+
+def round_ratio(ratio: float) -> str:
+    """Return a ratio with two digits, because it varies by a fifth between runs."""
+    rounded = float(f"{ratio:.2g}")
+    return f"{rounded:.0f}" if rounded >= 10 else f"{rounded:#.2g}"
 
 
 def publish(root: Path) -> None:

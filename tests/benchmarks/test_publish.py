@@ -28,7 +28,7 @@ def texts(root):
 def test_each_row_is_written_once_with_the_best_setup_of_its_peer(root):
     publish.publish(root)
     readme, performance = texts(root)
-    assert "64 jobs | 3.00 k/s | DBOS, threads | 2.00 k/s | 1.50x |" in readme
+    assert "64 jobs | 3.00 k/s | DBOS, threads | 2.00 k/s | 1.5x |" in readme
     assert "| FastAPI on Granian | 300,000,000 µs | 0.10x |" in performance
     for rows in TABLES.values():
         for row in rows:
