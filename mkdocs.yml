@@ -150,7 +150,7 @@ nav:
       - concepts/clusters.md
       - concepts/security.md
       - concepts/glossary.md
-  - Reference:
+  - Guide:
       - Flows:
           - Flows: flows.md
           - Engine: engine.md
@@ -197,9 +197,9 @@ nav:
           - Upgrading: upgrading.md
           - Upgrading from older releases: upgrading-older.md
           - Storage formats: storage-formats.md
-      - Command line:
-          - Overview: command-line.md
-          - Commands: reference/commands.md
+      - Command line: command-line.md
+  - Reference:
+      - Commands: reference/commands.md
       - Python API:
           - Overview: reference/index.md
           - Flows: reference/flows.md

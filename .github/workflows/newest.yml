@@ -1,4 +1,4 @@
-# No dependency has an upper version bound. This finds a release that removes a private name that Holon uses.
+# Most dependencies have no upper version bound. This finds a release that removes a private name that Holon uses.
 name: Newest versions
 
 on:

@@ -98,6 +98,10 @@ class DurableEngine(ScheduleClient):
     defines the flow, the job pauses, unless the modules are versions such as `orders` and
     `orders_v2`. Otherwise the engine assumes that the flow has moved, and logs a warning.
 
+    A full engine reads its next jobs ahead, so that a free slot need not wait for the store. Those
+    jobs stay queued: you can cancel them, and other engines can take them. The engine notices a
+    higher priority from another process within 0.1 s, and one from its own submits at once.
+
     While a step blocks the event loop or holds the GIL, a child process renews the lease for up to
     five minutes. That is impossible with ":memory:" or a store class of your own, where the engine
     counts as hung after `lease`.

@@ -24,6 +24,7 @@ ALL_PAGES = [
     *sorted(reference.DIRECTORY.glob("*.md")),
     *(REPOSITORY / name for name in ("ARCHITECTURE.md", "CONTRIBUTING.md", "benchmarks/README.md")),
     REPOSITORY / "CHANGELOG.md",
+    REPOSITORY / "examples" / "README.md",
     REPOSITORY / "benchmarks" / "against-peers.md",
 ]
 
@@ -113,6 +114,12 @@ def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
     of_others = {"Field", "Key", "PeriodicTask", "Pool", "Runner", "Session", "Table", "Tally"}
     of_others.add("Method")  # of Thespian's capability "Process Startup Method"
     assert named & classes - public - headers - of_others == set()
+
+
+def test_the_index_of_the_examples_has_each_of_them():
+    index = (REPOSITORY / "examples" / "README.md").read_text()
+    names = {path.name for path in (REPOSITORY / "examples").iterdir()}
+    assert {name for name in names if f"`{name}" not in index} <= {"README.md", "__pycache__"}
 
 
 def test_each_alert_links_to_a_section_on_troubleshooting():

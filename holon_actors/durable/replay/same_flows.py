@@ -9,6 +9,9 @@ run its jobs, and whether the module that a job was submitted from `defines_anot
 same name.
 
 A *stub* is a function that only declares its types, for a client that lacks the flow's code.
+
+Two guesses from source text are frozen here: which function is a stub, and which flow a module
+defines. Nothing declares either, and which engine runs a stored job depends on both. Add no rule.
 """
 
 from __future__ import annotations

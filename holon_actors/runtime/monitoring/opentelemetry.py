@@ -1,4 +1,4 @@
-"""Exports a trace as OpenTelemetry spans. No other module uses the optional library."""
+"""Exports a trace as OpenTelemetry spans. The optional library is imported only then."""
 
 from __future__ import annotations
 
