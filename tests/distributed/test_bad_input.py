@@ -30,7 +30,7 @@ from holon_actors.distributed.client.results import joined
 from holon_actors.jobs import JobNotFound
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster, working
-from tests.durable.test_extreme_values import EXTREMES
+from tests.durable.codec.test_extreme_values import EXTREMES
 
 
 @flow

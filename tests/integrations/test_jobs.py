@@ -21,7 +21,7 @@ from holon_actors.mesh import StaticDiscovery
 from holon_actors.serving import Code
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import StoreFailure
-from tests.durable.test_outages import Switched
+from tests.durable.connection.test_store_outages import Switched
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system

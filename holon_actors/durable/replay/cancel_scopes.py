@@ -10,9 +10,9 @@ frame, for `self` and for public names only. They rely on three things that a sc
 - A scope of anyio calls `task.cancel()` for each task that it reaches. It then schedules one of its
   own methods, the *repetition*, which does the same again.
 
-`tests/durable/test_event_loop.py` depends on each of these. anyio is never imported here, so a job
-that does not use it is independent of its version. This module is frozen: it exists because cleanup
-must be protected from these scopes too, and it adapts no further library.
+`tests/durable/replay/test_event_loop.py` depends on each of these. anyio is never imported here, so
+a job that does not use it is independent of its version. This module is frozen: it exists because
+cleanup must be protected from these scopes too, and it adapts no further library.
 
 *Cleanup* is the steps in `except` and `finally` blocks, which a cancellation must not interrupt:
 see `cancellations`.

@@ -3,7 +3,7 @@
 A step in a handler is cleanup, which a cancellation must not interrupt. `sys.exception()` cannot
 tell whether code is in one, as it misses a `finally` block without an error. So this module reads
 the exception table of the bytecode, which is specific to CPython and may change with any version.
-`tests/durable/test_handlers.py` has a table of cases, and an engine calls `is_supported`.
+`tests/durable/replay/test_handlers.py` has a table of cases, and an engine calls `is_supported`.
 
 Holon otherwise does not infer what a program means from its bytecode. This exception stays because
 the manual promises that compensation finishes. It is frozen: add no further rule to it.

@@ -25,8 +25,8 @@ from holon_actors.flows import FlowInputError
 from holon_actors.storage.store import StoreFailure
 from holon_actors.testing import explore
 from tests.durable.kit import simulated
+from tests.durable.schedules.test_schedules import Clock, logged
 from tests.durable.simulation.schedules import random_schedules
-from tests.durable.test_schedules import Clock, logged
 from tests.support.soak import SOAK, runs
 
 __all__ = ["logged"]

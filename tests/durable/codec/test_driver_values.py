@@ -102,7 +102,7 @@ def main():
 
 @pytest.mark.services("postgres")
 def test_the_columns_of_django(postgres_url):
-    assert THIS_VERSION.run("tests.durable.test_driver_values", postgres_url) == "checked"
+    assert THIS_VERSION.run("tests.durable.codec.test_driver_values", postgres_url) == "checked"
 
 
 @pytest.mark.parametrize("use", [values.dump, value_digest])

@@ -24,8 +24,8 @@ from holon_actors.durable.entities.state.codec import EntityType
 from holon_actors.durable.entities.state.stored_fields import plain_state
 from holon_actors.durable.rows import UsedId, pack, unpack
 from holon_actors.serving.errors import KeyReused
+from tests.durable.entities.test_state_format import NAME, holding, kind, read, stored
 from tests.durable.kit import simulated
-from tests.durable.test_state_format import NAME, holding, kind, read, stored
 
 Marked = Annotated[str, AfterValidator(lambda text: f"{text}!")]
 

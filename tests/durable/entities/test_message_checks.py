@@ -11,8 +11,8 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.rows import Name, Stored, entity_layouts, keys
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.bank import Account, Balance, Deposit, action
+from tests.durable.entities.test_values import stored_fee
 from tests.durable.kit import simulated
-from tests.durable.test_entity_values import stored_fee
 
 
 @message(name="checks.Known")
