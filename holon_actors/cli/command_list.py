@@ -11,7 +11,7 @@ TOPICS = {
         "test": "Run a flow against a file of test cases.",
         "debug": "Step through a flow, with breakpoints.",
         "inspect": "Show the signature, schemas and graph of each flow in a file.",
-        "visualize": "Draw a flow's graph as DOT, Mermaid, JSON or SVG.",
+        "visualize": "Draw a flow's graph as DOT, Mermaid, Markdown, JSON or SVG.",
     },
     "Serve flows": {
         "serve": "Serve the flows of a file over HTTP, gRPC or the mesh.",

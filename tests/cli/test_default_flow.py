@@ -60,7 +60,7 @@ def test_a_filter_finds_a_case_with_brackets_in_its_name(holon, pattern):
     assert ended.code == 0, ended.err
 
 
-@pytest.mark.parametrize("text", ["[draft] plan", "{name} plan", '"draft" plan'])
+@pytest.mark.parametrize("text", ["[draft] plan", "{name} plan"])
 def test_a_named_string_may_start_like_json(holon, text):
     ended = holon("run", "length.py", "--input", f"text={text}")
     assert (ended.code, json.loads(ended.out)) == (0, 2)

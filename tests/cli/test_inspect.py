@@ -66,7 +66,7 @@ def test_everything_there_is_to_say_about_a_flow(holon, flows_file):
         "    runs     isolation auto, pure",
         f"    input    {json.dumps(schema)}",
         '    output   {"type": "integer"}',
-        "    graph    1 nodes (1 function), 1 deep",
+        "    graph    1 node (function: 1), 1 deep",
     ]
 
 

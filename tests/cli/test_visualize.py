@@ -12,9 +12,9 @@ def test_dot_is_the_default(holon, flows_file):
 
 
 def test_mermaid_goes_to_a_file(holon, flows_file, tmp_path):
-    ended = holon("visualize", f"{flows_file}:chain", "--format", "mermaid", "--output", "d.md")
+    ended = holon("visualize", f"{flows_file}:chain", "--format", "mermaid", "--output", "d.mmd")
     assert (ended.code, ended.out, ended.err) == (0, "", "")
-    assert (tmp_path / "d.md").read_text().startswith("flowchart LR\n")
+    assert (tmp_path / "d.mmd").read_text().startswith("flowchart LR\n")
 
 
 def test_json_by_either_option(holon, flows_file):

@@ -286,7 +286,8 @@ def _texts_by_name(sources: Sequence[str], flow: Flow[Any, Any] | None = None) -
             inline_document(text, f"input {name!r}", exact=True)
         except InputRejected:
             # For a string, `[draft] plan` is no attempt at a list.
-            if not (text.isprintable() and flow is not None and _is_string_parameter(flow, name)):
+            may_be_text = text.startswith(("[", "{")) and text.isprintable()
+            if not (may_be_text and flow is not None and _is_string_parameter(flow, name)):
                 raise
         texts[name] = text
     return texts
