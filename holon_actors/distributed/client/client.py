@@ -45,7 +45,7 @@ class CoordinatorClient(SystemUser, Startable, JobApi):
         self._urls = checked_urls(coordinators, protected=protected)
         self._use_system(system, name, security=security, insecure=insecure, heartbeat=heartbeat)
         self._actor: Component | None = None
-        self._contact = Contact(lambda: self.system.rng)
+        self._contact = Contact(self.system)
 
     async def start(self) -> None:
         """Start connecting to the coordinators."""

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Sequence
 from contextvars import copy_context
 from dataclasses import replace
 from typing import Any
@@ -24,7 +24,15 @@ from weakref import WeakValueDictionary
 
 from holon_transports import CodecError
 
-from holon_actors.actors import Actor, ActorRef, ActorStopped, NodeUnreachable, Terminated
+from holon_actors.actors import (
+    Actor,
+    ActorRef,
+    ActorStopped,
+    ActorSystem,
+    NodeUnreachable,
+    SystemNotRunning,
+    Terminated,
+)
 from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
@@ -59,8 +67,8 @@ _log = logging.getLogger("holon_actors")
 class Contact:
     """The coordinator that leads, and the jobs of this client."""
 
-    def __init__(self, rng: Callable[[], RandomSource]) -> None:
-        self._rng = rng  # A function, because the random source exists only once the system runs.
+    def __init__(self, system: ActorSystem) -> None:
+        self._system = system
         self.leader: ActorRef[Any] | None = None
         self.protocol = messages.PROTOCOL  # The leader's version of the protocol.
         # The `ClientActor`, to which coordinators reply.
@@ -77,8 +85,14 @@ class Contact:
         self._leader_waits: dict[asyncio.Timeout, None] = {}
 
     def new_id(self) -> str:
-        """Return an id for a job."""
-        return f"{self._rng().randrange(1 << 64):016x}"
+        """Return an id for a job. Raises `SystemNotRunning`."""
+        # A system has its random source only once it runs.
+        rng: RandomSource | None = getattr(self._system, "rng", None)
+        if rng is None:
+            raise SystemNotRunning(
+                f"{self._system.name} takes no jobs yet: start it with `async with` or start()"
+            )
+        return f"{rng.randrange(1 << 64):016x}"
 
     def send(self, message: Any) -> None:
         """Send to the coordinator that leads. If there is none, the next one learns of all jobs."""
@@ -297,6 +311,8 @@ class LocalReplaced:
 
 class ClientActor(Actor):
     """Receives the messages of coordinators. `local` is a coordinator in the same system."""
+
+    _holon_name_prefix = "client"
 
     def __init__(
         self, contact: Contact, coordinators: Sequence[str], local: Component | None = None

@@ -190,7 +190,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self._actor: Component | None = None
         self._client: Component | None = None
         self._backend: Component | None = None
-        self._contact = Contact(lambda: self.system.rng)
+        self._contact = Contact(self.system)
         self._runner: JobRunner | None = None  # This is set only while the coordinator leads.
         # The schedulers of all epochs number their assignments from this one counter. So a late
         # reply about an old assignment cannot be mistaken for a reply about a new one.

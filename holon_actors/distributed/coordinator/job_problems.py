@@ -6,6 +6,7 @@ commas. A job is warned if its workers have other code than its client, or if th
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
 
 from holon_actors.actors.remote.error_codec import describe
@@ -40,6 +41,17 @@ def _first_difference(needs: Needs, client_code: str, worker_code: str) -> tuple
         if at_client != at_worker:
             return name, at_client, at_worker
     return "", "", ""
+
+
+def describe_unused_workers(needs: Needs, code: str, worker_codes: Collection[str]) -> str:
+    """Return the warning of a job that leaves workers out, because they have other code."""
+    name, _version = needs.flow
+    used_count = sum(worker_code == code for worker_code in worker_codes)
+    return (
+        f"a job of flow {name!r} uses only {used_count} of {len(worker_codes)} workers, because the"
+        " others have different code, or other values in a closure or a partial: unless this is a"
+        " deploy, read such values from a resource"
+    )
 
 
 def changed_code(job: str, before: str, now: str) -> str:

@@ -84,6 +84,7 @@ class Scheduler:
         check_strategy(strategy)
         self._settings = settings or SchedulingSettings()
         self._by_key = strategy == "consistent-hash"
+        self._by_load = strategy == "least-loaded"
         self._choose = STRATEGIES[strategy]()
         self._rng = rng
         self._numbers = assignment_numbers or count(1)
@@ -412,7 +413,7 @@ class Scheduler:
                 continue
             work.last_batch = next(self._batch_numbers)
             span = job.take(work.slots, self._settings)
-            worker = self.workers[self._chosen(work, job, span, now).endpoint.instance]
+            worker = self.workers[self._choose_worker(work, job, span, now).endpoint.instance]
             assignment = self._assign_to(job, worker, span, now)
             self._queue(job)
             yield assignment
@@ -449,7 +450,7 @@ class Scheduler:
             return max(ready, key=lambda work: (work.rank(), -work.whole.load, -work.last_batch))
         return ready[0] if ready else None
 
-    def _chosen(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> PoolMember:
+    def _choose_worker(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> PoolMember:
         """Return the pool's entry for the worker that the strategy chooses for a batch."""
         if self._by_key:
             flow_name, _ = job.plan.flow
@@ -457,7 +458,14 @@ class Scheduler:
             for member in work.ring.walk(f"{flow_name}/{first_task}"):
                 if member.place >= 0:  # Only a member with capacity has a place in the pool.
                     return member
-        return self._choose(work.pool, now, self._rng)
+        drawn = self._choose(work.pool, now, self._rng)
+        pace_s = work.whole.pace_s
+        may_be_slow = pace_s is None or pace_s >= QUICK_S
+        if self._by_load and drawn.in_flight and may_be_slow:
+            # The strategy compares only two workers, but a slow batch is worth a look at all. The
+            # drawn one wins a tie, so that the first worker does not get more than its share.
+            return min(drawn, *work.pool.usable, key=lambda member: member.in_flight)
+        return drawn
 
     def _assign_to(
         self, job: JobTasks, worker: WorkerLoad, span: Span, now: float, *, alone: bool = False

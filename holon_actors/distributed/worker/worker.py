@@ -146,8 +146,9 @@ class Worker(FlowHost):
         self._name = name
 
     @property
-    def endpoint(self) -> str | None:
+    def endpoint(self) -> str | Any:
         """The address at which coordinators reach the worker, or None if it connects to them."""
+        # The hint has `Any` for None, so that `Coordinator([worker.endpoint])` passes a type check.
         return None if self.system.endpoint is None else endpoint_url(self.system.endpoint)
 
     def _why_unable(self) -> str | None:

@@ -45,8 +45,7 @@ class ResultConverter(Protocol):
         """Like `convert`, for an async function."""
 
     def finish(self, value: Any) -> Any:
-        """Return a value from `convert`, with the changes that the resources have made in closing.
-        """
+        """Return a value from `convert`, with what the resources have changed as they closed."""
 
     async def finish_async(self, value: Any) -> Any:
         """Like `finish`, for an async function."""

@@ -245,10 +245,10 @@ def test_a_message_that_is_read_without_a_removed_field_warns_once(caplog):
     inbox.load_ask(stored_fee(cents=5), None)
     assert not caplog.messages
     for cents in (1, 2):
-        assert inbox.load_ask(stored_fee(cents=cents, tip=3), None) == [Fee(cents)]
+        assert inbox.load_ask(stored_fee(cents=cents, rebate=3), None) == [Fee(cents)]
     (warning,) = caplog.messages
     assert "tests.values.Fee" in warning
-    assert "tip" in warning
+    assert "rebate" in warning
 
 
 class Line(BaseModel, extra="allow"):

@@ -62,8 +62,7 @@ def _describe_dtype(dtype: Any) -> Any:
 
 
 def _dtype_of(described: Any) -> Any:
-    """Return the dtype that `_describe_dtype` was given. It never has objects, which are pointers.
-    """
+    """Return the dtype for a description. It never has objects, which are pointers."""
     if type(described) is int:
         return np.dtype(f"V{described}")
     if type(described) is tuple:
