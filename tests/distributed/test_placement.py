@@ -176,7 +176,8 @@ def test_a_job_stays_with_one_code_and_prefers_that_of_its_client(caplog):
             assert len(set(await collect(coordinator.map("price", [1] * 20)))) == 1
 
     run_with(scenario, {"old": working([old_price]), "new": working([new_price])})
-    assert warnings(caplog) == []
+    (warning,) = warnings(caplog)
+    assert "uses only 1 of 2 workers" in warning
 
 
 def test_a_job_whose_code_is_gone_continues_with_a_warning(caplog):
