@@ -18,7 +18,7 @@ which takes over each call of a flow (see `probe`).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Hashable, Iterable
 from functools import cached_property
 from typing import (
     TYPE_CHECKING,
@@ -117,6 +117,11 @@ class Flow(fluent.Fluent, Generic[In, Out]):
     - `tap` and predicates reject a generator function.
     """
 
+    __slots__ = ("__dict__", "__weakref__", "_cache")
+
+    # What engines and clients have derived from this flow. It is here so that it is freed with the
+    # flow, and it is a slot because `functools.wraps` copies the flow's dict to a wrapper.
+    _cache: dict[Hashable, Any]
     body: Body
     # True if a call returns an awaitable. It is known from the structure, without running.
     is_async: bool
@@ -132,6 +137,7 @@ class Flow(fluent.Fluent, Generic[In, Out]):
     ) -> None:
         # `__setattr__` rejects every assignment, so the attributes go straight into the dict.
         attributes = self.__dict__
+        object.__setattr__(self, "_cache", {})
         if meta is not None and meta.durable and isinstance(body, FunctionBody):
             body.check_durable(meta.name)
         if settings is None and meta is not None:

@@ -14,6 +14,7 @@ from holon_actors.distributed import (
     CoordinatorClient,
     JobNotFound,
     SchedulingSettings,
+    Worker,
 )
 from holon_actors.distributed.kept import KeptResults, ReadKept
 from holon_actors.distributed.packed import pack
@@ -204,3 +205,50 @@ def test_results_that_are_found_lost_while_their_job_runs_again_are_made_too(
         assert result == expected
 
     run_cluster(scenario, FLOWS)
+
+
+@flow
+async def thumbnail(image: bytes) -> bytes:
+    runs.append(len(image))
+    return image[:300_000]
+
+
+def input_bytes(coordinator: Coordinator) -> int:
+    return sum(job.input_bytes() for job in coordinator._store.table.jobs.values())
+
+
+@pytest.mark.parametrize("is_read", [True, False])
+def test_only_the_inputs_of_results_that_were_read_are_limited(is_read: bool) -> None:
+    async def scenario(sim: Simulation) -> None:
+        settings = SchedulingSettings(keep_bytes_max=1_000_000)
+        hub: Any = sim.node("hub")
+        async with Coordinator(system=hub, settings=settings) as coordinator:
+            async with Worker(flows=[thumbnail], join=["sim://hub"], system=sim.node("old")):
+                ids = [(await coordinator.submit(thumbnail, bytes(400_000))).id for _ in range(5)]
+                await asyncio.sleep(5.0)
+                if is_read:
+                    for job_id in ids * 2:
+                        assert len(await coordinator.job(job_id)) == 300_000
+                assert input_bytes(coordinator) // 400_000 == (2 if is_read else 5)
+            async with Worker(flows=[thumbnail], join=["sim://hub"], system=sim.node("new")):
+                assert len(await coordinator.job(ids[-1])) == 300_000
+                if is_read:
+                    with pytest.raises(JobNotFound):
+                        await coordinator.job(ids[0])
+                else:
+                    assert len(await coordinator.job(ids[0])) == 300_000
+
+    Simulation().run(scenario)
+
+
+def test_a_finished_job_drops_the_arguments_that_its_tasks_share() -> None:
+    @flow
+    async def count(data: list[int], model: bytes) -> list[int]:
+        return [len(model)] * len(data)
+
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        arguments = {"data": [1, 2], "model": bytes(100_000)}
+        assert await (await coordinator.submit(count, arguments, partition="data")) == [100_000] * 2
+        assert input_bytes(coordinator) == 0
+
+    run_cluster(scenario, [count])

@@ -74,9 +74,14 @@ class Change:
 
 @plain_message(name="holon.work.JobForgotten")
 class JobForgotten:
-    """The results of a job are not needed any more."""
+    """The results of a job are not needed any more.
+
+    With `input_of`, that job only drops its input, and `job` is empty. So a coordinator of release
+    0.7.0, which would fail on a new kind of change, ignores this one.
+    """
 
     job: str
+    input_of: str = ""
 
 
 @plain_message(name="holon.work.ResultsLost")
@@ -123,9 +128,15 @@ class JobTable:
                     job.begun.append((start, stop))
             case ResultsLost(job=job_id, worker=worker):
                 self._lose_results(jobs.changeable(job_id), worker)
-            case JobForgotten(job=job_id):
-                if job_id in jobs:
-                    del jobs[job_id]
+            case JobForgotten():
+                self._forget(change)
+
+    def _forget(self, forgotten: JobForgotten) -> None:
+        if forgotten.job in self.jobs:
+            del self.jobs[forgotten.job]
+        job = self.jobs.changeable(forgotten.input_of)
+        if job is not None and job.status == "done":
+            job.drop_input()
 
     def _finish(self, end: JobFinished) -> None:
         job = self.jobs.changeable(end.job)
@@ -139,13 +150,14 @@ class JobTable:
             job.task = end.task
             job.worker = end.worker
             # The input is needed only to run tasks again whose results a worker may lose.
-            if not any(results.kept for results in job.results):
-                job.input = []
+            if job.status != "done" or not job.kept_keys():
+                job.drop_input()
             self.jobs.note_finished(end.job)
 
-    @staticmethod
-    def _lose_results(job: StoredJob | None, worker: str) -> None:
-        """Drop the results that a worker kept for a job. If there were any, the job runs again."""
+    def _lose_results(self, job: StoredJob | None, worker: str) -> None:
+        """Drop the results that a worker kept for a job. If there were any, the job runs again, or
+        is forgotten if it has dropped its input.
+        """
         if job is None or job.status not in ("running", "done"):
             return
         remaining = []
@@ -157,7 +169,10 @@ class JobTable:
                 job.done.remove(*span)
             job.status = "running"
             job.finished_at = None
+        has_lost_some = len(remaining) < len(job.results)
         job.results = remaining
+        if has_lost_some and not job.input:
+            del self.jobs[job.opened.id]
 
     @staticmethod
     def _add_results(job: StoredJob | None, results: StoredResults) -> None:

@@ -1,15 +1,19 @@
 """Fetches a large result from the worker that keeps it, when a client reads it. See `kept`.
 
 If the worker has lost the result, the job is set to running again, and the lost tasks are repeated.
+
+For that, a finished job keeps its input. Once all its results have been read, that is a *spare*
+input, which only a further read may need. The oldest spare inputs are dropped beyond a limit.
 """
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from holon_actors.distributed.coordinator.job_store import JobStore
-from holon_actors.distributed.coordinator.job_table import ResultsLost
+from holon_actors.distributed.coordinator.job_table import JobForgotten, ResultsLost
 from holon_actors.distributed.coordinator.stored_jobs import StoredJob
 from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.kept import DropKept, KeptSent, ReadKept, SendKept
@@ -32,7 +36,11 @@ class KeptReads:
     """
 
     def __init__(
-        self, store: JobStore, workers: WorkerRegistry, run_again: Callable[[str], None]
+        self,
+        store: JobStore,
+        workers: WorkerRegistry,
+        run_again: Callable[[str], None],
+        spare_bytes_max: int,
     ) -> None:
         self._store = store
         self._workers = workers
@@ -41,6 +49,12 @@ class KeptReads:
         self._reads: dict[str, _Read] = {}
         # The ids of the jobs whose `ResultsLost` is being committed.
         self._losing: set[str] = set()
+        # The keys of the results that were read, by the id of their job.
+        self._read_keys: dict[str, set[str]] = {}
+        # The size of each spare input by the id of its job, the oldest first.
+        self._spare_inputs: OrderedDict[str, int] = OrderedDict()
+        self._spare_bytes = 0
+        self._spare_bytes_max = spare_bytes_max
 
     def read(self, request: ReadKept, reply: SendReply) -> None:
         """Ask the worker for a result. `reply` gets None if it is lost."""
@@ -70,6 +84,9 @@ class KeptReads:
         if sent.results is not None:
             for reply in read.replies:
                 reply(sent.results)
+            if read.job in self._store.table.jobs:
+                self._read_keys.setdefault(read.job, set()).add(sent.key)
+                self.limit_inputs(read.job)
             return
 
         # The result is lost. If the job still runs, its scheduler counts these tasks as done and
@@ -84,11 +101,32 @@ class KeptReads:
             self._losing.remove(read.job)
             if error is None and read.job in self._store.table.jobs:
                 self._run_again(read.job)
+            elif error is None:
+                self.drop(stored)  # The job had no input to run again, so it is forgotten.
             for reply in read.replies:
                 reply(None)
 
         self._losing.add(read.job)
+        self._remove_spare_input(read.job)
         self._store.commit(ResultsLost(read.job, read.worker), lost)
+
+    def limit_inputs(self, job_id: str) -> None:
+        """Count a job's input if it has become spare, and drop the oldest ones beyond the limit."""
+        job = self._store.table.jobs.changeable(job_id)
+        read_keys = self._read_keys.get(job_id)
+        if job is None or read_keys is None or job.status != "done" or not job.input:
+            return
+        if job_id in self._spare_inputs or not job.kept_keys() <= read_keys:
+            return
+        self._spare_inputs[job_id] = job.input_bytes()
+        self._spare_bytes += self._spare_inputs[job_id]
+        while self._spare_bytes > self._spare_bytes_max and len(self._spare_inputs) > 1:
+            oldest_id = next(iter(self._spare_inputs))
+            self._remove_spare_input(oldest_id)
+            self._store.commit(JobForgotten("", input_of=oldest_id), lambda _error: None)
+
+    def _remove_spare_input(self, job_id: str) -> None:
+        self._spare_bytes -= self._spare_inputs.pop(job_id, 0)
 
     def step_down(self) -> None:
         """Tell the clients that wait for a result to ask the next leader."""
@@ -104,6 +142,8 @@ class KeptReads:
 
     def drop(self, job: StoredJob) -> None:
         """Let workers forget the results of a job."""
+        self._read_keys.pop(job.opened.id, None)
+        self._remove_spare_input(job.opened.id)
         keys_by_worker: dict[str, list[str]] = {}
         for results in job.results:
             if results.kept:

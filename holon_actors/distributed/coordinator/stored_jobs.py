@@ -102,6 +102,21 @@ class StoredJob:
         """Return the size of the results that are here."""
         return sum(size_of(part.results) for part in self.results if part.results is not None)
 
+    def kept_keys(self) -> set[str]:
+        """Return the keys of the results that are at workers."""
+        return {part.kept for part in self.results if part.kept}
+
+    def input_bytes(self) -> int:
+        """Return the size of the input, and of the arguments that all tasks share."""
+        values = [self.opened.others, *(piece.value for piece in self.input)]
+        return sum(size_of(value) for value in values if value is not None)
+
+    def drop_input(self) -> None:
+        """Drop the input, and the arguments that all tasks share. The job cannot run again."""
+        self.input = []
+        if self.opened.others is not None:
+            self.opened = replace(self.opened, others=None)
+
     def unknown_tasks(self) -> list[int]:
         """Return tasks that may run once only, and may have run: the first of each span."""
         tasks: list[int] = []

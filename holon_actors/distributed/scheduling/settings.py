@@ -23,7 +23,8 @@ class SchedulingSettings:
     - `straggler_factor`: when a batch has taken this many times its usual time, another worker gets
       a copy. That never happens before `straggler_min`.
     - `keep`: how long the result of a submitted job can be read. Beyond `keep_max` results or
-      `keep_bytes_max` bytes, the oldest go sooner.
+      `keep_bytes_max` bytes, the oldest go sooner. A job whose result stays at a worker keeps its
+      input, to run again. Once such results were read, their inputs have the same limit of bytes.
 
     If a batch takes longer than a quarter of a second, its worker gives back the tasks that have
     not started. With process isolation, it does so when the slow task ends.
