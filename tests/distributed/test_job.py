@@ -72,7 +72,7 @@ def test_another_client_learns_which_task_has_failed_and_where() -> None:
         async with another_client(sim) as client:
             with pytest.raises(FlowInputError) as error:
                 await client.job(job.id)
-            assert re.match(r"task \d of flow 'total', on worker w\d", error.value.__notes__[-1])
+            assert re.match(r"task \d of flow 'total', on worker w\d", error.value.__notes__[-2])
 
     run_cluster(scenario, FLOWS)
 
