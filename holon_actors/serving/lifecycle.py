@@ -212,10 +212,12 @@ class SystemUser:
         )
 
     async def _release_system(
-        self, actor: Component | None = None, *, transfers_end_at: float | None = None
+        self, actor: Component | None = None, *, transfers_end_at: float | None = -math.inf
     ) -> None:
-        """Shut down the system if this object created it, and otherwise stop only `actor`. With
-        `transfers_end_at`, data that is crossing a link gets until then, and no new timeout.
+        """Shut down the system if this object created it, and otherwise stop only `actor`.
+
+        Data that is crossing a link gets until `transfers_end_at`, or with None the timeout of the
+        shutdown. By default it gets no extra time, as a client that stops has given up its calls.
         """
         if self._own_system:
             self.system._transfers_end_at = transfers_end_at

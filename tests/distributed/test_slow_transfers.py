@@ -171,3 +171,19 @@ def test_a_single_coordinator_waits_for_an_input_that_is_still_arriving():
         assert await calling == bytes(1)
 
     Simulation(1).run(scenario)
+
+
+@pytest.mark.parametrize("way", ["execute", "mesh"])
+def test_a_client_that_stops_does_not_wait_for_the_input_of_a_call_that_it_has_given_up(way):
+    async def scenario(sim):
+        _, client = await start_servers(sim, WAYS[way])
+        sim.network.set_links(LinkProfile(bandwidth=BYTES_PER_S))
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(1):
+                await call_convert(client, WAYS[way], bytes(30 * BYTES_PER_S), 1)
+        started_at = sim.time()
+        client._own_system = True
+        await client.stop()
+        assert sim.time() - started_at < 1.5
+
+    Simulation(1).run(scenario)

@@ -470,6 +470,10 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             await self._replicated.stop()
             # Followers hold no election while a leader's data arrives, so its links end soon.
             transfers_end_at = -math.inf
+        elif transfers_end_at is None and self.endpoint is None:
+            transfers_end_at = (
+                -math.inf
+            )  # The only client is this one, which has given up its jobs.
         for actor in (self._client, self._actor, self._backend):
             if actor is not None:
                 actor.stop()

@@ -127,18 +127,23 @@ def test_a_rolling_restart_under_load_runs_each_job_once():
         async def read_map():
             return [order async for order in cluster.client.map(charge, range(100, 115))]
 
+        async def stop_a_worker():
+            await asyncio.sleep(rng.uniform(0, 4))
+            await cluster.workers[0].stop()
+
+        stopping = asyncio.create_task(stop_a_worker())
         calling = asyncio.create_task(call_steadily())
         mapping = asyncio.create_task(read_map())
         await asyncio.sleep(rng.uniform(0.1, 2))
         for _ in range(3):
             assert await cluster.restart(cluster.leader) == 0
             await asyncio.sleep(rng.uniform(0, 1))
-        await calling
+        await asyncio.gather(calling, stopping)
         assert await asyncio.gather(*calls) == list(range(40))
         assert await mapping == list(range(100, 115))
         assert set(starts.values()) == {1}
 
-    explore(scenario, seeds=runs(40, quick=2), shrink_s=0.0, check_determinism=False)
+    explore(scenario, seeds=runs(40, quick=1), shrink_s=0.0, check_determinism=False)
 
 
 @pytest.mark.parametrize("how", ["submit", "execute", "by name"])

@@ -6,6 +6,7 @@ retries, are in `base_client.py`, which members use too.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Self
 
@@ -88,6 +89,7 @@ class RaftClient:
             self._open_calls.close()
             self._open_calls = None
         if self._own_system is not None:
+            self._own_system._transfers_end_at = -math.inf  # The caller has given up its calls.
             await self._own_system.shutdown()
 
     async def __aenter__(self) -> Self:
