@@ -44,9 +44,9 @@ NEEDS = {
     "raft": (RAFT, 322),
     "bench debug run test": (ENGINE | {"viz"}, 389),
     "consume dashboard node serve": (SERVER, 415),
-    "call mesh": (SERVER | {"rich"}, 435),
+    "call mesh": (SERVER | {"rich"}, 437),
     "worker": (SERVER, 410),
-    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 612),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 614),
 }
 CLIENT = {"durable.engine", "flows"}
 
