@@ -40,6 +40,7 @@ REQUIREMENTS = {
     "python-multipart": "python_multipart",
     "pyzmq": "zmq",
     "rich": "rich",
+    "sortedcontainers": "sortedcontainers",
 }
 WINDOWS_REQUIREMENTS = {"filelock": "filelock", "tornado": "tornado", "tzdata": "tzdata"}
 if not IS_POSIX:

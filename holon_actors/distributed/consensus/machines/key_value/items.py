@@ -6,77 +6,11 @@ knowledge of classes, and a snapshot copies no values.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
+from itertools import takewhile
 from typing import Any, NamedTuple
 
-# Even without a read, the index is rebuilt once its new and deleted keys outnumber both this limit
-# and the keys that are present.
-_CHANGES_BEFORE_REBUILD = 1_024
-_FEW = 32  # Up to this many new keys are inserted one by one.
-
-
-class KeyIndex:
-    """An index of the keys in sorted order, for reading ranges.
-
-    New keys are collected beside the sorted list until a range is read. Deleted keys stay in the
-    list until there are many. So a change costs the same however many keys there are.
-
-    Invariant: every key that is `present` is in `_sorted` or in `_fresh`.
-    """
-
-    def __init__(self, present: Collection[str]) -> None:
-        self._present = present
-        self._sorted: list[str] = []
-        self._fresh: list[str] = []
-        self._deleted_count = 0
-
-    def added(self, key: str) -> None:
-        """Add a key that was not present. It may have been deleted before."""
-        self._fresh.append(key)
-        self._rebuild_if_due()
-
-    def deleted(self) -> None:
-        """Count a deleted key."""
-        self._deleted_count += 1
-        self._rebuild_if_due()
-
-    def matching(self, prefix: str, after: str) -> Iterator[str]:
-        """Iterate in order over the keys that start with `prefix` and come after `after`."""
-        self._merge()
-        keys = self._sorted
-        if after and after >= prefix:
-            place = bisect_right(keys, after)
-        else:
-            place = bisect_left(keys, prefix)
-        for number in range(place, len(keys)):
-            key = keys[number]
-            if not key.startswith(prefix):
-                return
-            if key in self._present:
-                yield key
-
-    def _merge(self) -> None:
-        """Insert the new keys into the sorted list: a few one by one, many by sorting again."""
-        if len(self._fresh) > _FEW:
-            self._rebuild()
-        for key in self._fresh:
-            place = bisect_left(self._sorted, key)
-            if self._sorted[place : place + 1] != [key]:
-                self._sorted.insert(place, key)
-        self._fresh = []
-
-    def _rebuild_if_due(self) -> None:
-        changes = len(self._fresh) + self._deleted_count
-        if changes > _CHANGES_BEFORE_REBUILD and changes > len(self._present):
-            self._rebuild()
-
-    def _rebuild(self) -> None:
-        # A key that was deleted and added again is in the lists twice.
-        present = [key for key in self._sorted + self._fresh if key in self._present]
-        self._sorted = list(dict.fromkeys(sorted(present)))
-        self._fresh = []
-        self._deleted_count = 0
+from sortedcontainers import SortedList
 
 
 class StoredValue(NamedTuple):
@@ -101,7 +35,8 @@ class Items:
 
     def __init__(self) -> None:
         self._stored: dict[str, StoredValue] = {}
-        self._index = KeyIndex(self._stored)
+        # The keys are always in order, so that no read or change has to sort all of them.
+        self._sorted_keys = SortedList()
 
     def __len__(self) -> int:
         return len(self._stored)
@@ -112,7 +47,11 @@ class Items:
 
     def matching(self, prefix: str, after: str = "") -> Iterator[str]:
         """Iterate in order over the keys that start with `prefix` and come after `after`."""
-        return self._index.matching(prefix, after)
+        if after and after >= prefix:
+            keys = self._sorted_keys.irange(after, inclusive=(False, True))
+        else:
+            keys = self._sorted_keys.irange(prefix)
+        return takewhile(lambda key: key.startswith(prefix), keys)
 
     def put(self, key: str, value: bytes, revision: int, lease: int) -> StoredValue | None:
         """Store a value. Returns the previous entry, or None."""
@@ -125,7 +64,7 @@ class Items:
         """Delete a key. Returns the previous entry, or None."""
         before = self._stored.pop(key, None)
         if before is not None:
-            self._index.deleted()
+            self._sorted_keys.remove(key)
         return before
 
     def leased(self) -> Iterator[tuple[str, int]]:
@@ -149,4 +88,4 @@ class Items:
     def _set(self, key: str, stored: StoredValue, *, new: bool) -> None:
         self._stored[key] = stored
         if new:
-            self._index.added(key)
+            self._sorted_keys.add(key)
