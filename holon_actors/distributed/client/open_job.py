@@ -22,7 +22,6 @@ from holon_actors.distributed.messages import AddInput, JobEnded, OpenJob, Resul
 from holon_actors.distributed.packed import Packed, pack, pack_or_pickle, size_of, unpack
 from holon_actors.distributed.scheduling import Spans
 from holon_actors.distributed.slices import sliced
-from holon_actors.flows.errors import FlowInputError
 from holon_actors.jobs import JobCancelled
 from holon_actors.util.failed_task import FailedTask, set_failed_task
 from holon_actors.util.user_errors import add_note
@@ -201,7 +200,7 @@ class OpenedJob:
         error = rebuild(ended.error)
         if ended.task is not None:
             set_failed_task(error, FailedTask(ended.task, self.opened.flow, ended.worker))
-            if self.opened.slice_of and isinstance(error, FlowInputError):
-                # The error counts its positions from the start of the slice.
+            if self.opened.slice_of:
+                # An error such as that of an invalid row counts from the start of the slice.
                 add_note(error, f"the slice starts at element {ended.task:,}")
         raise error
