@@ -16,6 +16,27 @@ def test_the_result_is_json_on_stdout_and_the_story_is_on_stderr(holon, flows_fi
     assert ended.err.startswith("add finished in ")
 
 
+def test_a_flow_may_change_the_working_directory(holon, write):
+    write("build.py", "import os, holon_actors\nleave = holon_actors.flow(lambda: os.chdir('..'))")
+    ended = holon("run", "build.py")
+    assert ended.code == 0
+    assert ended.err.startswith("leave finished in ")
+
+
+def test_a_module_may_build_its_flow_on_demand(holon, write):
+    source = """
+        from holon_actors import flow
+
+        def __getattr__(name):
+            if name != "answer":
+                raise AttributeError(name)
+            return flow(lambda: 42)
+    """
+    write("lazy.py", source)
+    ended = holon("run", "lazy.py:answer")
+    assert (ended.code, ended.out) == (0, "42\n")
+
+
 def test_json_leaves_stderr_empty(holon, flows_file):
     ended = holon("run", f"{flows_file}:rows", "--json")
     assert (ended.code, ended.err) == (0, "")

@@ -154,6 +154,8 @@ def command(
 
     with load_limit(f"loading {target!r}", timeout):
         flow = load_one(target)
+    # This looks for the file again, so it comes before the flow can change the working directory.
+    called = flow_to_call(target)
     value = input_of(
         flow, sources, max_input, input_format, as_json=as_json, each=each, keep_going=keep_going
     )
@@ -173,7 +175,6 @@ def command(
     else:
         from holon_actors.cli.cluster_client import run_on  # noqa: PLC0415  # only with --on
 
-        called = flow_to_call(target)
         running = run_on(cluster, called, value, timeout, each=each, keep_going=keep_going)
 
     try:
@@ -192,7 +193,7 @@ def command(
         _show_times(run.spans, as_json)
     if not as_json:
         attempts = "" if run.attempts == 1 else f", {run.attempts} attempts"
-        note(f"{flow_to_call(target).meta.name} finished in {run.duration_s:.3f}s{attempts}")
+        note(f"{called.meta.name} finished in {run.duration_s:.3f}s{attempts}")
 
 
 def _write_result(

@@ -36,7 +36,10 @@ def load_one(target: str) -> Flow[Any, Any]:
 def find_flow_name(target: str) -> str:
     """Return the variable that has the flow of `load_one` in its file. Raises FlowLoadError."""
     flow = load_one(target)
-    return next(name for name, candidate in load_all(target).items() if candidate is flow)
+    flows = load_all(target)
+    if len(flows) == 1:  # A module's `__getattr__` may build a new flow for each access.
+        return next(iter(flows))
+    return next(name for name, candidate in flows.items() if candidate is flow)
 
 
 def load_all(target: str) -> dict[str, Flow[Any, Any]]:
