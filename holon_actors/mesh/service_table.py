@@ -94,6 +94,9 @@ class Service:
     # The offers of each instance with their parameters, the newest version last.
     offers: dict[str, list[tuple[Offer, Parameters | None]]] = field(default_factory=dict)
     is_offered: bool = False  # True while `offers` is not empty
+    # True once a stream was complete. Items alone then no longer show that a node works, as they do
+    # for a subscription.
+    has_finite_streams: bool = False
     # The next three fields count properties of the offers, so that no call has to scan them.
     inputs: Counter[Parameters | None] = field(default_factory=Counter)
     at_most_once_offers: int = 0  # offers of flows that must not run again

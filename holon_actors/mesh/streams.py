@@ -185,9 +185,11 @@ async def stream(
                         last_at = caller.system.loop.time()
                         if first_at is None:
                             first_at = last_at
-                            state.service.balancer.report_first_item(pick)
+                            if not state.service.has_finite_streams:
+                                state.service.balancer.report_first_item(pick)
                         yield item
                 if _has_ended(attempt, state, pick):
+                    state.service.has_finite_streams = True
                     return
             except (FlowInputError, CodecError) as error:
                 if attempt.read:
@@ -198,7 +200,7 @@ async def stream(
                 now = caller.system.loop.time()
                 latency_s = (first_at or now) - pick.sent_at
                 has_delivered_late = now - last_at < last_at - pick.sent_at
-                outcome = _judge_node(attempt, has_delivered_late=has_delivered_late)
+                outcome = _judge_node(attempt, state, has_delivered_late=has_delivered_late)
                 pause_s = attempt.end.retry_after or 0.0
                 state.service.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
             await caller.check_retry(state, pick, attempt.end)
@@ -207,7 +209,7 @@ async def stream(
         raise
 
 
-def _judge_node(attempt: _Attempt, *, has_delivered_late: bool) -> HealthOutcome:
+def _judge_node(attempt: _Attempt, state: CallState, *, has_delivered_late: bool) -> HealthOutcome:
     """Return what an attempt says of its node. `has_delivered_late` is True if an item arrived in
     the second half of the attempt's time.
     """
@@ -215,7 +217,8 @@ def _judge_node(attempt: _Attempt, *, has_delivered_late: bool) -> HealthOutcome
     if attempt.end.outcome is HealthOutcome.CANCELLED and attempt.read:
         return HealthOutcome.SUCCEEDED
     # A subscription ends by its timeout, although its node works.
-    if attempt.end.kind == "timed out" and has_delivered_late:
+    is_subscription = not state.service.has_finite_streams
+    if is_subscription and attempt.end.kind == "timed out" and has_delivered_late:
         return HealthOutcome.SUCCEEDED
     return attempt.end.outcome
 

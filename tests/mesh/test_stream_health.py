@@ -4,6 +4,8 @@ import asyncio
 from collections import Counter
 from contextlib import aclosing, suppress
 
+import pytest
+
 from holon_actors.mesh import CallTimeout, MeshNode, Router, StaticDiscovery
 from holon_actors.testing import Simulation
 
@@ -78,3 +80,28 @@ def test_a_node_that_sends_one_item_and_hangs_still_loses_its_calls():
 
     senders = run_with_feeds(scenario, {"a": 1, "b": 1000, "c": 1000})
     assert senders["a"] < senders["b"] / 2
+
+
+@pytest.mark.parametrize("pauses", [[0, 60], [0.3] * 10], ids=["hangs", "is too slow"])
+def test_a_node_that_cannot_finish_the_streams_that_another_can_is_ejected(pauses):
+    async def broken_rows():
+        for pause in pauses:
+            await asyncio.sleep(pause)
+            yield "a"
+
+    async def rows():
+        yield "b"
+
+    async def scenario(sim):
+        for name, feed in {"a": broken_rows, "b": rows}.items():
+            await MeshNode("news", flows={"feed": feed}, system=sim.node(name)).start()
+        nodes = StaticDiscovery(["sim://a", "sim://b"])
+        router = Router(discovery=nodes, strategy="round-robin", system=sim.node("app"))
+        async with router:
+            reads = []
+            for _ in range(200):
+                reads.append(asyncio.create_task(subscribe(router, 1)))
+                await asyncio.sleep(0.25)
+            return Counter(await asyncio.gather(*reads))
+
+    assert Simulation(1).run(scenario)["a"] <= 15
