@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -120,7 +121,7 @@ def command(
     )
     serve(
         lambda: source.broker.consumer(source, consumer_settings),
-        ServingOptions.of(options),
+        replace(ServingOptions.of(options), server_logs_cut_off=True),
         lambda _consumer: announcement,
     )
 

@@ -309,7 +309,7 @@ def _run_engine(
             return StoreWorker(file, system, **settings)
         return SupervisedWorker(file, system, process, options["max_tasks"], **settings)
 
-    serving = ServingOptions.of(options)
+    serving = replace(ServingOptions.of(options), server_logs_cut_off=True)
     uvloop = not options["no_uvloop"]
     with rejections_of_node():
         if process is None:

@@ -48,13 +48,18 @@ class ActorHost:
 
     async def drain(self, timeout: float) -> int:
         """Drain the calls, and let the actors restart elsewhere once their work is finished.
-        Returns the number of calls and actors whose work was cancelled.
+        Logs and returns the number of calls and actors whose work was cancelled.
         """
         leaving = self.node.system._placement.leave(timeout)
         calls, killed = await asyncio.gather(self.node.drain(timeout), leaving)
+        losses = []
+        if calls:
+            losses.append(f"calls cancelled at the drain timeout: {calls}")
         if killed:
             paths = ", ".join(killed)
-            _logger.warning("actors killed at the drain timeout or their shutdown time: %s", paths)
+            losses.append(f"actors killed at the drain timeout or their shutdown time: {paths}")
+        if losses:
+            _logger.warning("%s", "; ".join(losses))
         return calls + len(killed)
 
 

@@ -75,6 +75,7 @@ def serve_file(
     serving = replace(serving, service=options.name)
     with rejections_of_node():
         if protocols is None:
+            serving = replace(serving, server_logs_cut_off=True)
             serve(file.host, serving, partial(file.describe_host, actors), uvloop=uvloop)
             return
         make = partial(file.group, protocols, authenticate, process, serving)

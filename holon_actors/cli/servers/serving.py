@@ -235,6 +235,7 @@ class ServingOptions:
     service: str | None = None  # replaces the names of the actor systems in traces
     captures_info: bool = False  # create INFO records, even if stderr does not show them
     dashboard: DashboardOptions | None = None
+    server_logs_cut_off: bool = False  # the server itself warns of the work that its drain cuts off
 
     @classmethod
     def of(cls, options: Mapping[str, Any]) -> ServingOptions:
@@ -244,7 +245,7 @@ class ServingOptions:
 
 
 # The fields of `ServingOptions` that `serving_options` does not fill. `SERVING` has the others.
-_NOT_FROM_OPTIONS = ("service", "captures_info", "dashboard")
+_NOT_FROM_OPTIONS = ("service", "captures_info", "dashboard", "server_logs_cut_off")
 SERVING = tuple(
     field.name for field in fields(ServingOptions) if field.name not in _NOT_FROM_OPTIONS
 )
@@ -404,7 +405,7 @@ async def _serve(
         settings.exit_deadline = time.monotonic() + options.drain_timeout
         abandoned = await server.drain(options.drain_timeout)
         # A supervisor has no systems, and its processes have logged their own cancelled calls.
-        if abandoned and server.systems:
+        if abandoned and server.systems and not options.server_logs_cut_off:
             _logger.warning("calls cancelled at the drain timeout: %d", abandoned)
     await _end_tasks()
     return abandoned, health

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import logging
 from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -33,6 +34,8 @@ _CHECK_S = 0.1
 # The last jobs of a process get this long to finish. The next process runs their further steps.
 _LAST_JOBS_S = 5.0
 _NAMES_SHOWN = 20  # The first line names at most this many flows. With `--json` it has all.
+
+_logger = logging.getLogger("holon_actors")
 
 
 def _listing(names: list[str]) -> str:
@@ -94,10 +97,16 @@ class StoreWorker(Lifecycle):
         """Release all jobs. Returns the number whose steps did not finish within `timeout`."""
         runner = self.engine._runner
         unfinished: list[str] = []
-        # Note which jobs still run at the moment when the timeout expires.
-        timer = asyncio.get_running_loop().call_later(
-            timeout, lambda: unfinished.extend(runner.runs if runner else ())
-        )
+
+        def note_unfinished_jobs() -> None:
+            if runner is None or not runner.runs:
+                return
+            unfinished.extend(runner.runs)
+            if not runner.count_busy_jobs():  # Otherwise the engine warns, as it stops their steps.
+                text = "the drain timeout has expired: %d job(s) are still waiting for the store"
+                _logger.warning(text, len(unfinished))
+
+        timer = asyncio.get_running_loop().call_later(timeout, note_unfinished_jobs)
         try:
             if self._punctual_engine is not None:
                 await self._punctual_engine.shutdown(min(timeout, _LAST_JOBS_S))

@@ -593,12 +593,16 @@ class JobRunner:
         for run in tuple(self.runs.values()):
             run.release()
         if not await self._wait_empty(timeout_s):
-            busy = sum(1 for run in self.runs.values() if _steps_of(run))
+            busy = self.count_busy_jobs()
             if busy:
                 _log.warning("the drain timeout has expired: steps of %d job(s) are stopped", busy)
             for run in tuple(self.runs.values()):
                 run.release_now()
             await self._wait_empty(self.last_writes_s())
+
+    def count_busy_jobs(self) -> int:
+        """Return the number of jobs that have a step in flight."""
+        return sum(1 for run in self.runs.values() if _steps_of(run))
 
     def last_writes_s(self) -> float:
         """Return how long a shutdown still waits for the store. All its waits share one limit."""

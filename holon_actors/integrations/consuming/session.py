@@ -173,21 +173,22 @@ class Session:
     async def _finish(self, timeout: float) -> int:
         """Stop reading, wait for the messages in flight, and acknowledge the finished ones.
 
-        Returns how many messages were still running or unwritten after `timeout` seconds.
+        Returns how many messages were still running after `timeout` seconds, or stay unwritten.
         """
         deadline = self._clock() + timeout
         await end_tasks(self._reader)
         given_up_count = await self.release(None, deadline - self._clock())
-        outbox_count = len(self.outbox)
+        running_count = given_up_count - len(self.outbox)
         error = await self._flush(deadline)
         unacknowledged = self.source.count_unacknowledged()
+        unwritten_count = len(self.outbox) + unacknowledged.unwritten
         self._report_leftovers(
-            running=given_up_count - outbox_count,
-            unwritten=len(self.outbox) + unacknowledged.unwritten,
+            running=running_count,
+            unwritten=unwritten_count,
             written=unacknowledged.written,
             error=error,
         )
-        return given_up_count + unacknowledged.unwritten
+        return running_count + unwritten_count
 
     async def _flush(self, deadline: float) -> Exception | None:
         """Have the source acknowledge what has finished. Return the error if that fails."""
