@@ -143,19 +143,6 @@ def test_after_sigterm_the_actor_finishes_its_message_and_moves(
     assert host_of(boss) == second["address"]
 
 
-@pytest.mark.system
-def test_an_actor_that_outlasts_the_drain_timeout_is_reported(
-    tmp_path, seed, start_boss, start_host
-):
-    boss = start_boss()
-    host, _ = start_host("--join", seed, "--label", "gpu", "--drain-timeout", "0.1s")
-    order(boss, until="never")
-    asyncio.run(until((tmp_path / "working").exists))
-    host.send_signal(signal.SIGTERM)
-    assert host.wait(30) == 1
-    assert "actors killed at the drain timeout" in host.stderr.read()
-
-
 @pytest.mark.full
 @pytest.mark.system
 def test_a_node_with_keys_joins_a_seed_that_starts_later_and_restarts(

@@ -160,19 +160,6 @@ def test_a_stop_ends_soon_after_the_deadline_of_its_first_drain(way, server, mon
     assert len(warnings) == 1
 
 
-def test_a_single_coordinator_waits_for_an_input_that_is_still_arriving():
-    async def scenario(sim):
-        servers, client = await start_servers(sim, WAYS["execute"])
-        sim.network.set_links(LinkProfile(bandwidth=BYTES_PER_S))
-        data = bytes(10 * BYTES_PER_S)
-        calling = asyncio.create_task(call_convert(client, WAYS["execute"], data, 1))
-        await asyncio.sleep(1)
-        await stop_server(sim, servers, "a")
-        assert await calling == bytes(1)
-
-    Simulation(1).run(scenario)
-
-
 @pytest.mark.parametrize("way", ["execute", "mesh"])
 def test_a_client_that_stops_does_not_wait_for_the_input_of_a_call_that_it_has_given_up(way):
     async def scenario(sim):

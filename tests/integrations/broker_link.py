@@ -1,4 +1,4 @@
-"""A slow link on loopback between a client and a real Kafka or Redis."""
+"""A slow link on loopback between a client and a real server, such as Kafka or Redis."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from typing import Self
 
 HOST = "127.0.0.1"
 _CHUNK = 16 * 1024
+# With a large buffer, a sender would hardly notice how slow the link is.
+_SMALL_BUFFER = socket.SOL_SOCKET, socket.SO_RCVBUF, 128 * 1024
 
 
 class BrokerLink:
@@ -25,18 +27,22 @@ class BrokerLink:
         self.is_up = asyncio.Event()
         self.is_up.set()
         self.response_bytes = 0  # what the link has started to deliver
+        self.request_bytes = 0  # what the link has delivered to the server
         self._connections: set[asyncio.Task[None]] = set()
 
     async def __aenter__(self) -> Self:
         listener = socket.create_server((HOST, 0))
-        # With a large buffer, a client would hardly notice how slow the link is.
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 128 * 1024)
+        listener.setsockopt(*_SMALL_BUFFER)
         self.port = listener.getsockname()[1]
         self.address = f"{HOST}:{self.port}"
         self._server = await asyncio.start_server(self._accept, sock=listener)
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Close the port and all connections."""
         self._server.close()
         await asyncio.sleep(0)  # A task that is cancelled before it starts closes nothing.
         for task in self._connections:
@@ -53,15 +59,18 @@ class BrokerLink:
 
     async def _forward(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         clock = asyncio.get_running_loop().time
-        delayed: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
+        # The queue is bounded, so that the server notices how slow the link is.
+        delayed: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(16)
 
         async def send_requests() -> None:
             while data := await requests.read(4 * _CHUNK):
                 await self._carry(data, broker)
+                self.request_bytes += len(data)
 
         async def receive_responses() -> None:
             while data := await self._read_response(responses):
-                delayed.put_nowait((clock() + self.delay_s, data))
+                await delayed.put((clock() + self.delay_s, data))
+            await delayed.join()
 
         async def deliver_responses() -> None:
             while True:
@@ -69,9 +78,11 @@ class BrokerLink:
                 await asyncio.sleep(due_at - clock())
                 self.response_bytes += len(data)
                 await self._carry(data, client)
+                delayed.task_done()
 
         with suppress(OSError), closing(client):
             responses, broker = await asyncio.open_connection(HOST, self._target_port)
+            broker.get_extra_info("socket").setsockopt(*_SMALL_BUFFER)
             steps = send_requests(), receive_responses(), deliver_responses()
             tasks = [asyncio.create_task(step) for step in steps]
             try:
