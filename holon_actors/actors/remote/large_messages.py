@@ -27,6 +27,7 @@ from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.settings import LinkSettings
+from holon_actors.util.huge_pages import GrowingBuffer, new_growing_buffer
 
 # The *ending* of a part says whether its last frame is complete, or continues in the next part. In
 # the second case it also says whether the receiver is to join the frame as `bytes` or as a writable
@@ -155,8 +156,8 @@ class Assembly:
     _limits: Limits
     _frames: list[Buffer] = field(default_factory=list)
     size: int = 0  # the bytes of an unfinished packet
-    # The frame that is still being joined. A `BytesIO` grows in place, and needs no final copy.
-    _unfinished: io.BytesIO | None = None
+    # The frame that is still being joined. It grows in place, and needs no final copy.
+    _unfinished: GrowingBuffer | None = None
     _ending: int = COMPLETE  # the ending of the previous part
 
     def add(self, pieces: Sequence[Buffer], ending: int, is_last: bool) -> list[Buffer] | None:
@@ -177,7 +178,8 @@ class Assembly:
         if ending == COMPLETE:
             self._finish(pieces[-1])
         else:
-            self._unfinished = self._unfinished or io.BytesIO()
+            if self._unfinished is None:
+                self._unfinished = new_growing_buffer() if ending == MORE_VIEW else io.BytesIO()
             self._unfinished.write(pieces[-1])
         self._ending = ending
         if not is_last:
@@ -190,7 +192,10 @@ class Assembly:
         joined, self._unfinished = self._unfinished, None
         if joined is not None:
             joined.write(piece)
-            piece = joined.getvalue() if self._ending == MORE_BYTES else joined.getbuffer()
+            if self._ending == MORE_BYTES and isinstance(joined, io.BytesIO):
+                piece = joined.getvalue()
+            else:
+                piece = joined.getbuffer()
         self._frames.append(piece)
 
     def clear(self) -> None:

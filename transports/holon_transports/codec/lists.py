@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from holon_actors.util.huge_pages import copy_buffer
 from holon_transports.codec._classes.shapes import Role
 from holon_transports.codec._packing.marks import CLASSLESS
 from holon_transports.codec.encoder import Encoder
@@ -43,7 +44,7 @@ class ListEncoder:
             self._definitions = definitions
         self.size += len(data)
         for index in range(first_buffer, len(self.buffers)):
-            self.buffers[index] = bytes(self.buffers[index])
+            self.buffers[index] = copy_buffer(self.buffers[index])
             self.size += len(self.buffers[index])
         return data[start:]
 
