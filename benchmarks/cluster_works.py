@@ -17,6 +17,7 @@ ONE_WORKER = "holon, 1 worker"
 JOBS = "holon, one job each"
 RAY = "Ray"
 DASK = "Dask"
+POOL = "ProcessPoolExecutor"
 CHEAPEST_PEERS = {RAY: "ray_actors", "Dramatiq": "dramatiq_tasks"}
 ALL_PEERS = {**CHEAPEST_PEERS, DASK: "dask_tasks", "Celery": "celery_tasks"}
 
@@ -41,7 +42,7 @@ def _tasks(
             _entrant(OURS, "holon_cluster", holon),
             _entrant(RAY, "ray_actors", ray),
             _entrant(DASK, "dask_tasks", dask),
-            _entrant("ProcessPoolExecutor", "executors", pool),
+            _entrant(POOL, "executors", pool),
         ),
         targets=(Relative(factor=factor, peers=(RAY, DASK)),),
     )
@@ -56,6 +57,17 @@ def _cpu(name: str, title: str, factor: float, size: int, peers: dict[str, str])
         unit=MICROSECONDS,
         entrants=tuple(_entrant(system, worker, size) for system, worker in workers.items()),
         targets=(Relative(factor=factor, peers=tuple(peers)),),
+    )
+
+
+def _large(name: str, title: str, factor: float, workers: dict[str, str], rival: str) -> Work:
+    """The CPU time of all processes for one call with an array of 100 MB."""
+    return Work(
+        name=name,
+        title=title,
+        unit=MILLISECONDS,
+        entrants=tuple(_entrant(system, worker, 5) for system, worker in workers.items()),
+        targets=(Relative(factor=factor, peers=(rival,)),),
     )
 
 
@@ -106,6 +118,20 @@ CLUSTER_WORKS = (
     _cpu("cpu-jobs", "cluster: CPU time per job", 2.5, 2_000, ALL_PEERS),
     _cpu("cpu-jobs-raft", "cluster: the same, three coordinators", 1.2, 2_000, CHEAPEST_PEERS),
     _cpu("cpu-1ms", "cluster: CPU time per task of 1 ms", 2, 1_000, ALL_PEERS),
+    _large(
+        "cpu-large-echo",
+        "engine: CPU time for 100 MB in and out",
+        1.7,
+        {OURS: "holon_engine", POOL: "executors", DASK: "dask_tasks", RAY: "ray_actors"},
+        rival=POOL,
+    ),
+    _large(
+        "cpu-large-sum",
+        "cluster: CPU time for a sum of 100 MB",
+        0.45,
+        {OURS: "holon_cluster", DASK: "dask_tasks", RAY: "ray_actors"},
+        rival=DASK,
+    ),
     _alone("cluster-batch-size", "cluster: batches beside CPU-bound flows", ITEMS, 100_000, 500),
     _alone("cluster-slow-items", "cluster: slow items in an ordered map", OF_IDEAL, 100, 0.98),
     _alone("cluster-slow-last", "cluster: slow items after quick ones", OF_IDEAL, 500, 0.8),

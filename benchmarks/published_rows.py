@@ -28,6 +28,12 @@ TABLES = {
         Row("raft-commit-1000", "Raft, 1,000 commands in flight", ("PySyncObj, no sync",)),
         Row("raft-commit", "Raft, median time of one command", ("PySyncObj, no sync",)),
     ),
+    "arrays": (
+        Row(
+            "cpu-large-echo", "A worker process returns it", ("ProcessPoolExecutor", "Dask", "Ray")
+        ),
+        Row("cpu-large-sum", "Two workers sum it in slices", ("Dask", "Ray")),
+    ),
     "http": (
         Row("http-order-async", "An async function", ("FastAPI", "Litestar")),
         Row("http-order", "A sync function", ("FastAPI", "Litestar")),

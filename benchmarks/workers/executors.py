@@ -7,6 +7,7 @@ cluster-*: two processes, like every other system in these benchmarks.
 from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
 
+from benchmarks.workers import _large_arrays as large
 from benchmarks.workers._serve import serve
 from benchmarks.workers._tasks import (
     CHUNK,
@@ -52,6 +53,15 @@ def _submit_each(pool: Executor, in_flight: int, items: range) -> list[int]:
     return results
 
 
+def echo_array(count: int) -> float:
+    """CPU time for an array of 100 MB that a process returns."""
+    with ProcessPoolExecutor(1) as pool:
+        pool.submit(same, 0).result()  # The process is forked before the array exists.
+        return large.measure(
+            lambda array: large.total(pool.submit(large.echo, array).result()), count
+        )
+
+
 if __name__ == "__main__":
     serve(
         {
@@ -61,5 +71,6 @@ if __name__ == "__main__":
             "cluster-tasks": batched,
             "cluster-jobs": jobs,
             "cluster-1ms": short_tasks,
+            "cpu-large-echo": echo_array,
         }
     )

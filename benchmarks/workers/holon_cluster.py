@@ -23,6 +23,7 @@ from time import perf_counter
 import numpy as np
 
 from benchmarks.workers import _cluster_flows
+from benchmarks.workers import _large_arrays as large
 from benchmarks.workers._cluster_flows import busy, same, same_order
 from benchmarks.workers._ports import free_ports
 from benchmarks.workers._serve import has_orders, on_loop, serve
@@ -83,10 +84,9 @@ async def _short_tasks(client: CoordinatorClient, items: range) -> list[int]:
     return [result async for result in client.map(busy, items)]
 
 
-async def measured(
-    run: Callable[[CoordinatorClient, range], Awaitable[list[int]]], count: int, members: int = 1
-) -> float:
-    """See `rate`."""
+@asynccontextmanager
+async def _connect(members: int = 1) -> AsyncIterator[CoordinatorClient]:
+    """Yield a client of coordinators and workers that run in processes of their own."""
     urls = [f"tcp://127.0.0.1:{free_ports(1)[0]}" for _ in range(members)]
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory())
@@ -99,7 +99,15 @@ async def measured(
             stack.enter_context(running((*worker, "--concurrency", "1", *QUIET)))
         async with CoordinatorClient(urls) as client:
             await _wait_for_workers(client)
-            return await async_rate(partial(run, client), count)
+            yield client
+
+
+async def measured(
+    run: Callable[[CoordinatorClient, range], Awaitable[list[int]]], count: int, members: int = 1
+) -> float:
+    """See `rate`."""
+    async with _connect(members) as client:
+        return await async_rate(partial(run, client), count)
 
 
 async def _wait_for_workers(client: CoordinatorClient) -> None:
@@ -120,6 +128,13 @@ async def array(count: int) -> float:
         return count * ARRAY_BYTES / (perf_counter() - started)
 
 
+async def sum_array(count: int) -> float:
+    """CPU time for summing an array of 100 MB in slices."""
+    async with _connect() as client:
+        add_up = partial(client.execute, _cluster_flows.total, partition="rows", reduce=sum)
+        return await large.measure_async(add_up, count)
+
+
 if __name__ == "__main__":
     if sys.argv[1] == "work":
         asyncio.run(_work(sys.argv[2]))
@@ -133,5 +148,6 @@ if __name__ == "__main__":
                 "cpu-jobs-raft": on_loop(partial(measured, _jobs, members=3)),
                 "cpu-1ms": on_loop(partial(measured, _short_tasks)),
                 "cluster-array": on_loop(array),
+                "cpu-large-sum": on_loop(sum_array),
             }
         )

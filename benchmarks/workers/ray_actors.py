@@ -14,6 +14,7 @@ from pathlib import Path
 from time import perf_counter
 from typing import Any
 
+from benchmarks.workers import _large_arrays as large
 from benchmarks.workers._serve import serve, warm_up_size
 from benchmarks.workers._tasks import CHUNK, JOBS_IN_FLIGHT, WORKERS, busy, rate, same, slices
 
@@ -139,6 +140,22 @@ def _ask_all(peer: Any, count: int, at_a_time: int) -> float:
     return perf_counter() - started
 
 
+def echo_array(count: int) -> float:
+    """CPU time for an array of 100 MB that a task returns, as a view of shared memory."""
+    with _ray_running():
+        task = ray.remote(large.echo)
+        return large.measure(lambda array: large.total(ray.get(task.remote(array))), count)
+
+
+def sum_array(count: int) -> float:
+    """CPU time for summing an array of 100 MB in slices."""
+    with _ray_running():
+        task = ray.remote(large.total)
+        return large.measure(
+            lambda array: sum(ray.get([*map(task.remote, large.cut(array))])), count
+        )
+
+
 if __name__ == "__main__":
     serve(
         {
@@ -152,5 +169,7 @@ if __name__ == "__main__":
             "cpu-jobs": jobs,
             "cpu-jobs-raft": jobs,
             "cpu-1ms": short_tasks,
+            "cpu-large-echo": echo_array,
+            "cpu-large-sum": sum_array,
         }
     )
