@@ -39,14 +39,14 @@ NEEDS = {
     "dlq doctor keygen store": (set(), 70),
     "cluster visualize": ({"flows", "viz"}, 190),
     "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 229),
-    "inspect jobs schedules submit": ({"flows"}, 281),
-    "entities": ({"actors.system", "flows"}, 262),
-    "raft": (RAFT, 322),
-    "bench debug run test": (ENGINE | {"viz"}, 389),
-    "consume dashboard node serve": (SERVER, 415),
-    "call mesh": (SERVER | {"rich"}, 437),
+    "inspect jobs schedules submit": ({"flows"}, 282),
+    "entities": ({"actors.system", "flows"}, 263),
+    "raft": (RAFT, 323),
+    "bench debug run test": (ENGINE | {"viz"}, 391),
+    "consume dashboard node serve": (SERVER, 416),
+    "call mesh": (SERVER | {"rich"}, 439),
     "worker": (SERVER, 410),
-    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 614),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 616),
 }
 CLIENT = {"durable.engine", "flows"}
 
