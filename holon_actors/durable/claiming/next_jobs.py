@@ -38,7 +38,7 @@ from holon_actors.durable.claiming.limits import JobLimits, Reservation, Reserva
 from holon_actors.durable.claiming.plan import (
     IDLE_POLL_S,
     ClaimRate,
-    Source,
+    QueueHead,
     next_spread,
     own_share_first,
     plan_claims,
@@ -108,8 +108,8 @@ class QueueRead(NamedTuple):
 class _Offers(NamedTuple):
     """The jobs that a poll has found."""
 
-    ready: dict[Source, list[ReadyJob]]  # The jobs from the queues of flows.
-    tickets: dict[Source, Ticket]  # The queues of keys that can start a job.
+    ready: dict[QueueHead, list[ReadyJob]]  # The jobs from the queues of flows.
+    tickets: dict[QueueHead, Ticket]  # The queues of keys that can start a job.
     ticket_rows: Mapping[Ticket, Sequence[Row]]  # The stored row of each ticket, if it was read.
     waiting: dict[bytes, list[Row]]  # by wait list
 
@@ -252,8 +252,8 @@ class NextJobs:
 
     async def _read_ahead(self, offers: _Offers, *, is_cut_off: bool) -> None:
         order = []
-        for source, jobs in offers.ready.items():
-            order += [(source.priority, job) for job in jobs]
+        for head, jobs in offers.ready.items():
+            order += [(head.priority, job) for job in jobs]
         count = self.read_ahead.size + max(self._claimer.capacity.free_slots, 0)
         self._served_at = self._claimer.connection.now()
         # The spread does not shrink here, as engines with the same order would collide at once.
@@ -276,53 +276,49 @@ class NextJobs:
             return [], bool(offers.ready or offers.tickets)
 
         chosen, to_reserve = self._wait_list_jobs.choose(offers.waiting, granted)
-        sources = [*offers.ready, *offers.tickets]
+        heads = [*offers.ready, *offers.tickets]
         free = capacity.free_slots - len(chosen)
         plan = plan_claims(
-            sources,
+            heads,
             capacity.load,
             free=free,
             slots=self._limits.of_engine.size,
             quantum=quantum,
         )
-        reserved_slots = {
-            source: granted.get(self._reservation_for(source), []) for source in sources
-        }
+        reserved_slots = {head: granted.get(self._reservation_for(head), []) for head in heads}
         claim_counts = Counter(
-            {source: plan.claims[source] + len(reserved_slots[source]) for source in sources}
+            {head: plan.claims[head] + len(reserved_slots[head]) for head in heads}
         )
-        for source, number in plan.reservations.items():
-            to_reserve[self._reservation_for(source)] = number - len(reserved_slots[source])
+        for head, number in plan.reservations.items():
+            to_reserve[self._reservation_for(head)] = number - len(reserved_slots[head])
         # The unary plus of a `Counter` drops the entries that are not positive.
         self._reservations.set_wanted(+to_reserve)
 
         by_ticket = {
-            ticket: claim_counts[source]
-            for source, ticket in offers.tickets.items()
-            if claim_counts[source]
+            ticket: claim_counts[head]
+            for head, ticket in offers.tickets.items()
+            if claim_counts[head]
         }
         admitted = await self._keyed_jobs.admit(by_ticket, offers.ticket_rows)
 
-        by_source = []
-        ranked = sorted(+claim_counts, key=lambda source: (-source.priority, source.waiting_since))
-        for source in ranked:
-            if source in offers.ready:
+        by_head = []
+        ranked = sorted(+claim_counts, key=lambda head: (-head.priority, head.waiting_since))
+        for head in ranked:
+            if head in offers.ready:
                 self._served_at = self._claimer.connection.now()
-                jobs = offers.ready[source][: claim_counts[source]]
+                jobs = offers.ready[head][: claim_counts[head]]
             else:
-                ticket = offers.tickets[source]
+                ticket = offers.tickets[head]
                 jobs = admitted.get((ticket.flow, ticket.key), [])
-            by_source.append([self._with_slot(job, reserved_slots[source]) for job in jobs])
-        # The sources take turns, one job at a time.
-        for one_of_each in zip_longest(*by_source):
+            by_head.append([self._with_slot(job, reserved_slots[head]) for job in jobs])
+        # The heads take turns, one job at a time.
+        for one_of_each in zip_longest(*by_head):
             chosen += filter(None, one_of_each)
-        has_unclaimed = any(
-            claim_counts[source] < len(jobs) for source, jobs in offers.ready.items()
-        )
+        has_unclaimed = any(claim_counts[head] < len(jobs) for head, jobs in offers.ready.items())
         return chosen, has_unclaimed or bool(offers.tickets)
 
-    def _reservation_for(self, source: Source) -> Reservation:
-        return Reservation(self._limits.of_engine, source.priority, source.queue)
+    def _reservation_for(self, head: QueueHead) -> Reservation:
+        return Reservation(self._limits.of_engine, head.priority, head.queue)
 
     def _with_slot(self, job: ReadyJob, slots: list[Release]) -> Chosen:
         """Choose a job. It takes one of the reserved `slots`, or else needs a free slot."""
@@ -382,7 +378,7 @@ class NextJobs:
             limits = limited.limits_of(ticket.flow, ticket.version)
             if not await limited.is_for_others(limits, ticket.priority):
                 tickets[ticket.flow, ticket.key] = ticket
-        offers = _Offers(ready, _sources_of(tickets.values(), read.share), ticket_rows, waiting)
+        offers = _Offers(ready, _index_by_head(tickets.values(), read.share), ticket_rows, waiting)
         return offers, is_cut_off, has_more or self._keyed_jobs.has_more
 
     async def _ready_in(
@@ -390,7 +386,7 @@ class NextJobs:
         read: QueueRead,
         rows_by_page: Mapping[QueueRange, Sequence[Row]],
         waiting: Sequence[Row],
-    ) -> tuple[dict[Source, list[ReadyJob]], bool]:
+    ) -> tuple[dict[QueueHead, list[ReadyJob]], bool]:
         """Return the jobs that need no ticket of a key, and whether the queues have more.
         `waiting` has the first row of each wait list.
         """
@@ -418,17 +414,17 @@ class NextJobs:
                     ordered_flows.add(page.flow)
 
         ranked, cut_off = await self._first_jobs.find(first_pages, rows_by_page, read.limit)
-        ready = self._by_source(read, ranked, cut_off, ordered_flows)
+        ready = self._group_by_head(read, ranked, cut_off, ordered_flows)
         return ready, is_left or cut_off is not None
 
-    def _by_source(
+    def _group_by_head(
         self,
         read: QueueRead,
         rows: Iterable[RankedRow],
         cut_off: int | None,
         ordered_flows: set[str],
-    ) -> dict[Source, list[ReadyJob]]:
-        """Return one source for each priority. The priority `cut_off` may have more jobs."""
+    ) -> dict[QueueHead, list[ReadyJob]]:
+        """Return one head for each priority. The priority `cut_off` may have more jobs."""
         ranked: list[tuple[bytes, ReadyJob]] = []
         in_order: set[ReadyJob] = set()
         for rank, flow, row in rows:
@@ -451,7 +447,7 @@ class NextJobs:
             # they have got as a group, but fill these positions in their original order.
             by_age = (job for job in jobs if job in in_order)
             ordered = [next(by_age) if job in in_order else job for job in shared]
-            ready[Source(priority, waiting_since, None, job_count)] = ordered
+            ready[QueueHead(priority, waiting_since, None, job_count)] = ordered
         return ready
 
     def _is_unowned(self, job: ReadyJob) -> bool:
@@ -468,18 +464,18 @@ class NextJobs:
         return not skipped or keys.head(job.id) not in skipped
 
 
-def _sources_of(tickets: Iterable[Ticket], share: tuple[int, int]) -> dict[Source, Ticket]:
-    """Return the tickets by their sources. Within a priority, the tickets in this engine's share
+def _index_by_head(tickets: Iterable[Ticket], share: tuple[int, int]) -> dict[QueueHead, Ticket]:
+    """Return the tickets by their heads. Within a priority, the tickets in this engine's share
     get the earliest times, so that they are served first.
     """
-    sources = {}
+    heads = {}
     ranked = sorted(tickets, key=lambda ticket: (ticket.priority, ticket.at))
     for priority, group in groupby(ranked, key=lambda ticket: ticket.priority):
         equals = list(group)
         ordered = own_share_first(equals, lambda ticket: zlib.crc32(ticket.row_key), *share)
         for first, ticket in zip(equals, ordered, strict=True):
-            sources[Source(priority, first.at, (ticket.flow, ticket.key), _CLAIMS)] = ticket
-    return sources
+            heads[QueueHead(priority, first.at, (ticket.flow, ticket.key), _CLAIMS)] = ticket
+    return heads
 
 
 # --- polling ---

@@ -1,8 +1,8 @@
 """Decides how many jobs an engine claims from each queue, and when. No I/O, and no clock.
 
-`plan_claims` shares an engine's free slots among *sources*, which are the next jobs of one queue
-with one priority. A higher priority is served first, and the sources of one priority take turns. A
-source that gets too few slots may get *reservations*, which wait in line for the next free slots.
+`plan_claims` shares an engine's free slots among *heads*, which are the next jobs of one queue
+with one priority. A higher priority is served first, and the heads of one priority take turns. A
+head that gets too few slots may get *reservations*, which wait in line for the next free slots.
 
 The rest keeps a fleet of engines from doing the same work. In a `Rotation`, only one engine at a
 time is *on duty* to react at once to notifications and timers. An engine that keeps losing claims
@@ -42,7 +42,7 @@ _QUICK_FREE_MIN = 32
 T = TypeVar("T")
 
 
-class Source(NamedTuple):
+class QueueHead(NamedTuple):
     """The next jobs of one queue that have one priority."""
 
     priority: int
@@ -52,10 +52,10 @@ class Source(NamedTuple):
 
 
 class ClaimPlan(NamedTuple):
-    """What to do with the jobs of each source."""
+    """What to do with the jobs of each head."""
 
-    claims: Counter[Source]  # The jobs that get a free slot now.
-    reservations: Counter[Source]  # The jobs that wait in line, and are claimed for a freed slot.
+    claims: Counter[QueueHead]  # The jobs that get a free slot now.
+    reservations: Counter[QueueHead]  # The jobs that wait in line for a freed slot.
 
 
 class ClaimRate:
@@ -147,35 +147,35 @@ def own_share_first(
 
 
 def plan_claims(
-    sources: Iterable[Source], load: Load, *, free: int, slots: int, quantum: int | None = None
+    heads: Iterable[QueueHead], load: Load, *, free: int, slots: int, quantum: int | None = None
 ) -> ClaimPlan:
-    """Share the `free` slots of an engine's `slots` among sources.
+    """Share the `free` slots of an engine's `slots` among heads.
 
-    Sources are served by priority, and then in turn. With a `quantum`, a source gets at least that
+    Heads are served by priority, and then in turn. With a `quantum`, a head gets at least that
     many jobs. Jobs that are left over get reservations if they outrank steps that the engine has.
     """
     plan = ClaimPlan(Counter(), Counter())
-    ranked = sorted(sources, key=lambda source: (-source.priority, source.waiting_since))
-    for _, equals in groupby(ranked, key=lambda source: source.priority):
+    ranked = sorted(heads, key=lambda head: (-head.priority, head.waiting_since))
+    for _, equals in groupby(ranked, key=lambda head: head.priority):
         waiting = list(equals)
         while waiting and free > 0:
             share = max(free // len(waiting), quantum or 1)
-            for source in waiting:
-                taken = min(share, free, source.jobs - plan.claims[source])
-                plan.claims[source] += taken
+            for head in waiting:
+                taken = min(share, free, head.jobs - plan.claims[head])
+                plan.claims[head] += taken
                 free -= taken
-            waiting = [source for source in waiting if plan.claims[source] < source.jobs]
+            waiting = [head for head in waiting if plan.claims[head] < head.jobs]
 
     planned = Counter(load)
-    planned.update({(source.priority, source.queue): jobs for source, jobs in plan.claims.items()})
+    planned.update({(head.priority, head.queue): jobs for head, jobs in plan.claims.items()})
     # Quick jobs free their slots soon anyway, so they need no reservations.
     reservations_left = 0 if quantum else _RESERVATIONS_MAX
-    for source in ranked[:_RESERVATIONS_MAX]:
-        left = min(source.jobs - plan.claims[source], reservations_left)
+    for head in ranked[:_RESERVATIONS_MAX]:
+        left = min(head.jobs - plan.claims[head], reservations_left)
         if left > 0:
-            reserved = min(left, slots_due(planned, source.priority, source.queue, slots))
-            plan.reservations[source] = reserved
-            planned[source.priority, source.queue] += reserved
+            reserved = min(left, slots_due(planned, head.priority, head.queue, slots))
+            plan.reservations[head] = reserved
+            planned[head.priority, head.queue] += reserved
             reservations_left -= reserved
     return ClaimPlan(+plan.claims, +plan.reservations)
 

@@ -148,7 +148,7 @@ class Binding:
         named = dict(path)
         self._merge(named, query, "query")
         if body is not NO_BODY:
-            self._merge(named, self._named(body), "body")
+            self._merge(named, self._split_by_parameter(body), "body")
         return self._input(named)
 
     def input_of_query(self, query: Mapping[str, Any]) -> Any:
@@ -198,7 +198,7 @@ class Binding:
             raise ContentError(f"there are several fields, and none is called {self.whole!r}")
         return {self.whole: next(iter(fields.values()))}
 
-    def _named(self, body: Any) -> Mapping[str, Any]:
+    def _split_by_parameter(self, body: Any) -> Mapping[str, Any]:
         """Return the values in a body by their parameters."""
         if type(body) is FormFields:
             self._known_fields(body)  # This call only rejects unsettable settings.

@@ -56,7 +56,7 @@ def preferred_wait(request: Request) -> float:
 
 async def accepted(state: JobState, request: Request, writing: Format) -> Response:
     """Return the response to a call whose job is stored."""
-    response = await _described(state, 202, writing, {})
+    response = await _describe_job(state, 202, writing, {})
     prefix = quote(request.prefix.rstrip("/"), errors="replace")
     response.headers["Location"] = f"{prefix}{JOBS}{quote(state.id, safe='')}"
     return response
@@ -82,7 +82,7 @@ async def respond_about_job(jobs: Jobs, streams: JobEvents, request: Request) ->
         return problem_of(answer, "jobs")
     state: JobState = answer.value
     status = 202 if cancel else 200
-    return await _described(state, status, writing, {"progress": state.progress})
+    return await _describe_job(state, status, writing, {"progress": state.progress})
 
 
 def job_problem(state: JobState) -> Response:
@@ -99,7 +99,7 @@ def job_problem(state: JobState) -> Response:
     return problem_of(state.answer, state.name, key=state.id)
 
 
-async def _described(
+async def _describe_job(
     state: JobState, status: int, writing: Format, extra_fields: dict[str, Any]
 ) -> Response:
     """Return a response with a job's id, flow and status, and its result or error if it has one."""

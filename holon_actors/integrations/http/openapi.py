@@ -302,7 +302,9 @@ def _request_body(endpoint: Endpoint) -> Schema | None:
     elif names or binding.is_named:
         content = {"application/json": {"schema": fields}}
     else:
-        content = {"application/json": {"schema": _named(endpoint.served.flow.input_schema())}}
+        content = {
+            "application/json": {"schema": _to_reference(endpoint.served.flow.input_schema())}
+        }
     return {"required": binding.needs_body, "content": content}
 
 
@@ -400,12 +402,14 @@ def _parameter_schema(binding: Binding, name: str) -> Schema:
 def _generated(generator: GenerateJsonSchema, core_schema: Any, mode: Any) -> Schema:
     """Return the JSON Schema for a core schema of pydantic, or {} (any value) if it has none."""
     try:
-        return {} if core_schema is None else _named(generator.generate(core_schema, mode=mode))
+        return (
+            {} if core_schema is None else _to_reference(generator.generate(core_schema, mode=mode))
+        )
     except PydanticUserError:
         return {}
 
 
-def _named(schema: Schema) -> Schema:
+def _to_reference(schema: Schema) -> Schema:
     """Return the schema of a class as a reference to its definition, so that it is listed once.
 
     Numbers that JSON lacks, such as a default of infinity, are removed from any schema.

@@ -9,23 +9,23 @@ from hypothesis import strategies as st
 
 from holon_actors import flow, flows
 from holon_actors.durable import JobCancelled
-from holon_actors.durable.claiming.plan import Source, plan_claims
+from holon_actors.durable.claiming.plan import QueueHead, plan_claims
 from tests.durable.kit import durable, simulated
 
-SOURCES = st.lists(
-    st.builds(Source, st.integers(0, 2), st.floats(0, 9), st.integers(0, 5), st.integers(1, 30)),
-    unique_by=lambda source: (source.priority, source.queue),
+HEADS = st.lists(
+    st.builds(QueueHead, st.integers(0, 2), st.floats(0, 9), st.integers(0, 5), st.integers(1, 30)),
+    unique_by=lambda head: (head.priority, head.queue),
 )
 
 
 @pytest.mark.slow
-@given(SOURCES, st.integers(0, 60))
-def test_free_slots_go_by_priority_and_then_evenly(sources, free):
-    claims = plan_claims(sources, {}, free=free, slots=60).claims
-    assert claims.total() == min(free, sum(source.jobs for source in sources))
-    for short in (source for source in sources if claims[source] < source.jobs):
+@given(HEADS, st.integers(0, 60))
+def test_free_slots_go_by_priority_and_then_evenly(heads, free):
+    claims = plan_claims(heads, {}, free=free, slots=60).claims
+    assert claims.total() == min(free, sum(head.jobs for head in heads))
+    for short in (head for head in heads if claims[head] < head.jobs):
         assert not any(each.priority < short.priority for each in claims)
-        equals = [claims[each] for each in sources if each.priority == short.priority]
+        equals = [claims[each] for each in heads if each.priority == short.priority]
         assert max(equals) <= claims[short] + 1
 
 
@@ -35,7 +35,7 @@ def test_free_slots_go_by_priority_and_then_evenly(sources, free):
 def test_a_full_engine_reserves_slots_only_for_jobs_that_outrank_its_steps(
     priority, queue, reserved
 ):
-    plan = plan_claims([Source(priority, 0.0, queue, 5)], {(0, "a"): 90}, free=-80, slots=10)
+    plan = plan_claims([QueueHead(priority, 0.0, queue, 5)], {(0, "a"): 90}, free=-80, slots=10)
     assert (plan.claims.total(), plan.reservations.total()) == (0, reserved)
 
 
