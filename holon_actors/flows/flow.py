@@ -18,7 +18,7 @@ which takes over each call of a flow (see `probe`).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Hashable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from functools import cached_property
 from typing import (
     TYPE_CHECKING,
@@ -120,8 +120,9 @@ class Flow(fluent.Fluent, Generic[In, Out]):
     __slots__ = ("__dict__", "__weakref__", "_cache")
 
     # What engines and clients have derived from this flow. It is here so that it is freed with the
-    # flow, and it is a slot because `functools.wraps` copies the flow's dict to a wrapper.
-    _cache: dict[Hashable, Any]
+    # flow, and it is a slot because `functools.wraps` copies the flow's dict to a wrapper. The
+    # first item of a key says whose entry it is.
+    _cache: dict[tuple[object, ...], Any]
     body: Body
     # True if a call returns an awaitable. It is known from the structure, without running.
     is_async: bool

@@ -551,6 +551,7 @@ class Engine:
         if self._state == "running":
             self._state = "closed"
         self._workload.fail_all(EngineClosed(self.name, "closed"))
+        self._isolations.close()
         if self._releasing is None and preparation.has_to_release(self._engine_state):
             self._releasing = self._loop.create_task(self._release())
 

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import gc
 import pickle
 import threading
 
@@ -26,7 +27,7 @@ def test_an_unpicklable_value_in_a_closure_is_an_error_that_names_it() -> None:
     assert caught.value.flow == "guarded"
 
 
-def test_both_ends_forget_the_flow_that_was_not_used_for_longest(
+def test_a_worker_forgets_the_flow_that_was_not_used_for_longest(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(process_pool, "_REMEMBERED", 2)
@@ -35,7 +36,16 @@ def test_both_ends_forget_the_flow_that_was_not_used_for_longest(
     keys = [codes.code_of(one).key for one in flows]
     assert [known.note(key) for key in keys] == [(False, None), (False, None), (False, keys[0])]
     assert known.note(keys[2]) == (True, None)
-    assert codes.code_of(flows[0]).key not in keys  # forgotten here too: it comes under a new key
+    assert known.note(codes.code_of(flows[0]).key) == (False, keys[1])  # It is sent again.
+
+
+def test_a_worker_drops_a_flow_that_the_engine_has_freed() -> None:
+    codes = FlowCodes()
+    known = KnownFlows()
+    freed_key = codes.code_of(flow(abs)).key
+    known.note(freed_key)
+    gc.collect()
+    assert known.note(codes.code_of(flow(len)).key) == (False, freed_key)
 
 
 def test_a_flow_the_worker_could_not_load_is_sent_again() -> None:

@@ -38,3 +38,14 @@ async def test_a_finished_execution_keeps_no_value_alive(echo: Any) -> None:
             await until(lambda: value() is None)
         finally:
             gc.enable()
+
+
+async def test_a_flow_does_not_keep_a_closed_engine_alive() -> None:
+    async with Engine() as other:
+        await other.execute(plain, 1)
+        async with Engine() as engine:
+            await engine.execute(plain, 1, timeout=60)
+        resolver = engine._isolations
+        assert {key[0] for key in plain._cache} == {other._isolations}
+        assert resolver.placement_of(plain, None).isolation == "thread"
+        assert {key[0] for key in plain._cache} == {other._isolations}

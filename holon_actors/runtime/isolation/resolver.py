@@ -2,7 +2,9 @@
 
 The first of these that sets an isolation decides: the argument of the call, the flow itself, all of
 its stages alike, and the engine. Working this out takes longer than starting a small flow, so the
-engine caches the result, a `Placement`.
+engine caches the result, a `Placement`. It does so on the flow, so that a flow which was built for
+one request is freed with its closures. A weak dictionary would not free it, because a placement
+refers to its flow.
 
 An *isolation* names where code runs: "inline", "loop", "thread" or "process". A *composition* is a
 flow that is made of other flows, its *stages*. A stage is *offloaded* if it runs in another place
@@ -14,9 +16,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Flow
@@ -42,7 +46,7 @@ AnyFlow = Flow[Any, Any]
 
 # Passed in place of a requested isolation for the step of a job: see `placement_of_step`.
 _OF_STEP: Any = object()
-_REMEMBERED = 1024  # the size of each cache, as a program may create any number of flows
+_REMEMBERED = 1024  # how many blocking stages are logged, as a program may create any number
 
 _log = logging.getLogger("holon_actors.runtime.isolation")
 
@@ -81,10 +85,9 @@ class IsolationResolver:
     _offloader: Offloader
     _clock: Callable[[], float]
     has_threads: bool  # false in a simulation
-    # The cache, by the arguments of `placement_of`.
-    _resolved: dict[tuple[AnyFlow, str | None, bool], Placement] = field(default_factory=dict)
-    # The flows that `warn_unstoppable` has already reported.
-    _reported: dict[AnyFlow, None] = field(default_factory=dict)
+    # The flows whose caches have entries of this engine. Each key starts with this object.
+    _flows: WeakSet[AnyFlow] = field(default_factory=WeakSet)
+    _is_closed: bool = False
     # The stages that `_on_blocking` has already logged.
     _blocking_stages: set[str] = field(default_factory=set)
 
@@ -93,13 +96,29 @@ class IsolationResolver:
         and `WrongIsolation`.
         """
         try:
-            return self._resolved[flow, asked, streams]
-        except (KeyError, TypeError):  # a new flow, or an unhashable argument
-            placement = self._place(flow, asked, streams)
-        if len(self._resolved) >= _REMEMBERED:
-            self._resolved.clear()
-        self._resolved[flow, asked, streams] = placement
+            placement: Placement = flow._cache[self, asked, streams]
+        except (KeyError, TypeError, AttributeError):  # a new flow, or an invalid argument
+            pass
+        else:
+            return placement
+        placement = self._place(flow, asked, streams)
+        self._remember(flow, (self, asked, streams), placement)
         return placement
+
+    def _remember(self, flow: AnyFlow, key: tuple[object, ...], value: object) -> None:
+        if not self._is_closed:
+            flow._cache[key] = value
+            self._flows.add(flow)
+
+    def close(self) -> None:
+        """Remove this engine's entries from the flows, which would keep the engine alive."""
+        self._is_closed = True
+        with suppress(KeyError):  # The garbage collector has just freed the last flow.
+            while self._flows:
+                entries = self._flows.pop()._cache
+                for key in tuple(entries):
+                    if key[0] is self:
+                        entries.pop(key, None)
 
     def placement_of_step(self, flow: AnyFlow, asked: str | None) -> Placement:
         """Return the placement of a job's step. Unless an isolation says otherwise, its sync
@@ -111,11 +130,9 @@ class IsolationResolver:
 
     def warn_unstoppable(self, flow: AnyFlow) -> None:
         """Log, once per flow, that a timeout does not end a flow in a thread."""
-        if flow in self._reported:
+        if (self, "unstoppable") in flow._cache:
             return
-        if len(self._reported) >= _REMEMBERED:
-            self._reported.clear()
-        self._reported[flow] = None
+        self._remember(flow, (self, "unstoppable"), True)
         if "process" in summary_of(flow).isolations:
             return  # its thread only waits, and the timeout ends that wait
         # Not a warning, as many programs only need the caller to continue.

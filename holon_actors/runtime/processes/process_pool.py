@@ -18,7 +18,9 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import count
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource
@@ -32,14 +34,14 @@ if TYPE_CHECKING:
     from holon_actors.runtime.processes.worker_slot import WorkerSlot
 
 
-_REMEMBERED = 256  # how many flows the engine and each worker cache
+_REMEMBERED = 256  # how many flows each worker caches
 
 # Beyond this many pools, an idle one is closed. A program may create any number of flows with a
 # limit, and each pool keeps its processes.
 _POOLS_MAX = 64
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, weakref_slot=True)
 class FlowCode:
     """A pickled flow, and the key that requests use for it."""
 
@@ -47,21 +49,24 @@ class FlowCode:
     data: bytes
 
 
+_new_keys = count(1)
+# The codes whose flows are still alive, by key. Workers are told to drop the others.
+_live_codes: WeakValueDictionary[int, FlowCode] = WeakValueDictionary()
+
+
 class FlowCodes:
     """The pickled flows of one engine, each with the engine's `resources`."""
 
-    __slots__ = ("_by_flow", "_keys", "resources")
+    __slots__ = ("_by_flow", "resources")
 
     def __init__(self, resources: tuple[Resource[Any], ...] = ()) -> None:
         self.resources = resources
-        self._by_flow: OrderedDict[Flow[Any, Any] | Stage, FlowCode] = OrderedDict()
-        self._keys = 0  # the last key that was given out
+        self._by_flow: WeakKeyDictionary[Flow[Any, Any] | Stage, FlowCode] = WeakKeyDictionary()
 
     def code_of(self, flow: Flow[Any, Any] | Stage) -> FlowCode:
         """Return the pickled flow. Raises `UnpicklableFlow`."""
         code = self._by_flow.get(flow)
         if code is not None:
-            self._by_flow.move_to_end(flow)
             return code
         try:
             data = dumps_flow(FlowWithResources(self.resources, flow) if self.resources else flow)
@@ -69,10 +74,9 @@ class FlowCodes:
             name = flow.meta.name
             reason = self._reason_of_resource() or _reason(error)
             raise UnpicklableFlow(name, type(flow).__name__, reason) from error
-        self._keys += 1
-        code = self._by_flow[flow] = FlowCode(self._keys, data)
-        if len(self._by_flow) > _REMEMBERED:
-            self._by_flow.popitem(last=False)
+        code = FlowCode(next(_new_keys), data)
+        self._by_flow[flow] = code
+        _live_codes[code.key] = code
         return code
 
     def _reason_of_resource(self) -> str | None:
@@ -100,10 +104,12 @@ class KnownFlows:
         if key in self._keys:
             self._keys.move_to_end(key)
             return True, None
+        dropped_key = next((known for known in self._keys if known not in _live_codes), None)
+        if dropped_key is None and len(self._keys) >= _REMEMBERED:
+            dropped_key = next(iter(self._keys))
+        if dropped_key is not None:
+            del self._keys[dropped_key]
         self._keys[key] = None
-        if len(self._keys) <= _REMEMBERED:
-            return False, None
-        dropped_key, _ = self._keys.popitem(last=False)
         return False, dropped_key
 
     def unknown(self, key: int) -> None:
