@@ -200,6 +200,7 @@ def start_waiting(limits: Collection[object]) -> Callable[[], bool]:
         execution.has_begun = False
 
     def end() -> bool:
+        execution.begun_at = execution.host.loop.time()
         execution.has_begun = True
         return not (execution.withdrawn or execution.done())
 

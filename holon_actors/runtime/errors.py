@@ -13,7 +13,7 @@ Any other error that the flow itself raises is passed on unchanged.
 from __future__ import annotations
 
 import signal as _signal
-from typing import Any
+from typing import Any, Self
 
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
@@ -39,7 +39,7 @@ class EngineClosed(EngineError, RuntimeError):
 class EngineOverloaded(EngineError):
     """The queue is full and the flow was not accepted. Submit it again after `retry_after` seconds.
     `by_rate` is true if the queue is waiting for the engine's `rate_limit` rather than for free
-    slots.
+    slots. A server also rejects a waiting call with it, if its flow is overloaded for long.
     """
 
     _symptom = "calls-are-slow-or-get-a-503"
@@ -51,6 +51,17 @@ class EngineOverloaded(EngineError):
         self.queue_size = queue_size
         self.retry_after = retry_after
         self.by_rate = by_rate
+
+    @classmethod
+    def _after_waiting(cls, waited_s: float, queue_size: int, retry_after: float) -> Self:
+        """Return the error for a served call that is rejected while it waits."""
+        error = cls(queue_size, retry_after)
+        text = (
+            f"the flow is overloaded, and the call has not started within {waited_s:.3g} s;"
+            f" retry after {retry_after:.2g} s"
+        )
+        error.args = (text,)
+        return error
 
 
 @wire_named("holon_actors.runtime.errors.ExecutionTimeout")

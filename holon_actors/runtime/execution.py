@@ -150,6 +150,7 @@ class Execution(asyncio.Future[T]):
     __slots__ = (
         "_status",
         "attempts",
+        "begun_at",
         "called",
         "context",
         "crashes",
@@ -161,6 +162,7 @@ class Execution(asyncio.Future[T]):
         "host",
         "is_abandoned",
         "is_quick",
+        "is_served",
         "is_stopping",
         "isolation",
         "level",
@@ -219,6 +221,7 @@ class Execution(asyncio.Future[T]):
         self.level = 0  # the priority; a higher level starts earlier
         # True if the flow's last runs in a thread were so short that several may share a grant.
         self.is_quick = False
+        self.is_served = False  # True for a server's call, which `OverloadRule` may reject
         self.rank: tuple[float, int] | None = None  # the position in the queue; lowest starts first
         self.waiting = False  # True while the execution is in the queue
         # Where and how the flow runs. None if this object stands for work that several executions
@@ -247,6 +250,7 @@ class Execution(asyncio.Future[T]):
         # False if the execution has so far only waited for a limit or a rate, and has run none of
         # its code. None before any such wait. See `flows.stages.waiting_for`.
         self.has_begun: bool | None = None
+        self.begun_at = submitted  # the end of such a wait, as loop time
         self.crashes = 0  # number of worker processes that died while they ran the flow
         self.may_retry = False  # False without error recovery, or if an outer execution retries
         # Set if the input can be read only once, so that a retry can read it again.

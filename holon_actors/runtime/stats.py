@@ -61,7 +61,7 @@ class EngineStats:
     failed: int
     cancelled: int
     timed_out: int
-    rejected: int  # rejected because the queue was full
+    rejected: int  # rejected because the queue was full, or a served flow was overloaded
     retries: int
     executor_crashes: int
     worker_crashes: int

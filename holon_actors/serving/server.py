@@ -428,6 +428,8 @@ class FlowServer:
         error = execution.exception()
         if error is None:
             return Answer(Code.OK, execution.result())
+        if isinstance(error, EngineOverloaded) and call.was_withdrawn:  # See `runtime.overload`.
+            return _not_started(error)
         return answer_to_error(error, execution.flow.meta.name)
 
     async def _run_as_job(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer:
@@ -517,6 +519,7 @@ class FlowServer:
             if call.on_span is not None:
                 call.on_span(trace)
         if not execution.done():
+            execution.is_served = True
             self._running[execution] = None
         return execution
 
