@@ -161,6 +161,7 @@ class DurableEngine:
             self._own_loop = None
             self._close_if_owned(loop)
             raise
+        loop.pause_during_forks("DurableEngine")
 
     def _close_if_owned(self, loop: Loop) -> None:
         if loop is not self._given_loop:

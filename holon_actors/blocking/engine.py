@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Generator
 from concurrent.futures import Future
+from contextlib import suppress
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from holon_actors import runtime
@@ -17,6 +18,7 @@ from holon_actors.blocking.ref import ActorRef
 from holon_actors.flows import Flow, ResourceError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.signatures.schema import prepare_input
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
@@ -145,6 +147,7 @@ class Engine(EndedByBlock):
         except BaseException:
             self._loop.close()
             raise
+        self._loop.pause_during_forks("Engine")
 
     @property
     def name(self) -> str:
@@ -182,6 +185,7 @@ class Engine(EndedByBlock):
         of several kinds.
         """
         self._loop.check_process()
+        _prepare_input(flow)
         return self._loop.failing_at_end(self._engine.submit_threadsafe(flow, value, **options))
 
     def submit_threadsafe(
@@ -229,3 +233,14 @@ class Engine(EndedByBlock):
 
     def _end(self, *, failed: bool) -> None:
         self.shutdown(timeout=0.0 if failed else None)
+
+
+def _prepare_input(flow: object) -> None:
+    """Build the check of a flow's input in the caller's thread, for a call that returns at once.
+
+    The first check imports pydantic. If the engine's thread did that, the caller could fork in the
+    middle of the import, and the child would hang when it imports pydantic too.
+    """
+    if isinstance(flow, Flow) and "_coerce" not in vars(flow):
+        with suppress(Exception):  # The engine meets the same error, and passes it to the future.
+            prepare_input(flow)

@@ -252,8 +252,8 @@ def resource(function: Any = None, *, scope: Scope = "engine", autouse: bool = F
     Args:
         function: a function that returns the resource, or a generator that yields it once and then
             closes it. It may be async, and may have parameters with `needs(...)`.
-        scope: "engine" for one instance per engine and process, or "call" for one instance per call
-            of each function that needs it.
+        scope: "engine" for one instance per engine and worker process, or "call" for one instance
+            per call of each function that needs it.
         autouse: commands open it for all flows, as with `Engine(resources=...)`, if it has a public
             name in a module from which they load flows. With the scope "call" it must be sync.
 

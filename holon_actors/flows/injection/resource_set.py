@@ -25,6 +25,8 @@ from holon_actors.flows.errors import ResourceError, add_note
 from holon_actors.flows.injection.opening import Instance
 from holon_actors.flows.resources import OVERRIDES, Override, Resource
 from holon_actors.flows.running import current_execution
+from holon_actors.util.flow_warnings import warn_once
+from holon_actors.util.forks import register_at_fork
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop, Task
@@ -32,6 +34,11 @@ if TYPE_CHECKING:
 
 # Closing waits this long for a thread that is still opening its resource.
 _OPENING_S = 3.0
+
+_INHERITED_WARNING = (
+    "a forked process uses the resource %r, which its parent has opened. That is unsafe for a"
+    ' connection: give it scope="call", or use isolation="process" in place of the fork'
+)
 
 # The resources of the worker process or of the direct call that runs in this context.
 outside_engines: ContextVar[ResourceSet | None] = ContextVar("holon_resources", default=None)
@@ -45,6 +52,16 @@ def current_resources() -> ResourceSet | None:
         return of_engine
     resources = outside_engines.get()
     return None if resources is None or resources.is_closed else resources
+
+
+def _after_fork() -> None:
+    """Adapt the resources of a flow that has forked, in the new process."""
+    resources = current_resources()
+    if resources is not None:
+        resources.leave_parent()
+
+
+register_at_fork(after_in_child=_after_fork)
 
 
 def override_of(resource: Resource[Any]) -> Override | None:
@@ -81,6 +98,8 @@ class ResourceSet:
         self._lock = threading.Lock()
         # A keeper comes after those of the resources that it needs, so they close in reverse order.
         self._keepers: dict[Hashable, _Keeper] = {}
+        # After a fork, these are the parent's keepers. Only the parent closes them.
+        self._inherited: dict[Hashable, _Keeper] = {}
         self._loop_thread: threading.Thread | None = None
         # The number of `close` calls that it takes to close the resources: see `retain`.
         self._users = 1
@@ -91,13 +110,24 @@ class ResourceSet:
     def __len__(self) -> int:
         return len(self._keepers)
 
+    def leave_parent(self) -> None:
+        """Go on in a forked process, which lacks the parent's threads and event loop. It inherits
+        the open instances, as it does global variables, and opens all others itself.
+        """
+        self._lock = threading.Lock()
+        self._inherited |= self._keepers
+        self._keepers = {}
+        self._loop = None
+        self._loop_thread = None
+        self._drive = None
+
     # --- opening ---
 
     def get(self, resource: Resource[Any], flow: str) -> Any:
         """Return the instance, and block until it is open. Raises `ResourceError`."""
         if OVERRIDES and (override := override_of(resource)) is not None:
             return override.value_for(flow)
-        keeper = self._keepers.get(_key_of(resource))
+        keeper = self._keepers.get(_key_of(resource)) or self._find_inherited(resource)
         if keeper is not None and keeper.is_open:
             return keeper.value
         if resource.is_async:
@@ -120,7 +150,7 @@ class ResourceSet:
         """Return the instance once it is open. Raises `ResourceError`."""
         if OVERRIDES and (override := override_of(resource)) is not None:
             return override.value_for(flow)
-        keeper = self._keepers.get(_key_of(resource))
+        keeper = self._keepers.get(_key_of(resource)) or self._find_inherited(resource)
         if keeper is not None and keeper.is_open:
             return keeper.value
         arguments = {
@@ -130,6 +160,13 @@ class ResourceSet:
         keeper = self._keeper_of(Instance(resource, arguments, flow), flow, _running_loop())
         await _wait_for(keeper.opened)
         return keeper.value_for(flow)
+
+    def _find_inherited(self, resource: Resource[Any]) -> _Keeper | None:
+        """Return the parent's keeper of a resource, if any. Warns if the resource has a cleanup."""
+        keeper = self._inherited.get(_key_of(resource))
+        if keeper is not None and keeper.is_open and resource.yields:
+            warn_once(_INHERITED_WARNING, resource.name)
+        return keeper
 
     def open_all(self, needed: Iterable[Resource[Any]], flow: str) -> None:
         """Open those of these resources, and of the ones that they need, that outlast a call."""
@@ -151,7 +188,9 @@ class ResourceSet:
             if keeper is not None and not keeper.has_failed:
                 return keeper
             if instance.resource.is_async:
-                self._loop = self._loop or loop or self._start_loop()
+                # A forked process may call `asyncio.run` for each of its tasks.
+                if self._loop is None or self._loop.is_closed():
+                    self._loop = loop or self._start_loop()
                 keeper = _TaskKeeper(instance, self._loop)
             else:
                 keeper = _ThreadKeeper(instance) if self._threads else _Keeper(instance)

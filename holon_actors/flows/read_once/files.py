@@ -27,6 +27,7 @@ from weakref import WeakValueDictionary, finalize
 
 from holon_actors.flows.read_once.search import position_of
 from holon_actors.flows.read_once.stand_ins import SharedInput, StandIn, stand_in_class
+from holon_actors.util.forks import hold_during_forks
 from holon_actors.util.posix import IS_POSIX
 
 _INNER_FILES = ("_file", "buffer", "raw", "file")  # the attributes in which files wrap others
@@ -68,6 +69,7 @@ class SharedFile(SharedInput):
 
 _shared_files: WeakValueDictionary[int, SharedFile] = WeakValueDictionary()
 _shared_files_lock = RLock()
+hold_during_forks(_shared_files_lock)
 
 
 def shared_file(file: Any) -> SharedFile:

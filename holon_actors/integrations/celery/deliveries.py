@@ -13,6 +13,7 @@ from __future__ import annotations
 import logging
 import os
 import sys
+import threading
 import time
 from collections.abc import Sequence
 from functools import partial
@@ -29,7 +30,6 @@ from holon_actors.flows.durations import seconds_of
 from holon_actors.integrations.celery.application import LEASE_S
 from holon_actors.integrations.celery.broadcasts import Outbox
 from holon_actors.integrations.celery.delivery import Delivery
-from holon_actors.integrations.celery.forking import pause_during_forks
 from holon_actors.integrations.celery.inbox import Action
 from holon_actors.integrations.celery.job_history import Position, position_after
 from holon_actors.integrations.celery.messages import FORMAT, TaskFailed, TaskMessage, flow_name
@@ -37,9 +37,11 @@ from holon_actors.integrations.celery.recovery import recover
 from holon_actors.integrations.celery.requests import text_of
 from holon_actors.integrations.celery.slots import Slots
 from holon_actors.integrations.celery.task_store import REVOKED, STATE, TaskStore
+from holon_actors.util.forks import pause_during_forks
 
 _CHECK_S = 0.5  # Messages that wait in the worker are checked at this interval.
 _CHECKED_MAX = 200
+_FORK_WAIT_S = 30.0  # A process of the pool lives long, so its fork waits long for a safe moment.
 
 _log = logging.getLogger("holon_actors.celery")
 
@@ -103,7 +105,13 @@ class Deliveries(bootsteps.StartStopStep):
             jobs.connection.store, self, self._lease_s, self._retention_s, self._failed_retention_s
         )
         if self.has_processes:
-            pause_during_forks(self._consumer.connection.loop)
+            pause_during_forks(
+                self._consumer.connection.loop,
+                threading.current_thread(),
+                owner="celery",
+                wait_s=_FORK_WAIT_S,
+                on_busy=_warn_of_busy_fork,
+            )
         self._outbox = Outbox(self._consumer.connection)
         self._store.outboxes[os.getpid()] = self._outbox
         self._consumer.start(needs_keeper=not self.has_processes)
@@ -345,6 +353,10 @@ def _position_of(job: ClaimedJob) -> Position:
     position = position_after(job.records, message)
     is_resumed = job.head.starts_again
     return Position(position.message) if is_resumed else position
+
+
+def _warn_of_busy_fork() -> None:
+    _log.warning("a process is forked while the store's thread is busy, and may hang")
 
 
 def _first_action(delivery: Delivery, position: Position, stored: dict[str, Any]) -> Action:

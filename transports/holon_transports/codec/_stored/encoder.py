@@ -22,6 +22,7 @@ from functools import lru_cache
 from itertools import chain, repeat
 from typing import Any
 
+from holon_actors.util.forks import hold_during_forks
 from holon_actors.util.wire_names import stable_name
 from holon_transports.codec._classes.scripts import script_name
 from holon_transports.codec._classes.shapes import Field, Shape, is_serializable
@@ -38,6 +39,7 @@ from holon_transports.errors import CodecError
 
 # Held while the registry is changed or searched for stored values.
 REGISTRY_LOCK = threading.RLock()
+hold_during_forks(REGISTRY_LOCK)
 
 STORED_LIMITS = Limits(
     depth_max=100,
