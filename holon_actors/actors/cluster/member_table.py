@@ -27,6 +27,9 @@ class MemberEntry:
     # The incarnation and refutation number at which this node last probed the suspect itself.
     checked: tuple[int, int] | None = None
     fading: bool = False  # gone for so long that the member state is no longer gossiped
+    # The member had left already when this node first heard of it, so its age is unknown. If such
+    # states were gossiped, each new node would keep them alive for the next one.
+    is_hearsay: bool = False
 
 
 class MemberTable:
@@ -55,8 +58,9 @@ class MemberTable:
         return self._entries.get(address)
 
     def member_states(self) -> tuple[MemberState, ...]:
-        """Return all member states except fading ones, in the order in which they became known."""
-        return tuple(entry.member for entry in self._entries.values() if not entry.fading)
+        """Return the member states to gossip, in the order in which they became known."""
+        entries = self._entries.values()
+        return tuple(entry.member for entry in entries if not (entry.fading or entry.is_hearsay))
 
     def present(self) -> dict[str, MemberState]:
         """Return the states of members that have neither left nor are down, by address."""
@@ -74,7 +78,9 @@ class MemberTable:
         if entry is None:
             if len(self._entries) >= self._members_max and not self._free_slot(member):
                 return None
-            self._entries[member.address] = MemberEntry(member, now)
+            # A member that is down is still gossiped, because a partition heals through that.
+            has_left = member.state == "left"
+            self._entries[member.address] = MemberEntry(member, now, is_hearsay=has_left)
             self._changed()
             return member
         before = entry.member
@@ -103,6 +109,7 @@ class MemberTable:
             entry.since = now
             entry.quorum_since = None
             entry.fading = False
+            entry.is_hearsay = False
         self._changed()
 
     def forget(self, now: float, after_s: float) -> list[str]:

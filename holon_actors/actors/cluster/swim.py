@@ -92,7 +92,8 @@ class Swim:
     @property
     def members(self) -> tuple[MemberState, ...]:
         """All members, this node first, including members that have left or are down."""
-        return self._view.whole()
+        listed = (entry.member for entry in self._view.table if not entry.fading)
+        return (self.me, *(member for member in listed if member.address != self.me.address))
 
     def name_of(self, address: str) -> str | None:
         """Return the name of the member at an address, or None."""

@@ -14,6 +14,8 @@ B = MemberState("b", "B", 1)
 def table(*member_states: MemberState) -> MemberTable:
     made = MemberTable(members_max=10)
     for member in member_states:
+        if not member.present:  # The table has known the member before its end.
+            made.learn(MemberState(member.address, member.name, member.incarnation), 0.0)
         made.learn(member, 0.0)
     return made
 
@@ -84,3 +86,16 @@ def test_a_time_of_absence_is_added_to_all_times() -> None:
     known["b"].quorum_since = 3.0
     known.shift(10.0)
     assert (known["b"].since, known["b"].quorum_since) == (10.0, 13.0)
+
+
+def test_a_member_that_had_left_before_it_became_known_is_not_passed_on() -> None:
+    joiner = MemberTable(members_max=10)
+    down = MemberState("d", "D", 1).ended("down")
+    joiner.learn(down, 0.0)
+    joiner.learn(B.ended("left"), 0.0)
+    assert "b" in joiner
+    assert joiner.member_states() == (down,)
+
+    returned = MemberState("b", "B", 2)
+    joiner.learn(returned, 1.0)
+    assert joiner.member_states() == (down, returned)
