@@ -41,6 +41,10 @@ class PathRef(ActorRef[Any]):
             latest = self._latest = self.system._cell_at(self._address.path)
         return latest or _inside_process(self.system, self._address)
 
+    def forget_latest(self) -> None:
+        """Let go of the actor that was found last. The next use looks the path up again."""
+        self._latest = None
+
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         self.now().tell(message, sender)
 

@@ -50,12 +50,19 @@ def finish(cell: Cell) -> None:
     cell._actor = None
     cell._context = None
     cell._handler = None
+    # References to the cell live on, as in the tables of links, and must not keep the arguments. An
+    # abandoned thread still needs them if it has not called the constructor yet.
+    if rare is None or not rare.limit.has_abandoned_code:
+        cell._args = ()
+        cell._kwargs = None
     if cell._flags & ELSEWHERE:
         cell._release_dispatcher()
     _leave_parent(cell)
     system._forget(cell)
     if rare is not None:
         _notify_end(cell, rare, reason)
+        if rare.lifecycle.error is not None and system._node is not None:
+            system._node.note_failed_actor()
     if system.events.heard:
         error = None if rare is None else rare.lifecycle.error
         system.events.publish(ActorTerminated(cell, reason, error))
