@@ -377,9 +377,12 @@ class Actor:
 
     def unhandled(self, message: Any) -> None:
         """Reject a message that this actor does not know. The message becomes a dead letter, and an
-        ask that has no reply yet fails with `MessageUnhandled`. Signals are ignored.
+        ask that has no reply yet fails with `MessageUnhandled`. Signals are ignored, but the error
+        of a `PipeFailed` is logged.
         """
         if isinstance(message, Signal):
+            if isinstance(message, PipeFailed):
+                self.log.error("a pipe has failed: %r", message.error, exc_info=message.error)
             return
         cell = self._cell
         if cell._current is None:

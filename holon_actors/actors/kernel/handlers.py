@@ -21,6 +21,7 @@ from inspect import (
     isgeneratorfunction,
     unwrap,
 )
+from types import FunctionType
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
 from holon_actors.actors.kernel.handler_messages import converted, message_class_for
@@ -50,6 +51,12 @@ class HandlerMethod(Generic[P, Reply_co, Result_co]):
         self.aliases = aliases
         self.message_class: type | None = None  # `install_handlers` sets it.
 
+    def __set_name__(self, owner: type, name: str) -> None:
+        # Python tells only the outermost decorator its name, and an inner one may need it too.
+        set_name = getattr(type(self.__func__), "__set_name__", None)
+        if set_name is not None:
+            set_name(self.__func__, owner, name)
+
     @overload
     def __get__(self, instance: None, owner: type) -> Callable[P, Request[Reply_co]]: ...
     @overload
@@ -57,11 +64,18 @@ class HandlerMethod(Generic[P, Reply_co, Result_co]):
     def __get__(self, instance: Any, owner: type | None = None) -> Any:
         if instance is not None:
             return self.__func__.__get__(instance, owner)
-        return self.message_class or self._reject_call
+        return self.message_class or partial(self._build_first_message, owner)
 
-    def _reject_call(self, *args: Any, **kwargs: Any) -> None:
-        method = self.__func__.__qualname__
-        raise ConfigError(f"@handler {method}: its class must derive from Actor or Entity")
+    def _build_first_message(self, mixin: type | None, /, *args: Any, **kwargs: Any) -> Any:
+        """Build a message of a mixin from which no actor of this process derives so far."""
+        from holon_actors.actors.kernel.actor import Actor  # noqa: PLC0415  # It imports this module.
+
+        if mixin is not None:
+            _collect_routes(mixin, Actor, _no_resources)
+        if self.message_class is None:
+            method = self.__func__.__qualname__
+            raise ConfigError(f"@handler {method} must be declared in the body of a class")
+        return self.message_class(*args, **kwargs)
 
 
 class _Decorator(Protocol):
@@ -93,7 +107,8 @@ def handler(
     - A default that cannot be hashed, such as a list, is copied for each message.
     - The classes in the hints of the parameters and of the result can be sent and stored.
     - An override handles the message of its base class, so a caller needs only that class. Type
-      checkers want `@handler` on the override too.
+      checkers want `@handler` on the override too. If a mixin's override lacks it, build the
+      message with the base class's method.
 
     The wire name is `module.Class.method`. For an entity it is its stored name and the method.
     `name` and `aliases` are as for `@message`.
@@ -188,17 +203,25 @@ def install_handlers(
 
     `resources_of` returns the parameters of a method that get resources. Raises `ConfigError`.
     """
+    routes = _collect_routes(cls, root, resources_of)
+    if not routes:
+        return
+    cls._holon_routes = routes
+    has_async_method = any(route.is_async for route in routes.values())
+    if cls.receive is not root.receive and (has_async_method or _is_async(cls.receive)):
+        cls.receive = awaiting_handlers(_own_receive(cls))
+
+
+def _collect_routes(
+    cls: type, root: type, resources_of: Callable[[Function], Collection[str]]
+) -> dict[type, HandlerRoute]:
+    """Return the routes of a class by their message classes, and make those that are missing."""
     installer = _Installer(cls, root, resources_of)
     for owner in reversed(cls.__mro__):
         for name, member in list(vars(owner).items()):
             if type(member) is HandlerMethod:
                 installer.add(owner, name, member)
-    if not installer.routes:
-        return
-    cls._holon_routes = installer.routes
-    has_async_method = any(route.is_async for route in installer.routes.values())
-    if cls.receive is not root.receive and (has_async_method or _is_async(cls.receive)):
-        cls.receive = awaiting_handlers(_own_receive(cls))
+    return installer.routes
 
 
 def _own_receive(cls: Any) -> Any:
@@ -311,7 +334,12 @@ def _caller_of(function: Function, resources: Collection[str]) -> Function:
 
     It is compiled, as in `dataclasses`, since a loop over the fields would cost more than a `tell`.
     """
+    method = "method"
     arguments = ["instance"]
+    # A decorator may have returned a descriptor, which has to be bound as Python would bind it.
+    if type(function) is not FunctionType and hasattr(type(function), "__get__"):
+        method = "method.__get__(instance, type(instance))"
+        arguments = []
     follows_resource = False
     for parameter in list(signature_of(function).parameters.values())[1:]:
         if parameter.name in resources:
@@ -322,8 +350,11 @@ def _caller_of(function: Function, resources: Collection[str]) -> Function:
             arguments.append(f"{parameter.name}=message.{parameter.name}")
         else:
             arguments.append(f"message.{parameter.name}")
-    rest = ", **resources" if resources else ""
-    source = f"lambda instance, message, sender, /{rest}: method({', '.join(arguments)}{rest})"
+    parameters = "instance, message, sender, /"
+    if resources:
+        parameters += ", **resources"
+        arguments.append("**resources")
+    source = f"lambda {parameters}: {method}({', '.join(arguments)})"
     # The source consists only of the names of parameters.
     call: Function = eval(compile(source, "<@handler>", "eval"), {"method": function})  # noqa: S307
     return call

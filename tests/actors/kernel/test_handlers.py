@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import functools
 import pickle
 import subprocess
 import sys
@@ -27,6 +28,7 @@ from holon_actors import (
 )
 from holon_actors.testing import Simulation
 from tests.actors.kit import PATIENT
+from tests.support.waiting import until
 
 DISPATCHERS = ["loop", "thread", pytest.param("process", marks=pytest.mark.system)]
 
@@ -185,13 +187,12 @@ async def test_a_mixin_gives_handlers_to_a_supervisor(system: ActorSystem) -> No
         def health(self) -> str:
             return "fine"
 
-    with pytest.raises(ConfigError, match="must derive from Actor or Entity"):
-        Health.health()
+    built_before_any_actor = Health.health()
 
     class Boss(Health, Supervisor):
         pass
 
-    assert await system.spawn(Boss, children=[]).ask(Health.health()) == "fine"
+    assert await system.spawn(Boss, children=[]).ask(built_before_any_actor) == "fine"
 
 
 async def test_a_message_of_an_unrelated_class_is_unhandled(system: ActorSystem) -> None:
@@ -322,3 +323,47 @@ def test_a_class_of_a_script_runs_in_a_process(tmp_path: Path, header: str) -> N
     script.write_text(header + SCRIPT)
     done = subprocess.run([sys.executable, script], capture_output=True, text=True, check=False)
     assert (done.stderr, done.stdout) == ("", "Area(size=9) Area(size=4)\n")
+
+
+async def test_a_descriptor_below_a_handler_is_named_and_bound(system: ActorSystem) -> None:
+    class Labelled:
+        """A decorator that needs its name and its instance, as `cachedmethod` does."""
+
+        def __init__(self, function: Any) -> None:
+            functools.update_wrapper(self, function)
+            self.function = function
+
+        def __set_name__(self, owner: type, name: str) -> None:
+            self.label = name
+
+        def __get__(self, instance: Any, owner: Any = None) -> Any:
+            return lambda *args: (self.label, self.function(instance, *args))
+
+        def __call__(self, *args: Any) -> Any:
+            raise TypeError("the method was not bound")
+
+    class Doubler(Actor):
+        @handler
+        @Labelled
+        def double(self, number: int) -> int:
+            return 2 * number
+
+    assert await system.spawn(Doubler).ask(Doubler.double(2)) == ("double", 4)
+
+
+async def test_a_failed_pipe_is_logged_if_no_method_handles_it(
+    system: ActorSystem, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def download() -> None:
+        raise ConnectionError("no route")
+
+    class Fetcher(Actor):
+        @handler
+        def fetch(self) -> str:
+            self.pipe_to_self(download())
+            return "started"
+
+    fetcher = system.spawn(Fetcher)
+    await fetcher.ask(Fetcher.fetch())
+    await until(lambda: "a pipe has failed: ConnectionError('no route')" in caplog.text)
+    assert fetcher.is_alive
