@@ -4,7 +4,7 @@ Normally the handler's result is the reply. `Actor.defer_reply` takes the reply 
 `DeferredReply`, so the actor can handle other messages meanwhile. The actor's *cell*, the kernel's
 object for it, keeps each open handle, in order to fail its ask if the actor stops or restarts
 first. An *envelope* is the mailbox entry `(message, sender, reply)`, where `reply` is the future of
-an ask, or None.
+an ask, or None. If the asker is in another process, `reply` has the attribute `is_remote`.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import AlreadyReplied
 from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.util.values.item_copies import snapshot
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
@@ -42,7 +43,11 @@ class DeferredReply:
     def send(self, value: Any) -> None:
         """Reply with `value`. Raises `AlreadyReplied` if the handle has been used."""
         self._use()
-        self._cell.system._on_loop(self._answer, value, None)
+        system = self._cell.system
+        # A thread may change the value before the event loop has encoded it for another process.
+        if hasattr(self._envelope[2], "is_remote") and not system._dispatcher.on_loop:
+            value = snapshot(value, is_reply=True)
+        system._on_loop(self._answer, value, None)
 
     def fail(self, error: BaseException) -> None:
         """Reply with an exception, which `ask` raises in the caller. Raises `AlreadyReplied` if the

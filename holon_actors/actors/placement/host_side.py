@@ -59,6 +59,8 @@ class _Answer:
 
     __slots__ = ("_callbacks", "_guest", "is_done", "is_handled", "number")
 
+    is_remote = True
+
     def __init__(self, guest: Guest, number: int) -> None:
         self._guest = guest
         self._callbacks: tuple[Callable[[Any], object], ...] = ()
@@ -303,7 +305,9 @@ class Guest:
         running_s = conversation.clock() - inbox.began if inbox.current else 0.0
         is_slow = running_s >= SLOW_S or inbox.longest_s >= SLOW_S
         if not self._is_released:
-            conversation.outbound.add_own((PLACED, kind, self._stay, reply.number, is_slow), value)
+            header = (PLACED, kind, self._stay, reply.number, is_slow)
+            # The actor's next message may change an array before the link has sent it.
+            conversation.outbound.add_own(header, value, copy=True)
         if cell.finish_by_reply(reply.number) or reply.is_handled:
             self._replies.pop(reply.number, None)
         reply.finish()

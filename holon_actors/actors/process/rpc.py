@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Coroutine, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holon_transports import Buffer, CodecError
@@ -28,6 +29,7 @@ from holon_transports.codec import Decoder, Encoder, Limits
 
 from holon_actors.actors.errors import MailboxFull
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.asks.thread_asks import limit_ask
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.kernel.lifecycle.ordering import is_in_vain, note_request
@@ -38,6 +40,7 @@ from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.watchers import Watcher
 from holon_actors.actors.process import _protocol, pickling
 from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.util.values.item_copies import is_read_only
 
 if TYPE_CHECKING:
     from holon_actors.actors.process.pipe import Pipe
@@ -51,6 +54,8 @@ LIMITS = Limits(frame_max=256 * 1024 * 1024, buffer_max=2**31 - 1)
 
 # Bytes that may be queued for a process that does not read, because a handler blocks it.
 _UNSENT_MAX = 256 * 1024 * 1024
+
+_SENT = object()  # The result of a request whose reply has been sent already.
 
 Handler = Callable[[list[Any], Sequence[Buffer]], None]
 
@@ -155,6 +160,8 @@ class ProcessAskerProxy:
 
     __slots__ = ("_callbacks", "_done", "_number", "_rpc")
 
+    is_remote = True
+
     def __init__(self, rpc: RpcConnection, number: int) -> None:
         self._rpc = rpc
         self._number = number
@@ -184,6 +191,22 @@ class ProcessAskerProxy:
         callbacks, self._callbacks = self._callbacks, []
         for callback in callbacks:
             callback(self)
+
+
+class _SendingFuture(asyncio.Future[Any]):
+    """The future of an ask of the other process. It sends the reply as soon as it is set, because
+    the actor's next message could change the value before a task that awaits it wakes up.
+    """
+
+    is_remote = True
+
+    def __init__(self, send: Callable[[Any], None]) -> None:
+        super().__init__()
+        self._send = send
+
+    def set_result(self, value: Any) -> None:
+        super().set_result(_SENT)
+        self._send(value)
 
 
 class PendingReply(Protocol):
@@ -237,9 +260,11 @@ class RpcConnection:
 
     # --- out ---
 
-    def send_item(self, header: tuple[Any, ...], value: Any = None, *, hold: bool = False) -> None:
+    def send_item(
+        self, header: tuple[Any, ...], value: Any = None, *, hold: bool = False, copy: bool = False
+    ) -> None:
         """Send an item, or with `hold` keep it, to be sent with the next one. Raises `CodecError`,
-        and then sends no part of the item.
+        and then sends no part of the item. With `copy`, its arrays may be changed afterwards.
         """
         packed = self._encoder.pack(header, value)
         if self.logs is not None and self.logs.sent != self._logs_announced:
@@ -251,7 +276,10 @@ class RpcConnection:
         if self._held_back:
             packed = self._held_back + packed
             self._held_back = b""
-        self.pipe.send([packed, *self._encoder.take()])
+        buffers = self._encoder.take()
+        if copy and buffers:
+            buffers = [buffer if is_read_only(buffer) else bytes(buffer) for buffer in buffers]
+        self.pipe.send([packed, *buffers])
 
     @property
     def is_full(self) -> bool:
@@ -298,8 +326,10 @@ class RpcConnection:
             and self.actor_cell is not None
             and not self.actor_cell.has_replied
         )
+        # Only the parent's end of the pipe writes later, when an array may have changed.
+        is_parent = self.actor_cell is None
         try:
-            self.send_item((_protocol.ANSWER, number), value, hold=hold)
+            self.send_item((_protocol.ANSWER, number), value, hold=hold, copy=is_parent)
         except CodecError as error:
             self.fail(number, error)
 
@@ -377,10 +407,15 @@ class RpcConnection:
             self.fail(number, error)
             return
         limit = math.inf if limit_s is None else limit_s
-        self._serve_request(number, ref, self._asked(ref, message, limit, sender))
+        self._serve_request(number, ref, self._ask_actor(number, ref, message, limit, sender))
 
-    async def _asked(
-        self, ref: ActorRef[Any], message: Any, limit_s: float, sender: ActorRef[Any] | None
+    async def _ask_actor(
+        self,
+        number: int,
+        ref: ActorRef[Any],
+        message: Any,
+        limit_s: float,
+        sender: ActorRef[Any] | None,
     ) -> Any:
         """Ask an actor for the other process. Raises `ActorStopped` if the ask is in vain."""
         if isinstance(ref, Cell) and ref.awaits_restart:
@@ -388,7 +423,15 @@ class RpcConnection:
             if sender is not ref and self._is_in_vain(ref):
                 raise ref._restarted_error()
             note_request(ref, self.served_cell or sender)
-        return await ref.ask(message, limit_s, sender=sender)
+        # A pool, or an actor in another process, has an `ask` of its own.
+        if not isinstance(ref, Cell) or type(ref).ask is not Cell.ask:
+            return await ref.ask(message, limit_s, sender=sender)
+        ref._check_ask(message, sender)
+        reply: Any = _SendingFuture(partial(self.answer, number))
+        ref.hand_ask((message, sender, reply))
+        if limit_s != math.inf:
+            limit_ask(ref, message, reply, limit_s)
+        return await reply
 
     def _send(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, source, number, _, _ = item
@@ -447,7 +490,9 @@ class RpcConnection:
     async def _served(self, number: int, work: Coroutine[Any, Any, Any]) -> None:
         reply = ProcessAskerProxy(self, number)
         try:
-            reply.set_result(await work)
+            result = await work
+            if result is not _SENT:
+                reply.set_result(result)
         except asyncio.CancelledError:
             raise
         except Exception as error:  # noqa: BLE001  # The asker gets it.

@@ -289,7 +289,8 @@ class Conversation:
             self.fail(ask, MailboxFull(Address(self.system.name, "/"), capacity, "link"))
             return
         try:
-            self.outbound.add((envelopes.ANSWER, ask), value)
+            # The actor's next message may change an array before the link has sent it.
+            self.outbound.add((envelopes.ANSWER, ask), value, copy=True)
         except CodecError as error:
             self._fail_unsendable(ask, value, error)
 

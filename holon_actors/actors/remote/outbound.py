@@ -22,7 +22,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from holon_transports import Buffer, CodecError
+from holon_transports import CodecError
 from holon_transports.codec import Encoder, MessageRun, RunKind
 
 from holon_actors.actors.errors import MailboxFull
@@ -34,6 +34,7 @@ from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.address_compression import CompressionTable
 from holon_actors.actors.remote.traced_messages import outside_traces
 from holon_actors.actors.remote.waiting_senders import WaitingSenders
+from holon_actors.util.values.item_copies import is_read_only
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
@@ -279,11 +280,16 @@ class Outbound:
             self._node.log.unsent(ref, message, error)
             self._system.dead_letter(message, sender, ref, CODEC)
 
-    def add(self, header: tuple[Any, ...], value: Any = None) -> None:
-        """Put an envelope in the packet, even if the link is full. Raises `CodecError`."""
+    def add(self, header: tuple[Any, ...], value: Any = None, *, copy: bool = False) -> None:
+        """Put an envelope in the packet, even if the link is full. Raises `CodecError`.
+
+        `copy` copies the buffers of arrays, so that the caller may change them afterwards.
+        """
         if self._run is not CLOSED:
             self.close_run()
         self._append(self._pack(header, value))
+        if copy and self._buffers:
+            self._copy_new_buffers()
         if self._bytes >= self._packet_bytes or self._buffers:
             self._send_if_full()
         if not self.flush_scheduled:
@@ -299,8 +305,7 @@ class Outbound:
     ) -> int:
         """Like `add`, for an envelope of Holon's own protocols. Returns its size in bytes.
 
-        `for_dead_letters` is published if the envelope gets lost. `copy` copies the buffers of
-        arrays, so that the caller may change them afterwards.
+        `for_dead_letters` is published if the envelope gets lost.
         """
         if self._run is not CLOSED:
             self.close_run()
@@ -321,7 +326,7 @@ class Outbound:
         self._bytes += len(part)
         if self._buffers:
             if copy:
-                self._buffers[self._counted :] = map(_copied, self._buffers[self._counted :])
+                self._copy_new_buffers()
             self._count_buffers()
         size = self._bytes - bytes_before
         self._own_bytes += size
@@ -391,6 +396,13 @@ class Outbound:
         return number
 
     # --- packets ---
+
+    def _copy_new_buffers(self) -> None:
+        """Copy the buffers that have not been counted yet, unless they cannot change."""
+        self._buffers[self._counted :] = [
+            buffer if is_read_only(buffer) else memoryview(bytes(buffer))
+            for buffer in self._buffers[self._counted :]
+        ]
 
     def _count_buffers(self) -> None:
         """Add the buffers that the encoder has produced since the last call to `_bytes`."""
@@ -544,7 +556,3 @@ class Outbound:
         self._admit(len(self._waiters))
         self.own_senders.resume()
         return self._session.unacknowledged()
-
-
-def _copied(buffer: Buffer) -> Buffer:
-    return buffer if type(buffer) is bytes else memoryview(bytes(buffer))

@@ -31,6 +31,8 @@ class AskerProxy:
 
     __slots__ = ("_callbacks", "_conversation", "_deadline", "_done", "ask")
 
+    is_remote = True
+
     def __init__(self, conversation: Conversation, ask: int, deadline: float | None) -> None:
         self._conversation = conversation
         self._done = False

@@ -25,19 +25,22 @@ _OTHER_CONTAINERS = (tuple, list, dict, deque, ChainMap, SimpleNamespace)
 _SHARED_SIZE_MIN = 1000
 
 
-def snapshot(item: Any, *, is_result: bool = False) -> Any:
+def snapshot(item: Any, *, is_result: bool = False, is_reply: bool = False) -> Any:
     """Return an item as it is now.
 
     An item that cannot be copied is returned itself, and the code that encodes it names the reason.
     With `is_result`, large containers in the private attributes of a pydantic model are not copied.
     Those in the attributes of a dataclass that are no fields are never copied.
+
+    With `is_reply`, the snapshot is a result that will only be encoded. Its arrays are read-only,
+    so that a link does not copy them again, and an array that is read-only already is shared.
     """
     if type(item) in IMMUTABLE:
         return item
     if type(item) is dict and is_flat(item):
         return item.copy()
     try:
-        return _Copier(shares_large_private=is_result).copy(item)
+        return _Copier(shares_large_private=is_result or is_reply, is_reply=is_reply).copy(item)
     except Exception:  # noqa: BLE001 - it may be too deep, and its class may raise anything
         return item
 
@@ -45,7 +48,8 @@ def snapshot(item: Any, *, is_result: bool = False) -> Any:
 class _Copier:
     """Copies one item. An object that the item holds twice is one object in the copy too."""
 
-    def __init__(self, *, shares_large_private: bool) -> None:
+    def __init__(self, *, shares_large_private: bool, is_reply: bool) -> None:
+        self._is_reply = is_reply
         self._shares_large_private = shares_large_private
         self._copies: dict[int, Any] = {}  # by the id of the original, as `deepcopy` expects
         # A `__copy__` may create objects. They are kept alive, so that none of their ids is reused.
@@ -124,9 +128,7 @@ class _Copier:
 
         numpy = sys.modules.get("numpy")
         if numpy is not None and isinstance(value, numpy.ndarray | numpy.void):
-            if value.dtype.hasobject:
-                return copy.deepcopy(value, self._copies)
-            return value.copy(order="K")
+            return self._copy_array(value)
         library = cls.__module__.partition(".")[0]
         if isinstance(value, bytearray | set) or (library == "pandas" and hasattr(value, "copy")):
             return value.copy()
@@ -134,10 +136,40 @@ class _Copier:
             return copy.deepcopy(value, self._copies)
         return value
 
+    def _copy_array(self, value: Any) -> Any:
+        if value.dtype.hasobject:
+            return copy.deepcopy(value, self._copies)
+        if not self._is_reply or not value.ndim:
+            return value.copy(order="K")
+        if is_read_only(value):
+            return value
+        copied = value.copy(order="K")
+        copied.flags.writeable = False
+        return copied
+
 
 def is_flat(value: dict[Any, Any]) -> bool:
     """Return whether a dict holds only immutable values, so that `dict.copy` is a snapshot."""
     return IMMUTABLE.issuperset(map(type, (*value, *value.values())))
+
+
+def is_read_only(buffer: Any) -> bool:
+    """Return whether the owner of the memory behind an array or a view is read-only.
+
+    The view's own flag does not decide that: a read-only view shows the changes of its owner.
+    """
+    owner = buffer
+    while True:
+        viewed = owner.obj if type(owner) is memoryview else getattr(owner, "base", None)
+        if viewed is None:
+            break
+        owner = viewed
+    if hasattr(owner, "flags"):  # An array of dates, for example, does not support `memoryview`.
+        return not getattr(owner.flags, "writeable", True)
+    try:
+        return memoryview(owner).readonly
+    except (TypeError, ValueError, BufferError):
+        return False
 
 
 def _is_large(value: Any) -> bool:
