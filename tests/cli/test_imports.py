@@ -38,15 +38,15 @@ RAFT = {"actors.system", "distributed.consensus"}
 NEEDS = {
     "dlq doctor keygen store": (set(), 70),
     "cluster visualize": ({"flows", "viz"}, 190),
-    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 229),
-    "inspect jobs schedules submit": ({"flows"}, 282),
-    "entities": ({"actors.system", "flows"}, 263),
-    "raft": (RAFT, 323),
-    "bench debug run test": (ENGINE | {"viz"}, 391),
-    "consume dashboard node serve": (SERVER, 416),
-    "call mesh": (SERVER | {"rich"}, 439),
-    "worker": (SERVER, 410),
-    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 616),
+    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 230),
+    "inspect jobs schedules submit": ({"flows"}, 283),
+    "entities": ({"actors.system", "flows"}, 264),
+    "raft": (RAFT, 324),
+    "bench debug run test": (ENGINE | {"viz"}, 393),
+    "consume dashboard node serve": (SERVER, 417),
+    "call mesh": (SERVER | {"rich"}, 440),
+    "worker": (SERVER, 411),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 617),
 }
 CLIENT = {"durable.engine", "flows"}
 
