@@ -82,6 +82,16 @@ class InspectedChannel(WatchedChannel, Protocol):
         ...
 
 
+class ReconnectingChannel(Channel, Protocol):
+    """A dialled channel that needs the event loop to replace a connection which has ended."""
+
+    def catch_up(self) -> None:
+        """Replace such a connection now, before the loop reports its end. This may call the
+        receiver, so a callback of the receiver must not call it. Takes a system call.
+        """
+        ...
+
+
 class Receiver(Protocol):
     """The callbacks through which a `Transport` hands over what it receives."""
 

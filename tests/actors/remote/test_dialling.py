@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
 import time
 
 import pytest
 from holon_transports.security import Curve
 
-from holon_actors import ActorSystem
+from holon_actors import Actor, ActorSystem, blocking
 from holon_actors.actors.remote.endpoints import endpoint_text
 from tests.actors.kit import PATIENT
 from tests.actors.remote.archive import Archive, write_keys
@@ -70,3 +71,31 @@ async def count_arrivals(place, course, directory, *, has_keys):
 async def test_the_first_message_arrives_once(place, course, has_keys, tmp_path, monkeypatch):
     monkeypatch.setattr(socket, "getaddrinfo", resolve_to_loopback)
     assert await count_arrivals(place, course, tmp_path, has_keys=has_keys) == 1
+
+
+class Bell(Actor):
+    def __init__(self, has_rung):
+        self.has_rung = has_rung
+
+    def receive(self, message, sender):
+        if message == "ring":
+            self.has_rung.set()
+
+
+async def test_a_reset_delays_no_message_of_a_loop_that_is_blocked_between_its_iterations():
+    has_rung = threading.Event()
+    with blocking.ActorSystem("door", bind="tcp://127.0.0.1:0", **PATIENT) as listener:
+        listener.spawn(Bell, has_rung, name="bell")
+        async with ActorSystem("caller", **PATIENT) as caller:
+            bell = caller.ref(f"holon://door@{listener.endpoint}/user/bell")
+            await bell.ask("hello", 30)
+            await asyncio.sleep(0)  # The link has resumed this task from within its own callback.
+            [conversation] = caller._node.conversations()
+            channel = conversation.link.dialled
+            with socket.socket(fileno=socket.dup(channel._descriptor)) as connection:
+                connection.shutdown(socket.SHUT_RDWR)
+            assert channel._monitor._pair.poll(30_000)
+            time.sleep(0.3)  # noqa: ASYNC251
+            bell.tell("ring")
+            await asyncio.sleep(0)
+            assert has_rung.wait(10)

@@ -175,6 +175,9 @@ class DialledChannel:
                 send_frames(self._send, frames, self._zero_copy_bytes)
         self._driver.sent()
 
+    def catch_up(self) -> None:
+        self._monitor.catch_up()
+
     def received_bytes(self) -> int:
         if self._closed or self._descriptor is None or not self._measured:
             return 0
