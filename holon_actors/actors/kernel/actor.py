@@ -382,7 +382,8 @@ class Actor:
         """
         if isinstance(message, Signal):
             if isinstance(message, PipeFailed):
-                self.log.error("a pipe has failed: %r", message.error, exc_info=message.error)
+                log = _ActorLog(_logger, {"actor": self._cell.path})  # A subclass may hide `log`.
+                log.error("a pipe has failed: %r", message.error, exc_info=message.error)
             return
         cell = self._cell
         if cell._current is None:

@@ -361,6 +361,9 @@ async def test_a_failed_pipe_is_logged_if_no_method_handles_it(
         @handler
         def fetch(self) -> str:
             self.pipe_to_self(download())
+
+        def log(self, line: str) -> None:
+            """Hide the property of `Actor`, as a class may."""
             return "started"
 
     fetcher = system.spawn(Fetcher)
