@@ -252,7 +252,7 @@ async def test_gossip_to_the_dead_is_no_dead_letter() -> None:
         await join_all([a, b])
         letters: list[DeadLetter] = []
         a.events.subscribe(DeadLetter, letters.append)
-        await b._remote.close(0)  # as if it had crashed
+        await b._remote.close(0, 0)  # as if it had crashed
         await wait_members(a, lambda: member(a, "b").state == "suspect")
         assert letters == []
         assert a.statistics().dead_letters == 0
