@@ -1,4 +1,4 @@
-"""A worker receives the large arguments of a job's slices once, and each slice gets its own copy."""
+"""A worker receives the large arguments of a job's slices once, and each slice gets a copy."""
 
 import asyncio
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Large buffers have the right bytes and belong to their process alone, with or without huge pages."""
+"""Large buffers have the right bytes and belong to one process, with or without huge pages."""
 
 import os
 import random
