@@ -361,6 +361,20 @@ async def test_a_drain_ends_though_the_client_has_lost_its_cancellation(
     assert not broker.swallows
 
 
+async def test_a_message_from_a_poll_that_outlasts_its_cancellation_does_not_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holon_actors.integrations.consuming.ending.AGAIN_S", 0.001)
+    broker = Broker(b"1")
+    async with asyncio.timeout(30.0), ScriptedConsumer(broker, double) as consumer:
+        await until(lambda: broker.settled)
+        broker.swallows = True
+        broker.new = [Message("s", "1", b"2", None)]
+        assert await consumer.drain(30.0) == 0
+    assert not broker.new
+    assert len(broker.settled) == 1
+
+
 async def test_a_consumer_that_has_ended_says_that_it_cannot_start_again() -> None:
     consumer = ScriptedConsumer(Broker(), double)
     async with consumer:

@@ -371,7 +371,8 @@ class Session:
         A flow that finishes at once calls this again. That inner call does nothing, and the loop
         here starts the next message.
         """
-        if self._is_starting:
+        # A poll can outlast its cancellation and bring messages, which a drain leaves to others.
+        if self._is_starting or self._is_draining:
             return
         self._is_starting = True
         try:
