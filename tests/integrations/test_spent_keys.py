@@ -262,6 +262,7 @@ async def test_a_call_that_is_cancelled_just_as_its_wait_ends_runs_at_most_once(
 def test_a_call_whose_caller_has_seen_it_end_in_a_wait_does_not_go_on(is_over: bool) -> None:
     made = flows.throttle(passed_on, 10)
     execution = SimpleNamespace(flow=made, has_begun=None, withdrawn=False, done=lambda: is_over)
+    execution.host = SimpleNamespace(loop=SimpleNamespace(time=lambda: 0.0))
     variables = copy_context()
     variables.run(current_execution.set, execution)
     may_go_on = variables.run(start_waiting, [made.body])
