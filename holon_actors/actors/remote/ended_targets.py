@@ -30,7 +30,7 @@ class EndedRef(DeadRef):
 
     def __init__(self, cell: Cell) -> None:
         super().__init__(cell.system, cell.address)
-        self._reason = cell._reason or STOPPED
+        self._reason = cell.stop_reason or STOPPED
         self._error_details: error_details.ErrorDetails | None = None
         if cell._failure is not None:
             writer = error_details.Writer(_ERROR_BYTES_MAX)
