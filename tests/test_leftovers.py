@@ -7,6 +7,7 @@ operation gets a new row. The rows of Kafka and Redis are with the other tests o
 from __future__ import annotations
 
 import asyncio
+import gc
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
 from dataclasses import asdict, dataclass
@@ -387,5 +388,8 @@ ROWS = ACTORS | ENGINES | SERVERS | JOBS
 
 @pytest.mark.parametrize("row", ROWS.values(), ids=list(ROWS))
 async def test_an_operation_leaves_nothing_behind(row: Row) -> None:
+    # Each count would otherwise visit the millions of objects that earlier tests have left.
+    gc.collect()
+    gc.freeze()
     async with row.place() as place:
         await assert_no_leftovers(lambda: row.operate(place), has_cycles=row.has_cycles)
