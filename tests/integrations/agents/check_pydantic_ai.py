@@ -15,6 +15,8 @@ from pydantic import BaseModel, Field
 from pydantic_ai import (
     Agent,
     BinaryContent,
+    CancellationToken,
+    FunctionToolset,
     ModelHTTPError,
     ModelResponse,
     RunContext,
@@ -23,6 +25,7 @@ from pydantic_ai import (
     Tool,
     ToolCallPart,
     ToolReturn,
+    UserError,
 )
 from pydantic_ai.capabilities import UseThreadExecutor
 from pydantic_ai.exceptions import ModelRateLimitError
@@ -38,6 +41,7 @@ from servers import CounterServer, Failure, ModelServer
 
 from holon_actors import ConfigError, current_call, flow, flows, testing
 from holon_actors.durable import DurableEngine
+from holon_actors.flows.probe import active_probe
 from holon_actors.integrations.pydantic_ai import HolonDurability, clock
 
 
@@ -507,3 +511,67 @@ def test_a_retry_opens_a_new_session_if_the_mcp_server_has_lost_the_old_one():
     with CounterServer() as server:
         server.loses_sessions = True
         asyncio.run(main(server))
+
+
+def in_tool_of_clone(tool):
+    """Return the result of a function that runs as an async tool of an OpenAI agent's clone."""
+
+    async def job() -> str:
+        return await active_probe.get().open_step("tool", "1", tool, tool)
+
+    with testing.TestEngine([flow(job, durable=True)]) as engine:
+        return engine.execute("job")
+
+
+def price() -> int:
+    return 24
+
+
+async def output_of_run(agent, **options):
+    return (await agent.run("Hello", **options)).output
+
+
+async def output_of_stream(agent, **options):
+    async with agent.run_stream("Hello", **options) as stream:
+        return await stream.get_output()
+
+
+@pytest.mark.parametrize("read_output", [output_of_run, output_of_stream])
+@pytest.mark.parametrize(
+    ("option", "make_value"),
+    [
+        ("model", lambda: FixedModel(custom_output_text="from another model")),
+        ("toolsets", lambda: [FunctionToolset([price])]),
+        ("toolsets", lambda: [DynamicToolset(lambda ctx: FunctionToolset([price]))]),
+        ("cancellation_token", CancellationToken),
+    ],
+)
+def test_a_run_adds_what_cannot_be_recorded_in_a_clones_tool_but_not_in_a_job(
+    option, make_value, read_output
+):
+    agent = Agent("test", name="a", capabilities=[HolonDurability()])
+
+    async def run_agent() -> str:
+        return await read_output(agent, **{option: make_value()})
+
+    assert in_tool_of_clone(run_agent) == asyncio.run(run_agent())
+    with testing.TestEngine([flow(run_agent, durable=True)]) as engine, pytest.raises(UserError):
+        engine.execute("run_agent")
+
+
+def test_the_tools_of_an_agent_run_once_within_a_clones_tool_that_waits():
+    seats = []
+
+    async def reserve() -> int:
+        seats.append(len(seats) + 1)
+        return seats[-1]
+
+    agent = Agent("test", name="a", tools=[reserve], capabilities=[HolonDurability()])
+
+    async def reserve_and_wait() -> str:
+        output = await output_of_run(agent)
+        await flows.sleep("1h")
+        return output
+
+    assert in_tool_of_clone(reserve_and_wait) == '{"reserve":1}'
+    assert seats == [1]
