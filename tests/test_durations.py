@@ -8,7 +8,8 @@ from datetime import timedelta
 
 import pytest
 
-from holon_actors import ConfigError, Engine, ExecutionTimeout, blocking, flow, flows
+from holon_actors import ActorSystem, ConfigError, Engine, ExecutionTimeout, blocking, flow, flows
+from holon_actors.distributed import Coordinator, Worker
 from holon_actors.flows.route import Route
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer, KeepAlive
 from holon_actors.integrations.http import HttpClient, HttpServer
@@ -145,6 +146,30 @@ async def test_a_mesh_takes_durations():
         assert await router.call("double", 2, timeout="1min") == 4
         assert [item async for item in router.stream("count", 2, timeout="1min")] == [0, 1]
         assert await node.drain("1min") == 0
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    "make_server",
+    [
+        lambda: HttpServer(flows=[double], port=0),
+        lambda: GrpcServer(flows=[double], port=0),
+        lambda: MeshNode("node", flows=[double], bind="tcp://127.0.0.1:0"),
+        lambda: Worker(flows=[double], bind="tcp://127.0.0.1:0"),
+        lambda: Coordinator(bind="tcp://127.0.0.1:0"),
+    ],
+    ids=["http", "grpc", "node", "worker", "coordinator"],
+)
+async def test_a_drain_may_have_no_limit(make_server):
+    async with make_server() as server:
+        assert await server.drain(None) == 0
+        assert not server.ready
+
+
+async def test_a_system_may_shut_down_without_a_limit():
+    async with ActorSystem() as system:
+        report = await system.shutdown(None)
+    assert not report.abandoned
 
 
 @pytest.mark.slow

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import math
 import os
 import random
 from collections.abc import Callable, Iterable, Iterator
@@ -406,7 +407,8 @@ class ActorSystem(SystemBase):
             ending = asyncio.run_coroutine_threadsafe(self.shutdown(timeout), self._loop)
             return await asyncio.wrap_future(ending)
         if self._shutdown is None:
-            self._shutdown = start_shutdown(self, timeout)
+            timeout_s = math.inf if timeout is None else timeout  # None is no limit, as in asyncio.
+            self._shutdown = start_shutdown(self, timeout_s)
         return await quiet_shield(self._shutdown)
 
     async def __aenter__(self) -> Self:
