@@ -77,7 +77,7 @@ class ScopedCalls(FunctionCalls):
                 converter = result_converter.get()
                 if converter is None or function.body is None:
                     return result
-                if function.body.closes_resources:  # The result was read before those closed.
+                if function.body.closes_resources:  # It was converted before those closed.
                     converter.check(result)
                 else:
                     result = converter.convert(function.body, result, is_final=not self._resources)
@@ -103,7 +103,7 @@ class ScopedCalls(FunctionCalls):
                 converter = result_converter.get()
                 if converter is None or function.body is None:
                     return result
-                if function.body.closes_resources:  # The result was read before those closed.
+                if function.body.closes_resources:  # It was converted before those closed.
                     converter.check(result)
                 else:
                     is_final = not self._resources

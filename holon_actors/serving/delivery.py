@@ -32,7 +32,7 @@ class Delivery:
     early_encoder: EarlyEncoder | None = None
 
     def new_converter(self, last: LastFunctions, clock: Callable[[], float]) -> ResultConverter:
-        """Return what reads the result before the resources of the flow's last functions close."""
+        """Return what converts the result before the resources of the last functions close."""
         if self.encode is None or not last.return_whole_result:
             return RowCopier(last.names)
         self.early_encoder = EarlyEncoder(last.names, self.encode, is_large, clock)

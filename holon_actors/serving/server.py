@@ -547,17 +547,17 @@ class FlowServer:
             timeout_s = _with_engine_default(submitter, call, served, timeout_s)
         # The engine may open something around each function, as it does for Django.
         function_calls = submitter.common_resources.function_calls()
-        reader = None
+        converter = None
         if last.close_resources or function_calls is not PLAIN_CALLS:
-            reader = delivery_of(call).new_converter(last, self._clock)
-            result_converter.set(reader)
+            converter = delivery_of(call).new_converter(last, self._clock)
+            result_converter.set(converter)
         if call.context:
             with Context(call.context).active():
                 execution = self._submitted(submitter, call, served, put, timeout_s)
         else:
             execution = self._submitted(submitter, call, served, put, timeout_s)
-        if type(reader) is EarlyEncoder and execution.done():
-            submitter.refund_time(reader.took_s)
+        if type(converter) is EarlyEncoder and execution.done():
+            submitter.refund_time(converter.took_s)
         return execution
 
     def _rejected(self, served: ServedFlow, error: Exception) -> Answer:

@@ -192,9 +192,9 @@ class ResultRules:
         if classes is None and kind not in _OPEN:
             return None
         self.has_bytes |= kind not in ("datetime", "time", "timedelta")
-        return (
-            self._untyped if classes is None else partial(_write_instance, classes, self._untyped)
-        )
+        if classes is None:
+            return self._untyped
+        return partial(_write_instance, classes, self._untyped)
 
     def _order_choices(self, union: Schema) -> None:
         """Put the members with more fields first. pydantic takes the first member that accepts a

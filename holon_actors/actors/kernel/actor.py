@@ -216,9 +216,8 @@ class Actor:
     # True for a `Supervisor`, whose children start in order.
     _orders_children: ClassVar[bool] = False
     _shutdown_s: ClassVar[float | None] = None  # The `shutdown=` of the class statement.
-    _holon_routes: ClassVar[
-        dict[type, HandlerRoute]
-    ] = {}  # The `@handler` methods, by message class.
+    # The `@handler` methods, by message class.
+    _holon_routes: ClassVar[dict[type, HandlerRoute]] = {}
 
     def __init_subclass__(cls, *, shutdown: float | None = None, **kwargs: Any) -> None:
         super().__init_subclass__(**kwargs)

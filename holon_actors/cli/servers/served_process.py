@@ -69,9 +69,8 @@ class ServedProcess:
         self.link = ProcessLink(
             {"readings": self._readings, "systems": self._systems, "admin": self._admin}
         )
-        self._sources: dict[
-            str, SystemSource
-        ] = {}  # the systems that the dashboard can ask, by name
+        # The systems that the dashboard can ask, by name.
+        self._sources: dict[str, SystemSource] = {}
         self.store = LinkedStore(self.link)
         signal.signal(signal.SIGHUP, lambda *_: None)  # SIGHUP is meant for the supervisor
 

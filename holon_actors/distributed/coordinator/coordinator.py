@@ -471,9 +471,8 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             # Followers hold no election while a leader's data arrives, so its links end soon.
             transfers_end_at = -math.inf
         elif transfers_end_at is None and self.endpoint is None:
-            transfers_end_at = (
-                -math.inf
-            )  # The only client is this one, which has given up its jobs.
+            # The only client is this one, which has given up its jobs.
+            transfers_end_at = -math.inf
         for actor in (self._client, self._actor, self._backend):
             if actor is not None:
                 actor.stop()

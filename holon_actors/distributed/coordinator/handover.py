@@ -114,14 +114,21 @@ class Handover:
         return True
 
     def _is_awaited(self, job: RunningJob, tasks: JobTasks) -> bool:
-        """Return whether a job stays at risk, or keeps another so, until its waiting tasks run."""
+        """Return whether the drain can end only if the waiting tasks of a job run here.
+
+        For example, a running task has started this job, and waits for its result. If the job were
+        deferred, the drain would wait for that task until its timeout.
+        """
         if job.failure is not None:
             return True  # An ordered map has failed, and finishes its earlier tasks first.
         stored = self._store.table.jobs.get(job.opened.id)
         if stored is not None and any(tasks.waiting.common(*span) for span in stored.begun):
             return True  # A worker has rejected tasks that the store records as started.
-        # A running task may wait for this job if it is nested.
-        depth = tasks.plan.depth
+        return self._may_have_single_run_caller(tasks)
+
+    def _may_have_single_run_caller(self, tasks: JobTasks) -> bool:
+        """Return whether a running single-run task may have started this job."""
+        depth = tasks.plan.depth  # It is 0 for a job that no task has started.
         return depth > 0 and any(
             not assignment.may_repeat and assignment.job.plan.depth < depth
             for assignment in self._scheduler.assignments.values()

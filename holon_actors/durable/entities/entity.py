@@ -92,9 +92,8 @@ class Entity(Generic[S]):
     _state_class: ClassVar[Any] = None
     # The effects of the running turn, or None between turns.
     _effects: Effects | None = None
-    _holon_routes: ClassVar[
-        dict[type, HandlerRoute]
-    ] = {}  # The `@handler` methods, by message class.
+    # The `@handler` methods, by message class.
+    _holon_routes: ClassVar[dict[type, HandlerRoute]] = {}
     # Returns the resources of the method with a name. The host sets it if there are routes.
     _holon_resources: Callable[[str], dict[str, Any]] | None = None
 

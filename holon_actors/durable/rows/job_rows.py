@@ -214,9 +214,8 @@ class JobRows:
         self._records: dict[int, JobRecord] = {}  # The records that the next write stores.
         # The packed id and nonce of each job for which the next write puts an inbox marker.
         self._recipients: dict[bytes, None] = {}
-        self._clears: Sequence[
-            tuple[bytes, bytes]
-        ] = ()  # The key ranges that the next write deletes.
+        # The key ranges that the next write deletes.
+        self._clears: Sequence[tuple[bytes, bytes]] = ()
         # True if the next write has to put a marker, so that an engine records the job's span.
         self._has_due_span = False
 

@@ -61,11 +61,8 @@ class Conversions:
 
     async def outputs_of(self, message: Message, result: Any) -> list[Output]:
         """Return all that is to be written for a result. Raises whatever is wrong with any part."""
-        if (
-            message.is_stored
-            and type(result) is Response
-            and _OUTPUTS_HEADER in dict(result.headers)
-        ):
+        has_outputs = type(result) is Response and _OUTPUTS_HEADER in dict(result.headers)
+        if message.is_stored and has_outputs:
             return [self._restore_output(message, value, key) for value, key in result.value]
         return await self._convert(message, result, is_stored=message.is_stored)
 

@@ -302,9 +302,8 @@ def _request_body(endpoint: Endpoint) -> Schema | None:
     elif names or binding.is_named:
         content = {"application/json": {"schema": fields}}
     else:
-        content = {
-            "application/json": {"schema": _to_reference(endpoint.served.flow.input_schema())}
-        }
+        schema = _to_reference(endpoint.served.flow.input_schema())
+        content = {"application/json": {"schema": schema}}
     return {"required": binding.needs_body, "content": content}
 
 
@@ -401,10 +400,10 @@ def _parameter_schema(binding: Binding, name: str) -> Schema:
 
 def _generated(generator: GenerateJsonSchema, core_schema: Any, mode: Any) -> Schema:
     """Return the JSON Schema for a core schema of pydantic, or {} (any value) if it has none."""
+    if core_schema is None:
+        return {}
     try:
-        return (
-            {} if core_schema is None else _to_reference(generator.generate(core_schema, mode=mode))
-        )
+        return _to_reference(generator.generate(core_schema, mode=mode))
     except PydanticUserError:
         return {}
 

@@ -71,10 +71,8 @@ class _Application:
         self._owns_store = owns_store
         self._authorize = authorize
         self._files = page_files()
-        self._routes_of_loop: tuple[asyncio.AbstractEventLoop | None, dict[str, ApiRoute]] = (
-            None,
-            {},
-        )
+        self._routes_of_loop: tuple[asyncio.AbstractEventLoop | None, dict[str, ApiRoute]]
+        self._routes_of_loop = None, {}
 
     async def __call__(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
         if scope["type"] == "lifespan":

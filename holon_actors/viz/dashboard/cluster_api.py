@@ -52,9 +52,8 @@ class Cluster:
     def __init__(self, sources: Mapping[str, SystemSource], clock: Callable[[], float]) -> None:
         self._sources = sources
         self._clock = clock
-        self._located: list[
-            tuple[SystemSource, str]
-        ] = []  # The system and path of each coordinator.
+        # The system and path of each coordinator.
+        self._located: list[tuple[SystemSource, str]] = []
         self._found_at = float("-inf")  # when the coordinators were last looked for
 
     async def facts(self) -> _Json:

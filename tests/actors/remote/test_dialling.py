@@ -59,7 +59,7 @@ async def count_arrivals(place, course, directory, *, has_keys):
             sending = asyncio.create_task(send_value())
         if course == "the caller is blocked":
             await asyncio.sleep(0)
-            time.sleep(0.1)  # noqa: ASYNC251
+            time.sleep(0.1)  # noqa: ASYNC251  # The blocked loop is the situation under test.
         await sending
         count, _ = await archive.ask(b"")
         return count - 1
@@ -95,7 +95,7 @@ async def test_a_reset_delays_no_message_of_a_loop_that_is_blocked_between_its_i
             with socket.socket(fileno=socket.dup(channel._descriptor)) as connection:
                 connection.shutdown(socket.SHUT_RDWR)
             assert channel._monitor._pair.poll(30_000)
-            time.sleep(0.3)  # noqa: ASYNC251
+            time.sleep(0.3)  # noqa: ASYNC251  # The blocked loop is the situation under test.
             bell.tell("ring")
             await asyncio.sleep(0)
             assert has_rung.wait(10)
