@@ -160,9 +160,10 @@ async def test_a_mesh_takes_durations():
     ],
     ids=["http", "grpc", "node", "worker", "coordinator"],
 )
-async def test_a_drain_may_have_no_limit(make_server):
+@pytest.mark.parametrize("timeout", [None, "1min"])
+async def test_every_drain_takes_a_duration_or_no_limit(make_server, timeout):
     async with make_server() as server:
-        assert await server.drain(None) == 0
+        assert await server.drain(timeout) == 0
         assert not server.ready
 
 

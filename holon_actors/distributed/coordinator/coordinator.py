@@ -47,6 +47,7 @@ from holon_actors.mesh.balancing import StrategyName
 from holon_actors.serving.lifecycle import DRAIN_S, DRAINING, STARTING, Lifecycle, SystemUser
 from holon_actors.serving.metrics import read_application
 from holon_actors.telemetry.metric_values import Metric, Readings
+from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -393,7 +394,8 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self._draining = True
         if self._actor is None:
             return 0
-        self._drain_ends_at = math.inf if timeout is None else self.system.loop.time() + timeout
+        timeout_s = math.inf if timeout is None else to_seconds("drain(timeout)", timeout)
+        self._drain_ends_at = self.system.loop.time() + timeout_s
         try:
             if self._consensus is None:
                 return await self._wait_for_jobs(self._drain_ends_at)
