@@ -16,7 +16,7 @@ import openai
 from agents.items import TResponseStreamEvent
 
 from holon_actors import flows
-from holon_actors.flows.probe import Recorder, active_probe
+from holon_actors.flows.probe import Recorder, active_probe, is_in_open_step
 from holon_actors.integrations.openai_agents import responses
 from holon_actors.integrations.openai_agents.proxy import Proxy
 from holon_actors.integrations.openai_agents.questions import question_digest
@@ -72,12 +72,14 @@ class DurableModel(Proxy):
     async def _stream_in_step(
         self, *args: Any, **kwargs: Any
     ) -> AsyncIterator[TResponseStreamEvent]:
+        emits_text = not is_in_open_step()  # The text of an agent in a tool belongs to that tool.
+
         async def request() -> Any:
             events = []
             with _keeping_retry_headers():
                 async for event in self.original.stream_response(*args, **kwargs):
                     events.append(event)
-                    if event.type == "response.output_text.delta":
+                    if emits_text and event.type == "response.output_text.delta":
                         flows.emit(event.delta)
             return responses.dump_stream(events)
 

@@ -71,22 +71,22 @@ class StepBackend(durable_exec.JournalCallableOperationBackend[Options | None]):
                 step = _record(name, partial(usage.measure, body), key, config)
                 return await usage.add_to_run(step)
 
-        if self._emits_text and _is_request_with_fallback(operation_id):
-            return await self._request_with_fallback(operation_id, body, key, config)
+        if self._emits_text and _is_kept_from_streaming(operation_id):
+            return await self._request_whole(operation_id, body, key, config)
         return await _record(name, body, key, config)
 
-    async def _request_with_fallback(
+    async def _request_whole(
         self, request_id: Any, request: _Body, key: object, options: Options
     ) -> object:
-        """Run the request of a `FallbackModel` without streaming, and emit its text."""
+        """Run a request without streaming, and emit its text."""
 
         async def request_and_emit() -> object:
             response = await request()
             streaming.emit_whole_text(response)
             return response
 
-        # Holon 0.4 streams such a request. The step keeps that name, so that both releases can
-        # continue each other's jobs.
+        # Holon 0.4 streams the request of a `FallbackModel`, and a silent run streams once its tool
+        # has waited and starts again. The step has that name, so that those find its record.
         was_streamed = streaming.can_stream(streaming.model_of_run.get())
         name = self._step_names.operation_name(replace(request_id, streaming=was_streamed))
         stored: Any = await _record(name, request_and_emit, key, options)
@@ -142,14 +142,14 @@ async def _record(name: str, body: _Body, key: object, options: Options) -> obje
     return await flows.record(name, flows.flow(step, **options), key=key)
 
 
-def _is_request_with_fallback(operation_id: durable_exec.DurableOperationId) -> bool:
-    """Return whether an operation is an unstreamed request to a `FallbackModel`.
+def _is_kept_from_streaming(operation_id: durable_exec.DurableOperationId) -> bool:
+    """Return whether an operation is an unstreamed request of a silent run or a `FallbackModel`.
 
     A request is streamed if the job's own code asks for that, as with `run_stream`.
     """
     if not isinstance(operation_id, durable_exec.ModelRequestId) or operation_id.streaming:
         return False
-    return streaming.has_fallback(streaming.model_of_run.get())
+    return streaming.is_silent_run.get() or streaming.has_fallback(streaming.model_of_run.get())
 
 
 def _is_retryable(error: Exception) -> bool:

@@ -21,6 +21,8 @@ from holon_actors import flows
 
 # The model of the agent run that is in progress in a job. `HolonDurability.wrap_run` sets it.
 model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
+# True if that run is within the tool of another agent, so that its text is not the job's output.
+is_silent_run: ContextVar[bool] = ContextVar("holon_is_silent_run", default=False)
 
 
 def has_fallback(model: object) -> bool:
@@ -58,11 +60,16 @@ async def emit_text(context: object, events: AsyncIterable[object]) -> None:
                 messages.PartStartEvent(part=messages.TextPart(content=text))
                 | messages.PartDeltaEvent(delta=messages.TextPartDelta(content_delta=text))
             ) if text:
-                flows.emit(text)
+                _emit(text)
 
 
 def emit_whole_text(response: Any) -> None:
     """Emit the text of a finished response, which is given in its stored form."""
     for part in response["parts"]:
         if part["part_kind"] == "text" and part["content"]:
-            flows.emit(part["content"])
+            _emit(part["content"])
+
+
+def _emit(text: str) -> None:
+    if not is_silent_run.get():
+        flows.emit(text)

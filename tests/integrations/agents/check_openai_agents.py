@@ -559,6 +559,25 @@ def test_an_agent_within_a_tool_of_a_clone_runs_once(server, inner_is_clone, wai
     assert (seats, len(server.requests)) == ([1], 4)
 
 
+def test_the_text_of_an_agent_within_a_tool_of_a_clone_is_not_emitted(server):
+    clerk = durable(agents.Agent("clerk", model=model_of(server)))
+
+    @agents.function_tool
+    async def ask_clerk() -> str:
+        return (await run_streamed(clerk, "Hello")).final_output
+
+    clone = durable(agents.Agent("a", model=model_of(server))).clone(tools=[ask_clerk])
+
+    @flow(durable=True)
+    async def job() -> str:
+        return (await run_streamed(clone, "Hello")).final_output
+
+    with testing.TestEngine([job]) as engine:
+        handle = engine.submit(job)
+        assert handle.result() == "got hello"
+        assert "".join(output.value for output in handle.stream()) == "got hello"
+
+
 def test_an_agent_within_a_tool_of_a_clone_may_use_a_session_and_an_mcp_server(server):
     @agents.function_tool
     async def ask_clerk() -> str:

@@ -514,13 +514,19 @@ def test_a_retry_opens_a_new_session_if_the_mcp_server_has_lost_the_old_one():
 
 
 def in_tool_of_clone(tool):
-    """Return the result of a function that runs as an async tool of an OpenAI agent's clone."""
+    """Run a function as an async tool of an OpenAI agent's clone, and return its result.
+
+    The text of its agents is not the job's output, so nothing may be emitted.
+    """
 
     async def job() -> str:
         return await active_probe.get().open_step("tool", "1", tool, tool)
 
     with testing.TestEngine([flow(job, durable=True)]) as engine:
-        return engine.execute("job")
+        handle = engine.submit("job")
+        result = handle.result()
+        assert list(handle.stream()) == []
+        return result
 
 
 def price() -> int:
@@ -559,19 +565,33 @@ def test_a_run_adds_what_cannot_be_recorded_in_a_clones_tool_but_not_in_a_job(
         engine.execute("run_agent")
 
 
-def test_the_tools_of_an_agent_run_once_within_a_clones_tool_that_waits():
-    seats = []
+@pytest.mark.parametrize("read_output", [output_of_run, output_of_stream])
+@pytest.mark.parametrize("waits", [True, False])
+def test_an_agent_within_a_clones_tool_runs_once_and_streams_only_if_asked(waits, read_output):
+    effects = []
 
-    async def reserve() -> int:
-        seats.append(len(seats) + 1)
-        return seats[-1]
+    class NotingModel(WrapperModel):
+        def request(self, *args):
+            effects.append("request")
+            return super().request(*args)
 
-    agent = Agent("test", name="a", tools=[reserve], capabilities=[HolonDurability()])
+        def request_stream(self, *args):
+            effects.append("stream")
+            return super().request_stream(*args)
 
-    async def reserve_and_wait() -> str:
-        output = await output_of_run(agent)
-        await flows.sleep("1h")
+    async def reserve() -> str:
+        effects.append("reserve")
+        return "seat"
+
+    model = NotingModel(FixedModel())
+    agent = Agent(model, name="a", tools=[reserve], capabilities=[HolonDurability()])
+
+    async def tool() -> str:
+        output = await read_output(agent)
+        if waits:
+            await flows.sleep("1h")
         return output
 
-    assert in_tool_of_clone(reserve_and_wait) == '{"reserve":1}'
-    assert seats == [1]
+    assert in_tool_of_clone(tool) == '{"reserve":"seat"}'
+    request = "request" if read_output is output_of_run else "stream"
+    assert effects == [request, "reserve", request]
