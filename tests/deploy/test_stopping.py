@@ -19,10 +19,11 @@ from tests.support.ports import free_ports, is_listening
 from tests.support.waiting import until
 
 SOURCE_WITH_JOB = f"""{Path(STOPPING_FLOWS).read_text()}
+from holon_actors import flows
 
 @flow(durable=True)
 async def hold_in_job(path: str) -> str:
-    return await hold(path)
+    return await flows.step(hold, path)
 """
 WITH_AND_WITHOUT_PROCESSES = pytest.mark.parametrize(
     "options", [["--processes=2"], []], ids=["processes", "single"]
