@@ -27,7 +27,7 @@ def test_a_job_costs_little_more_with_four_engines(workload):
 LIMITS = ["limit", "rate", "large-limit", "step-limit", "step-rate"]
 
 
-@pytest.mark.matrix("slow")
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.parametrize(
     "workload", ["slow", "trickle", "staged", "schedules", "stored-schedules", "entities", *LIMITS]

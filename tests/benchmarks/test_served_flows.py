@@ -45,6 +45,7 @@ def test_an_order_has_twenty_fields() -> None:
     assert len(Order.model_fields) == len(ORDER) == 20
 
 
+@pytest.mark.full
 def test_a_wrong_result_or_status_fails_the_measurement() -> None:
     async def call(path: str, port: int) -> None:
         async with http_client(path, PAIR, 9, port) as calls:

@@ -233,6 +233,7 @@ def test_a_file_with_only_entities_is_inspected_but_not_served_without_a_store(h
     assert "require --store" in holon("serve", bank, "--http", 0).err
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_worker_and_the_processes_of_a_server_share_entities(holon, bank, write, start_holon):
     write("app.py", APP)

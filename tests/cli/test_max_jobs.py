@@ -16,6 +16,7 @@ def where(number: int):
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 async def test_a_process_is_replaced_after_its_jobs_and_repeats_none(
     start_holon, write, tmp_path, environment, tmp_path_factory

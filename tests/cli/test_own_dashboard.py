@@ -89,6 +89,7 @@ def test_a_taken_port_is_one_error_before_anything_starts() -> None:
     assert f"127.0.0.1:{port} (--dashboard)" in line
 
 
+@pytest.mark.full
 def test_one_page_has_the_store_and_all_processes_also_a_replaced_one(tmp_path: Path) -> None:
     options = "--processes=2", f"--store={tmp_path}/jobs.db", "--tokens=for-clients"
     started = Started("serve", FLOWS, "--http=0", "--dashboard=0", *options)

@@ -51,7 +51,7 @@ def chain_of(spans, name):
 
 
 @pytest.mark.system
-@pytest.mark.matrix
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("protocol", "options", "service"),
     [("http", "--processes 2", "checkout"), ("grpc", "--name shop", "shop")],

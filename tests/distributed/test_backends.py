@@ -85,6 +85,7 @@ async def test_a_submitted_job_has_a_result(coordinator: Coordinator) -> None:
     assert job.progress.done == 1
 
 
+@pytest.mark.matrix("dask", "ray")
 async def test_a_map_of_ten_thousand_is_in_order(coordinator: Coordinator) -> None:
     async with aclosing(coordinator.map(square, range(10_000))) as results:
         assert [result async for result in results] == [x * x for x in range(10_000)]
@@ -130,6 +131,7 @@ async def test_large_arrays_come_back_whole(coordinator: Coordinator) -> None:
     assert np.array_equal(result, 2 * data)
 
 
+@pytest.mark.matrix("dask", "ray")
 async def test_a_cancelled_job_ends_and_others_go_on(
     coordinator: Coordinator, tmp_path: Path
 ) -> None:
@@ -149,6 +151,7 @@ async def test_the_task_of_a_dead_worker_runs_elsewhere(
     assert await coordinator.execute(die_once, str(tmp_path / "died")) == "lived"
 
 
+@pytest.mark.matrix("dask", "ray")
 async def test_a_task_that_may_run_once_does_not_run_again(
     coordinator: Coordinator, tmp_path: Path
 ) -> None:
@@ -246,6 +249,7 @@ async def test_a_coordinator_that_stops_leaves_the_others_connected(
             assert ray.is_initialized()
 
 
+@pytest.mark.matrix("dask", "ray")
 @pytest.mark.parametrize("through_ray_client", [False, True])
 async def test_a_script_brings_its_classes_and_modules(
     foreign: Foreign, tmp_path: Path, through_ray_client: bool

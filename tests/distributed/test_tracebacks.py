@@ -80,6 +80,7 @@ def test_the_traceback_of_a_worker_process_is_kept() -> None:
     asyncio.run(run())
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_every_command_shows_the_traceback_or_how_to_get_it() -> None:
     coordinator = Started("coordinator", "--bind", "tcp://127.0.0.1:0")
@@ -101,6 +102,7 @@ def test_every_command_shows_the_traceback_or_how_to_get_it() -> None:
         coordinator.end()
 
 
+@pytest.mark.full
 @pytest.mark.services("backends")
 def test_dask_runs_a_file_of_a_src_layout_and_shows_its_traceback(tmp_path: Path) -> None:
     package = tmp_path / "src" / "mill"

@@ -642,6 +642,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_the_classes_of_a_file_are_the_same_however_it_is_run(tmp_path):
     stored = tmp_path / "stored"

@@ -21,6 +21,7 @@ def shop(directory, store_url, django="installed"):
     return Project(directory / "shop", django, SHOP_DATABASE=database)
 
 
+@pytest.mark.full
 @each_django_and_database
 def test_its_own_tests_pass(django, store_url, tmp_path):
     shop(tmp_path, store_url, django).run_tests(".", with_plugins=True)

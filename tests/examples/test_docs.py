@@ -71,7 +71,7 @@ def test_an_output_is_what_the_program_prints(block):
 
 
 @pytest.mark.timeout(400)  # Hypothesis needs up to a minute to find and shrink a bug.
-@pytest.mark.matrix("README", "celery", "outage", "upgrading", "tour")
+@pytest.mark.matrix("README", "outage", "upgrading", "tour")
 @pytest.mark.parametrize("page", [page_name(path) for path in PAGES])
 def test_the_commands_of_a_page_do_what_it_shows(page):
     results = list(ran([block for block in BLOCKS if block.page == page]))

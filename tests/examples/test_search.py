@@ -61,6 +61,7 @@ def test_its_own_tests_pass():
     assert " passed" in python("pytest", "-q", "-p", "no:cacheprovider")
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_it_finds_a_page_of_the_manual_without_the_model(tmp_path):
     query = "sqlite connection thread-safe scope"

@@ -18,6 +18,7 @@ from tests.examples.pages import REPOSITORY
 from tests.viz.dashboard.browser import missing, opened
 
 pytestmark = [
+    pytest.mark.full,
     pytest.mark.services("browser"),
     pytest.mark.timeout(300),
     pytest.mark.skipif(
@@ -82,7 +83,6 @@ async def reading(site, *, search=False):
             assert foreign == []
 
 
-@pytest.mark.full
 async def test_the_first_hit_of_the_search_answers_each_question(site):
     first = {}
     async with reading(site, search=True) as page:
@@ -98,7 +98,6 @@ async def test_the_first_hit_of_the_search_answers_each_question(site):
     assert first == QUESTIONS
 
 
-@pytest.mark.full
 async def test_tables_fit_at_1440_pixels_and_do_not_widen_their_page_on_a_phone(site):
     paths = [path for path in sorted(site.rglob("index.html")) if "<table" in path.read_text()]
     assert paths
@@ -124,7 +123,6 @@ async def test_the_site_is_dark_for_a_reader_who_prefers_that(site):
     assert max(map(int, re.findall(r"\d+", color))) < 64
 
 
-@pytest.mark.full
 async def test_the_old_address_of_a_page_leads_to_the_new_one_with_its_anchor(site):
     redirects = yaml.safe_load((REPOSITORY / "mkdocs.yml").read_text())["extra"]["redirects"]
     assert redirects

@@ -119,6 +119,7 @@ def _has(answers: Sized, enough: int) -> bool:
     return len(answers) >= enough
 
 
+@pytest.mark.full
 async def test_no_idempotent_call_is_lost_and_no_charge_is_made_twice(tmp_path: Path) -> None:
     doubled: dict[int, int] = {}
     charged: dict[int, int | Code] = {}

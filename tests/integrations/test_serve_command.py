@@ -65,6 +65,7 @@ async def test_all_ways_in_share_one_process_which_ends_after_a_drain(tmp_path: 
     assert process.returncode == 0
 
 
+@pytest.mark.full
 async def test_a_change_of_the_file_starts_the_server_anew_unless_it_is_broken(
     tmp_path: Path,
 ) -> None:

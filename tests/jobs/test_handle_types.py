@@ -11,6 +11,7 @@ from tests.support.type_check import type_check
 pytestmark = [pytest.mark.system, pytest.mark.timeout(400)]
 
 
+@pytest.mark.full
 def test_all_handles_satisfy_their_protocol() -> None:
     pytest.importorskip("mypy")
     done = type_check(Path(__file__).with_name("samples_of_handles.py"))

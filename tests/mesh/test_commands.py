@@ -50,6 +50,7 @@ async def test_a_service_is_called_and_shown(node: NodeProcess) -> None:
     assert '["double<br/>1 call"]' in drawn
 
 
+@pytest.mark.full
 async def test_a_flow_gets_all_digits_and_the_bytes_that_holon_has_written(
     node: NodeProcess, tmp_path: Path
 ) -> None:

@@ -133,6 +133,7 @@ def drawn_systems(draw_value: Any) -> Drawing:
     return drawing
 
 
+@pytest.mark.full
 @needs_mermaid
 @many
 @given(drawn_systems())
@@ -140,6 +141,7 @@ def test_mermaid_reads_any_system(mermaid: MermaidParser, drawing: Drawing) -> N
     check_mermaid(mermaid, drawing)
 
 
+@pytest.mark.full
 @needs_dot
 @many
 @given(drawn_systems())

@@ -116,6 +116,7 @@ def test_words_are_short_whatever_the_message_holds():
     assert in_words(ValueError("bad")) == "ValueError('bad')"
 
 
+@pytest.mark.full
 @pytest.mark.slow
 def test_a_few_lists_that_hold_each_other_many_times_have_an_end():
     value = []

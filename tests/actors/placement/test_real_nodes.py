@@ -163,6 +163,7 @@ async def test_an_actor_survives_the_kill_of_its_host() -> None:
         await asyncio.to_thread(use)
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("is_upgrade", [True, False])
 async def test_actors_move_between_hosts_of_both_versions(
@@ -190,6 +191,7 @@ async def test_actors_move_between_hosts_of_both_versions(
             await home.shutdown()
 
 
+@pytest.mark.full
 @pytest.mark.system
 async def test_an_older_home_moves_its_actor_between_newer_hosts(previous_release: Release) -> None:
     async with (

@@ -75,6 +75,7 @@ async def test_a_task_that_ends_its_process_is_poison_and_the_worker_goes_on(
         assert await squares(coordinator, 100) == [x * x for x in range(100)]
 
 
+@pytest.mark.full
 @pytest.mark.skipif(sys.platform != "linux", reason="needs a limit of memory")
 async def test_a_task_that_needs_too_much_memory_is_the_one_that_is_named(
     coordinator: Coordinator,

@@ -116,6 +116,7 @@ def leak(directory: str, paths: list[str] = needs(journal)) -> int:
     return os.getpid()
 
 
+@pytest.mark.full
 @pytest.mark.system
 async def test_processes_are_replaced_after_max_tasks_and_close_their_resources(
     tmp_path: Path,

@@ -178,6 +178,7 @@ async def test_a_full_engine_does_not_poll_for_each_submit(world):
     assert counts["requests"] - of_client < 15
 
 
+@pytest.mark.matrix("100")
 @pytest.mark.slow
 @pytest.mark.parametrize("slots", [8, 100])
 @simulated

@@ -23,7 +23,7 @@ def test_the_depth_of_each_call_is_that_of_the_table():
     assert wrong_depths() == []
 
 
-@pytest.mark.matrix("3.15")
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.parametrize("version", PYTHONS)
 def test_the_table_and_random_compensations_hold_on_each_python(version):

@@ -7,6 +7,7 @@ from tests.durable.simulation.selections import random_selections
 from tests.support.soak import SOAK, runs
 
 
+@pytest.mark.full
 @pytest.mark.slow
 def test_operations_on_many_jobs_lose_nothing_and_deleted_jobs_leave_no_row():
     shrink_s = 30.0 if SOAK else 0.0

@@ -60,6 +60,7 @@ async def execute(url, step):
         await engine.execute(step)
 
 
+@pytest.mark.matrix("asyncpg", "scoped-session")
 @pytest.mark.parametrize("driver", ALL)
 async def test_conflicts_and_lost_connections_are_repeated(driver, balance, postgres, postgres_url):
     def disconnect(_):
@@ -127,6 +128,7 @@ async def test_the_first_step_at_another_address_can_set_its_isolation(balance, 
     assert balance() == 1
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("driver", "set_level"),
     [
@@ -174,6 +176,7 @@ async def test_a_transaction_block_is_a_savepoint(driver, balance, postgres_url)
     assert balance() == 1
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("driver", ["session", "scoped-session", "async-session"])
 @pytest.mark.parametrize("method", ["commit", "rollback"])
 async def test_a_session_cannot_leave_the_transaction(driver, method, balance, postgres_url):
@@ -229,6 +232,7 @@ async def test_a_table_that_cannot_be_located_fails_the_step(postgres_url, monke
         await execute(postgres_url, step_of(postgres_url, "psycopg", []))
 
 
+@pytest.mark.matrix("asyncpg", "scoped-session")
 @pytest.mark.parametrize("driver", ALL)
 async def test_a_conflict_after_a_commit_of_the_step_is_not_repeated(driver, balance, postgres_url):
     attempts = [[ADD, "COMMIT", FAIL.format("40001")], [ADD]]

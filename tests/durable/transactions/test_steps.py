@@ -42,6 +42,7 @@ def engine_that_gets(name, moment):
             process.kill()
 
 
+@pytest.mark.matrix("SIGKILL")
 @pytest.mark.parametrize("name", ["SIGKILL", "SIGSTOP"])
 @pytest.mark.parametrize("moment", ["in-function", "before-commit", "after-commit"])
 def test_after_a_crash_or_a_freeze_the_job_gets_the_result_of_the_one_commit(
@@ -83,6 +84,7 @@ def test_a_frozen_attempt_cannot_commit_after_its_job_was_cancelled(entries, pos
     assert entries() == []
 
 
+@pytest.mark.matrix("psycopg")
 @pytest.mark.parametrize("driver", ALL)
 async def test_a_commit_whose_response_is_lost_is_a_success(driver, entries, postgres_url, caplog):
     @resource(scope="call")

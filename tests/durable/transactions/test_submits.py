@@ -102,6 +102,7 @@ async def test_calls_take_effect_in_their_order_at_the_commit_and_never_without_
         await until(lambda: engine.ref(Collector, "a").ask(None) == [3, 1, 2])
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("driver", ALL)
 async def test_a_submit_is_one_statement_and_another_database_is_rejected_without_harm(
     driver, jobs, postgres, postgres_url, monkeypatch
@@ -124,6 +125,7 @@ async def test_a_submit_is_one_statement_and_another_database_is_rejected_withou
     assert len(statements) == jobs.count() == 1
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     "read",
     [

@@ -256,6 +256,7 @@ def test_an_error_reaches_every_caller_of_the_run() -> None:
         assert [type(error) for error in results] == [LookupError, LookupError]
 
 
+@pytest.mark.full
 @pytest.mark.slow
 def test_paced_flows_work_in_one_loop_after_another_and_keep_none_of_them() -> None:
     made = [flows.debounce(abs, 1), flows.throttle(abs, 1), flows.batch(flows.map(abs), 2, 1)]

@@ -21,7 +21,7 @@ ENVIRONMENT = {
 }
 
 
-@pytest.mark.matrix("pydantic_ai", "openai_agents", "langgraph")
+@pytest.mark.matrix("pydantic_ai", "openai_agents")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("file", sorted(path.name for path in HERE.glob("check_*.py")))
 def test_agents_run_in_jobs(file, tmp_path):

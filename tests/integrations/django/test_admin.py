@@ -22,6 +22,7 @@ def test_the_admin_shows_and_changes_jobs(django, store_url):
     run_tests("not browser", store_url, django)
 
 
+@pytest.mark.full
 @pytest.mark.services("browser")
 @pytest.mark.skipif(missing() is not None and not REQUIRED, reason=missing() or "")
 def test_the_admin_works_in_a_browser(tmp_path):

@@ -57,6 +57,7 @@ def worker(project, *options):
         yield
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("kind", ["sync", "gevent"])
 def test_views_use_jobs_and_the_orm_side_by_side(kind, project, store):
     with (

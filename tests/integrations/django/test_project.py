@@ -11,6 +11,7 @@ def test_the_settings_choose_the_store():
     Project(LEDGER).run_tests("check_settings.py")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("django", ["installed", "6"])
 def test_tasks_have_options_schedules_and_fakes(django, tmp_path):
     Project.ledger(str(tmp_path / "db"), django).run_tests("check_tasks.py", with_plugins=True)

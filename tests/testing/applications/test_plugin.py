@@ -45,6 +45,7 @@ def test_failures_show_their_timeline_and_no_test_leaves_anything(tmp_path, opti
     assert "send_mail('eve')" in printed
 
 
+@pytest.mark.full
 def test_sync_steps_run_in_the_transaction_of_a_django_test(tmp_path):
     printed = run_pytest(tmp_path, "django_groups.py -p django")
     assert "\n2 passed in" in printed, printed

@@ -106,6 +106,7 @@ async def test_text_of_users_stays_text(shop: ActorSystem, page: Page) -> None:
     assert await page.locator("img[src=x]").count() == 0
 
 
+@pytest.mark.full
 async def test_the_tree_is_used_by_keyboard(shop: ActorSystem, page: Page) -> None:
     for name in ("ada", "bob"):
         shop.spawn(Echo, name=name)
@@ -174,6 +175,7 @@ async def test_a_background_tab_has_no_stream_and_catches_up_when_it_is_shown(
         await sees(page, "/user/ada failed once", "#findings")
 
 
+@pytest.mark.full
 async def test_an_alert_leads_to_an_actor_of_another_process_also_behind_a_proxy(
     shop: ActorSystem,
 ) -> None:
@@ -226,6 +228,7 @@ async def test_control_needs_the_token(shop: ActorSystem, page: Page) -> None:
     assert not ada.is_alive
 
 
+@pytest.mark.full
 async def test_a_click_is_not_lost_when_news_come_while_the_button_is_down(
     shop: ActorSystem, page: Page
 ) -> None:
@@ -299,6 +302,7 @@ async def test_a_mesh_jobs_and_a_raft_group_are_shown_as_they_are(tmp_path: Path
             assert await violations(page) == []
 
 
+@pytest.mark.full
 async def test_the_nodes_of_a_cluster_are_shown_with_their_versions(tmp_path: Path) -> None:
     first, second = f"ipc://{tmp_path}/a.sock", f"ipc://{tmp_path}/b.sock"
     async with (
@@ -324,6 +328,7 @@ class Hosted(Actor):
     """Runs on another node."""
 
 
+@pytest.mark.full
 async def test_a_remote_child_shows_that_it_waits_and_then_its_host() -> None:
     node = {"bind": "tcp://127.0.0.1:0", "heartbeat": 30}
     async with (

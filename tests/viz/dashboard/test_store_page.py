@@ -112,6 +112,7 @@ async def test_an_operator_finds_paused_and_failed_jobs_and_continues_them(tmp_p
             assert await job == "new"
 
 
+@pytest.mark.full
 async def test_an_operator_forks_a_job_with_control_rights_and_force(tmp_path):
     path, charge = tmp_path / "store.db", flow(lambda: 1, name="charge", idempotent=False)
     async with (
@@ -134,6 +135,7 @@ async def test_an_operator_forks_a_job_with_control_rights_and_force(tmp_path):
         assert await engine.job("second") == 1
 
 
+@pytest.mark.full
 async def test_an_operator_replays_a_dead_letter_after_an_outage(tmp_path, monkeypatch):
     store = Switched(store_at(tmp_path / "store.db"))
     async with (

@@ -33,6 +33,7 @@ async def printed_by(line: str, own: dict[str, str]) -> str:
     return out.decode()
 
 
+@pytest.mark.full
 @pytest.mark.timeout(300)
 async def test_a_group_that_has_lost_all_members_comes_back_from_a_copy_of_one_folder(
     tmp_path: Path,
