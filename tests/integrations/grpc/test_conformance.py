@@ -10,10 +10,17 @@ from typing import Any
 import pytest
 
 from holon_actors import Engine
-from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
+from holon_actors.integrations.grpc import (
+    GrpcCallError,
+    GrpcClient,
+    GrpcServer,
+    GrpcServerUnreachable,
+)
 from holon_actors.serving import Answer, Call, Code
 from holon_actors.trace_context import current_trace
-from tests.serving.conformance import FLOWS, Conformance, Serving
+from tests.serving.conformance import FLOWS, Conformance, Serving, began, gates
+from tests.support.ports import is_listening
+from tests.support.waiting import until
 
 
 class OverGrpc:
@@ -55,6 +62,22 @@ async def serving() -> AsyncIterator[Serving]:
 
 class TestGrpc(Conformance):
     """Over gRPC."""
+
+    async def test_a_server_that_drains_ends_what_it_has_begun_and_takes_nothing_new(
+        self, serving: Serving
+    ) -> None:
+        way = await serving()
+        under_way = asyncio.ensure_future(way.call(Call(flow="wait", input="drain")))
+        await began("drain")
+        draining = asyncio.ensure_future(way.drain(30.0))
+        # A drain closes the port. gRPC may cancel a call that arrives at that very moment.
+        await until(lambda: not is_listening(way.server.port))
+        async with GrpcClient(way.server.address) as late_client:
+            with pytest.raises(GrpcServerUnreachable):
+                await late_client.call("add", 1, timeout=30)
+        gates["drain"].set()
+        assert await draining == 0
+        assert await under_way == Answer(Code.OK, "drain")
 
     async def test_a_flow_that_cancels_itself_has_failed_and_was_not_ended_by_its_server(
         self, serving: Serving
