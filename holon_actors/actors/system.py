@@ -407,7 +407,7 @@ class ActorSystem(SystemBase):
             ending = asyncio.run_coroutine_threadsafe(self.shutdown(timeout), self._loop)
             return await asyncio.wrap_future(ending)
         if self._shutdown is None:
-            # None is no limit, as in asyncio. The hint omits it, as it would reject overrides.
+            # None means no limit. A hint with None would make mypy reject existing overrides.
             timeout_s = math.inf if timeout is None else timeout  # type: ignore[redundant-expr]
             self._shutdown = start_shutdown(self, timeout_s)
         return await quiet_shield(self._shutdown)

@@ -414,7 +414,7 @@ class FlowServing(Lifecycle):
         The server announces its shutdown first. For `drain_delay` seconds it still accepts calls
         from clients that have not noticed.
         """
-        # None is no limit, as in asyncio. The hint omits it, as it would reject overrides.
+        # None means no limit. A hint with None would make mypy reject existing overrides.
         timeout = math.inf if timeout is None else timeout  # type: ignore[redundant-expr]
         timeout = to_seconds("drain(timeout)", timeout)
         if self._server is None:
