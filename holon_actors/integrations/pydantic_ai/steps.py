@@ -78,11 +78,12 @@ class StepBackend(durable_exec.JournalCallableOperationBackend[Options | None]):
     async def _request_whole(
         self, request_id: Any, request: _Body, key: object, options: Options
     ) -> object:
-        """Run a request without streaming, and emit its text."""
+        """Run a request without streaming, and emit its text unless the run is silent."""
 
         async def request_and_emit() -> object:
             response = await request()
-            streaming.emit_whole_text(response)
+            if not streaming.is_silent_run.get():
+                streaming.emit_whole_text(response)
             return response
 
         # Holon 0.4 streams the request of a `FallbackModel`, and a silent run streams once its tool

@@ -21,7 +21,7 @@ from holon_actors import flows
 
 # The model of the agent run that is in progress in a job. `HolonDurability.wrap_run` sets it.
 model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
-# True if that run is within the tool of another agent, so that its text is not the job's output.
+# True if that run is within the tool of another agent. Its unstreamed responses are not emitted.
 is_silent_run: ContextVar[bool] = ContextVar("holon_is_silent_run", default=False)
 
 
@@ -60,16 +60,11 @@ async def emit_text(context: object, events: AsyncIterable[object]) -> None:
                 messages.PartStartEvent(part=messages.TextPart(content=text))
                 | messages.PartDeltaEvent(delta=messages.TextPartDelta(content_delta=text))
             ) if text:
-                _emit(text)
+                flows.emit(text)
 
 
 def emit_whole_text(response: Any) -> None:
     """Emit the text of a finished response, which is given in its stored form."""
     for part in response["parts"]:
         if part["part_kind"] == "text" and part["content"]:
-            _emit(part["content"])
-
-
-def _emit(text: str) -> None:
-    if not is_silent_run.get():
-        flows.emit(text)
+            flows.emit(part["content"])

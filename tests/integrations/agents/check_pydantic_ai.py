@@ -514,9 +514,9 @@ def test_a_retry_opens_a_new_session_if_the_mcp_server_has_lost_the_old_one():
 
 
 def in_tool_of_clone(tool):
-    """Run a function as an async tool of an OpenAI agent's clone, and return its result.
+    """Run a function as an async tool of an OpenAI agent's clone.
 
-    The text of its agents is not the job's output, so nothing may be emitted.
+    Returns its result, and the text that it has emitted.
     """
 
     async def job() -> str:
@@ -524,9 +524,7 @@ def in_tool_of_clone(tool):
 
     with testing.TestEngine([flow(job, durable=True)]) as engine:
         handle = engine.submit("job")
-        result = handle.result()
-        assert list(handle.stream()) == []
-        return result
+        return handle.result(), "".join(output.value for output in handle.stream())
 
 
 def price() -> int:
@@ -560,7 +558,10 @@ def test_a_run_adds_what_cannot_be_recorded_in_a_clones_tool_but_not_in_a_job(
     async def run_agent() -> str:
         return await read_output(agent, **{option: make_value()})
 
-    assert in_tool_of_clone(run_agent) == asyncio.run(run_agent())
+    output = asyncio.run(run_agent())
+    # pydantic-ai passes a model's events to the handler only in a recorded request.
+    is_emitted = read_output is output_of_stream and option != "model"
+    assert in_tool_of_clone(run_agent) == (output, output if is_emitted else "")
     with testing.TestEngine([flow(run_agent, durable=True)]) as engine, pytest.raises(UserError):
         engine.execute("run_agent")
 
@@ -592,6 +593,24 @@ def test_an_agent_within_a_clones_tool_runs_once_and_streams_only_if_asked(waits
             await flows.sleep("1h")
         return output
 
-    assert in_tool_of_clone(tool) == '{"reserve":"seat"}'
-    request = "request" if read_output is output_of_run else "stream"
+    output = '{"reserve":"seat"}'
+    request, emitted = ("stream", output) if read_output is output_of_stream else ("request", "")
+    assert in_tool_of_clone(tool) == (output, emitted)
     assert effects == [request, "reserve", request]
+
+
+def test_a_clones_tool_that_waits_shows_an_agents_text_once_through_a_flow():
+    agent = Agent(
+        FixedModel(custom_output_text="draft"), name="a", capabilities=[HolonDurability()]
+    )
+
+    @flow
+    async def show(text: str) -> None:
+        flows.emit(text)
+
+    async def tool() -> str:
+        await show(await output_of_run(agent))
+        await flows.sleep("1h")
+        return "sent"
+
+    assert in_tool_of_clone(tool) == ("sent", "draft")
