@@ -499,7 +499,8 @@ class Cell(CellBase):
 
         A turn looks up the handler and the context only once, so it must end when they change.
         """
-        if self._dispatcher.current is self:
+        # Only the loop changes flags. An actor's thread looks up the handler for each message.
+        if self._dispatcher.current is self and self._dispatcher.on_loop:
             self._flags |= CONTROL  # No lifecycle step is due, so this flag only ends the batch.
 
     # --- other actors ---

@@ -232,7 +232,7 @@ class NodePoolCell(PoolCell):
         return "waiting" if name == "running" and not self._members else name
 
     def _status(self) -> tuple[int, str]:
-        depth = self.depth + sum(cell.depth for cell in tuple(self._places))
+        depth = self.depth + sum(cell.depth for cell in list(self._places))
         if not self.size:
             return depth, "waiting for a host"
         return depth, f"running {self.size} workers"
