@@ -10,6 +10,7 @@ from sqlmodel import Session, create_engine, select
 
 from holon_actors import flow, flows, needs, resource, testing
 from holon_actors.durable.codec import values
+from holon_actors.util.values.item_copies import snapshot
 from tests.durable.clubs import Club, Player, Table
 from tests.support.last_release import THIS_VERSION
 
@@ -127,3 +128,10 @@ def test_the_previous_release_and_this_one_read_each_others_rows(db, previous_re
     with pytest.raises(DetachedInstanceError):
         len(club.players)
     assert len(db.merge(club).players) == 1
+
+
+def test_the_copy_of_a_reply_has_the_fields_that_a_commit_has_expired(db):
+    club = Club(name="United")
+    db.add(club)
+    db.commit()
+    assert snapshot(club, is_reply=True).model_dump() == {"id": 2, "name": "United", "city": "Bonn"}

@@ -96,3 +96,11 @@ def test_only_an_array_whose_owner_is_read_only_needs_no_copy(dtype: str) -> Non
     owner.flags.writeable = False
     assert is_read_only(memoryview(view.view("u1")))
     assert snapshot(view, is_reply=True) is view
+
+
+MATRIX = np.asfortranarray(np.arange(12).reshape(3, 4))
+
+
+@pytest.mark.parametrize("array", [MATRIX, MATRIX.T, MATRIX[:2], np.broadcast_to([1, 2], (3, 2))])
+def test_the_copy_of_a_reply_is_in_fortran_order_only_if_the_original_is(array: Any) -> None:
+    assert np.isfortran(snapshot(array, is_reply=True)) == np.isfortran(array)
