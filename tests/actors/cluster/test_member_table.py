@@ -99,3 +99,11 @@ def test_a_member_that_had_left_before_it_became_known_is_not_passed_on() -> Non
     returned = MemberState("b", "B", 2)
     joiner.learn(returned, 1.0)
     assert joiner.member_states() == (down, returned)
+
+
+def test_a_leave_that_is_hearsay_is_gossiped_once_a_peer_has_missed_it() -> None:
+    known = table()
+    known.learn(B.ended("left"), 0.0)
+    assert known.member_states() == ()
+    known.learn(B, 1.0)
+    assert known.member_states() == (B.ended("left"),)
