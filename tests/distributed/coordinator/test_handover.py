@@ -313,3 +313,16 @@ def test_a_single_coordinator_that_restarts_runs_the_jobs_that_had_not_started()
         assert starts == {1: 1, 2: 1}
 
     Simulation(1).run(scenario)
+
+
+def test_a_leader_that_has_drained_runs_its_own_calls_and_defers_the_others():
+    async def scenario(cluster):
+        leader = cluster.coordinators[cluster.leader]
+        await leader.drain()
+        other_call = cluster.call("execute", 1)
+        assert await leader.execute(charge, {"order": 2, "seconds": 3}, timeout=4) == 2
+        assert starts == {2: 1}
+        await leader.stop()
+        assert await other_call == 1
+
+    run(scenario)
