@@ -129,3 +129,26 @@ def test_the_overload_of_one_flow_rejects_no_call_of_another() -> None:
     outcomes = serve(burst + steady(2.0, until_s=40))
     assert count_codes(outcomes[: len(burst)]) == {Code.OK: len(burst)}
     assert Code.OVERLOADED in count_codes(outcomes)
+
+
+def some_hang(start_s: int, end_s: int) -> list[Arrival]:
+    """Return two calls a second, of which every fourth hangs."""
+    ticks = range(2 * start_s, 2 * end_s)
+    return [Arrival(tick / 2, 0.01 if tick % 4 else 99) for tick in ticks]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("overload_s", [0, 40])
+def test_quick_calls_are_answered_beside_calls_that_hang(overload_s: int) -> None:
+    outcomes = serve(steady(2.0, until_s=overload_s) + some_hang(40, 150))
+    late_outcomes = [outcome for outcome in outcomes if outcome.arrival.at_s >= 110]
+    assert count_codes(late_outcomes)[Code.OK] == 60
+
+
+@pytest.mark.slow
+def test_many_quick_answers_hide_no_overload() -> None:
+    cache_hits = [Arrival(tick / 7, takes_s=0.001) for tick in range(7 * 120)]
+    outcomes = serve(steady(1.5, until_s=120) + cache_hits)
+    misses = [outcome for outcome in outcomes if outcome.arrival.takes_s == 1]
+    last_minute = [miss for miss in misses if miss.arrival.at_s >= 60]
+    assert count_codes(last_minute)[Code.OK] >= 0.7 * 60 * SLOTS
