@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack
-from itertools import count
+from itertools import count, cycle, islice
+from tempfile import NamedTemporaryFile
 
 import psutil
 import pytest
@@ -55,6 +57,7 @@ async def test_a_process_that_only_its_owner_may_measure_is_left_out() -> None:
         assert await engine.execute(flow(len), "abc") == 3
 
 
+SHMEM = "/dev/shm"
 READER = """
 import mmap, sys
 with open(sys.argv[1], "rb") as file:
@@ -87,3 +90,24 @@ async def test_an_engine_warns_when_memory_has_held_calls_back(monkeypatch, capl
     async with Engine(resource_limits=ResourceLimits(memory=512)) as engine:
         await asyncio.gather(*(engine.submit(flow(asyncio.sleep), [0]) for _ in range(5)))
     assert caplog.text.count("its limit is 512 bytes") == 1
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports shared memory")
+@pytest.mark.parametrize("block_count", [1, 3])
+def test_each_block_of_shared_memory_counts_once(block_count: int) -> None:
+    size = 100_000_000
+    if shutil.disk_usage(SHMEM).free < 4 * size:
+        pytest.skip(f"{SHMEM} is too small")
+    before = ProcessTree(count(0.0).__next__).sample().memory_bytes
+    with ExitStack() as stack:
+        blocks = [stack.enter_context(NamedTemporaryFile(dir=SHMEM)) for _ in range(block_count)]
+        for block in blocks:
+            block.truncate(size)
+        for block in islice(cycle(blocks), 3):
+            command = [sys.executable, "-c", READER, block.name]
+            reader = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            stack.enter_context(reader)
+            stack.callback(reader.kill)
+            reader.stdout.readline()
+        after = ProcessTree(count(0.0).__next__).sample().memory_bytes
+    assert round((after - before) / size) == block_count
