@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import logging
 import time
+import weakref
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,6 +15,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import flow
 from holon_actors.runtime import Engine, WrongIsolation
 from holon_actors.runtime.isolation.resolver import IsolationResolver
+from holon_actors.testing import Simulation
 from tests.runtime.sample_flows import add, add_async, echo
 
 
@@ -21,7 +25,8 @@ def apart(value: Any) -> Any:
 
 
 def isolation_of(chosen, asked, default="inline"):
-    resolver = IsolationResolver("engine", default, None, time.monotonic, has_threads=True)
+    loop = SimpleNamespace(time=time.monotonic, is_closed=lambda: False)
+    resolver = IsolationResolver("engine", default, None, loop, has_threads=True)
     return resolver.placement_of(chosen, asked).isolation
 
 
@@ -61,3 +66,21 @@ async def test_a_timeout_that_cannot_stop_its_flow_is_logged_once(
         await engine.execute(add_async, (1, 2), timeout=30)
     (record,) = [one for one in caplog.records if one.name == "holon_actors.runtime.isolation"]
     assert "'echo'" in record.getMessage()
+
+
+@pytest.mark.slow
+def test_a_flow_keeps_only_the_last_engine_that_has_crashed() -> None:
+    systems = weakref.WeakSet()
+
+    async def scenario(sim):
+        systems.add(sim.node("shop"))
+        engine = Engine(system=sim.node("shop"))
+        await engine.start()
+        await engine.execute(echo, 1)
+        sim.crash("shop")
+
+    for seed in range(4):
+        Simulation(seed).run(scenario)
+    gc.collect()
+    gc.collect()  # The first collection has only closed the coroutines of the crashed nodes.
+    assert len(systems) <= 1
