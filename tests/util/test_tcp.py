@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import socket
 import sys
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 
+from holon_actors.integrations.http.listener import Listener
 from holon_actors.util.tcp import count_unsent_bytes, finish_handshakes
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
@@ -43,3 +44,14 @@ def test_bytes_that_a_peer_has_no_room_for_count_as_unsent():
                 sender.send(bytes(65_536))
         assert count_unsent_bytes(sender.fileno()) > 0
     assert count_unsent_bytes(sender.fileno()) == 0
+
+
+async def test_only_the_kernel_has_the_large_backlog_of_an_http_server():
+    listener = Listener(server=None, tls=None)
+    port = await listener.bind("127.0.0.1", 0)
+    with ExitStack() as clients:
+        clients.callback(listener.close)
+        # The loop accepts none of them meanwhile, so all have to fit in the kernel's queue.
+        for _ in range(120):
+            clients.enter_context(socket.create_connection(("127.0.0.1", port), timeout=30))
+        assert listener._port._backlog < 120
