@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import logging
 import os
+import subprocess
+import sys
 import threading
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
@@ -112,3 +115,28 @@ def test_a_forked_flow_inherits_an_open_resource_and_opens_any_other(
             engine.prepare(is_own)
         outcome = engine.execute(flow(lambda _: in_fork(use_twice)), None)
     assert outcome == ("(False, False, 1)" if is_open else "(True, True, 0)")
+
+
+LEAVES_AN_ARCHIVE_OPEN = """
+import gzip
+from holon_actors import flow
+
+class Guest:
+    def name(self):
+        return "you"
+
+@flow
+def greet(guest: Guest) -> str:
+    return f"hello {guest.name()}"
+
+greeting = greet.retry(2)(Guest())
+archive = gzip.open("greetings.gz", "wt")
+archive.write(greeting)
+"""
+
+
+@pytest.mark.parametrize("arguments", [["greeter.py"], ["-c", "import greeter"]])
+def test_the_hooks_of_forks_keep_no_file_of_a_program_open_at_its_exit(arguments, tmp_path):
+    (tmp_path / "greeter.py").write_text(LEAVES_AN_ARCHIVE_OPEN)
+    subprocess.run([sys.executable, *arguments], cwd=tmp_path, check=True)
+    assert gzip.decompress((tmp_path / "greetings.gz").read_bytes()) == b"hello you"

@@ -11,9 +11,10 @@ A *namespace*, or `space`, is the dict of a module's globals.
 
 from __future__ import annotations
 
+import atexit
 import os
 import sys
-from functools import partial
+from functools import lru_cache, partial
 from importlib.machinery import SourceFileLoader
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, NamedTuple
@@ -143,3 +144,22 @@ def _read(path: str) -> bytes:
         return SourceFileLoader("", path).get_data(path)
     except OSError:
         return b""
+
+
+@atexit.register
+def _release_namespaces() -> None:
+    """Let Python free the user's globals at the exit, which closes the files among them.
+
+    Holon's modules outlive the user's, because the hooks of forks refer to them. If they kept those
+    globals alive, `gzip` and `json` would be emptied before a file or a `__del__` could use them.
+    """
+    _SOURCES.clear()
+    _SCANNED.clear()
+    # A cached class or function of the user refers to the globals of its module too.
+    cache_type = type(lru_cache(len))
+    for name, module in sys.modules.copy().items():
+        if name.startswith(("holon_actors.", "holon_transports.")):
+            for value in _vars(module).copy().values():
+                # A cache without a limit may hold something that must exist only once.
+                if type(value) is cache_type and value.cache_info().maxsize is not None:
+                    value.cache_clear()
