@@ -101,3 +101,16 @@ def test_an_extension_of_another_format_gets_a_note_and_changes_no_byte(
     ended = holon("visualize", "length.py", "--format", form, "--output", file)
     assert (tmp_path / file).read_text() == holon("visualize", "length.py", "--format", form).out
     assert advice in ended.err if advice else "note" not in ended.err
+
+
+def test_run_builds_a_flow_once(holon, tmp_path):
+    builder = """
+def __getattr__(name):
+    if name != "built":
+        raise AttributeError(name)
+    print("building")
+    return split | count
+"""
+    (tmp_path / "lazy.py").write_text(FLOWS + builder)
+    ended = holon("run", "lazy.py:built", "--input", '"a b"')
+    assert (json.loads(ended.out), ended.err.count("building")) == (2, 1)

@@ -36,7 +36,7 @@ from holon_actors.cli.output.writing import (
     render,
     terminal_width,
 )
-from holon_actors.cli.servers.served_flows import flow_to_call
+from holon_actors.cli.servers.served_flows import name_as_served
 from holon_actors.flows import Flow, as_caller
 from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.runtime import Span
@@ -155,7 +155,7 @@ def command(
     with load_limit(f"loading {target!r}", timeout):
         flow = load_one(target)
     # This looks for the file again, so it comes before the flow can change the working directory.
-    called = flow_to_call(target)
+    called = name_as_served(flow, target)
     value = input_of(
         flow, sources, max_input, input_format, as_json=as_json, each=each, keep_going=keep_going
     )

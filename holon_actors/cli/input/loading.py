@@ -18,7 +18,7 @@ from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.flows import Flow, load_flow, load_flows
 from holon_actors.flows.inputs import NO_INPUT, parameters_of
-from holon_actors.flows.loading import _load, load_function
+from holon_actors.flows.loading import _load, _split, load_function
 from holon_actors.flows.resources import Resource
 
 # The modules of a package that `modules_in` leaves out.
@@ -33,13 +33,12 @@ def load_one(target: str) -> Flow[Any, Any]:
         return load_flow(target)
 
 
-def find_flow_name(target: str) -> str:
-    """Return the variable that has the flow of `load_one` in its file. Raises FlowLoadError."""
-    flow = load_one(target)
-    flows = load_all(target)
-    if len(flows) == 1:  # A module's `__getattr__` may build a new flow for each access.
-        return next(iter(flows))
-    return next(name for name, candidate in flows.items() if candidate is flow)
+def find_flow_name(target: str, flow: Flow[Any, Any]) -> str:
+    """Return the variable that has `flow`, the result of `load_one`. Raises FlowLoadError."""
+    _, given_name = _split(target)
+    if given_name is not None:  # A module's `__getattr__` would build the flow again.
+        return given_name
+    return next(name for name, candidate in load_all(target).items() if candidate is flow)
 
 
 def load_all(target: str) -> dict[str, Flow[Any, Any]]:

@@ -168,7 +168,12 @@ def flow_to_call(target: str) -> Flow[Any, Any]:
     """Return the flow that `target` names, under the name by which servers of its file have it.
     Raises FlowLoadError.
     """
-    return _name_for_serving(loading.load_one(target), loading.find_flow_name(target))
+    return name_as_served(loading.load_one(target), target)
+
+
+def name_as_served(flow: Flow[Any, Any], target: str) -> Flow[Any, Any]:
+    """Like `flow_to_call`, for a flow that was already loaded from `target`."""
+    return _name_for_serving(flow, loading.find_flow_name(target, flow))
 
 
 def flows_of_worker(
