@@ -87,6 +87,23 @@ class World:
         return [(each.name, each.status) for each in (await self.client.describe(job.id)).steps]
 
 
+class StoreClock:
+    """Lets the clock of a simulation's store jump. Create it before any engine."""
+
+    def __init__(self, sim):
+        self._store = sim.store()
+        self._offset_s = 0.0
+        true_time = self._store._clock
+        self._store._clock = lambda: true_time() + self._offset_s
+
+    def jump(self, seconds):
+        # The simulation would otherwise renew the leases of idle engines for them.
+        idlers = asyncio.get_running_loop().holon_idlers_of(self._store)
+        idlers.wake_all()
+        self._offset_s += seconds
+        idlers.wake_all()  # This restarts the quiet period by the new time.
+
+
 class CountingStore(MemoryStore):
     """Counts the commits, and the rows that reads return."""
 

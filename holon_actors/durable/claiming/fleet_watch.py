@@ -43,6 +43,8 @@ class FleetWatch:
 
     def ranges(self) -> list[Range]:
         """Return what the next poll reads: `keys.LEASES_CHANGED`, leases and orphans."""
+        if self._fleet.holders:  # Before the first poll, the store's time may be unknown.
+            self._compare_clocks()
         if not self._lease.is_held:
             return self._fleet.all_ranges()
         return self._fleet.ranges(self._connection.now(), self._has_exited)
@@ -54,6 +56,7 @@ class FleetWatch:
         earlier one is stale.
         """
         fleet = self._fleet
+        self._compare_clocks()
         survey = fleet.survey(rows, now, self._reachable_s(now), self._has_exited)
         self._check_freshness(survey.leases.values(), written_until)
         # The declarations change before the peers do, or the flows of an engine that has just
@@ -71,6 +74,15 @@ class FleetWatch:
         if has_engine_left:
             fleet.expect_orphans()
         return bool(survey.dead)
+
+    def _compare_clocks(self) -> None:
+        """Renew the own lease at once if a jump of the store's clock may have let it expire."""
+        connection = self._connection
+        durations_s = (lease.lease_s for lease in self._fleet.peers.leases)
+        shortest_s = min(durations_s, default=self._lease.lease_s)
+        jumps = self._fleet.clock_jumps
+        if jumps.note_clocks(connection.now(), connection.local_time(), shortest_s):
+            self._lease.renew_soon()
 
     def _check_freshness(self, leases: Iterable[Lease], written_until: float) -> None:
         """Report to the connection whether a read shows this engine's last renewal."""

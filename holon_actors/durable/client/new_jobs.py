@@ -77,6 +77,9 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # The row of a rank is kept for this long after its due time.
 _RANK_KEPT_S = 5.0
 
+# The time of a submit is this far ahead of the store's clock only if that clock was set back.
+_SET_BACK_MIN_S = 1.0
+
 # After encoding this many inputs, `submit_many` lets other tasks run.
 _ENCODED_AT_ONCE = 100
 
@@ -261,11 +264,31 @@ class NewJob(JobRows):
 
     def schedule_as(self, options: SubmitOptions, now: float, connection: StoreConnection) -> None:
         """Set the job's times for a submit. A duration is never too short, even if clocks drift."""
+        clock_now = self._start_of_durations(now, connection)
+        if options.delay_from(clock_now):
+            now = clock_now
         delay_s = self.ranked_delay(options, now, self)
         # Without a key, `now` is only an estimate of the store's time, and may be too early.
         if options.delay_s and self.head.key is None:
             delay_s = max(connection.due_in(delay_s) - now, delay_s)
         self.schedule(now, delay_s=delay_s, timeout_s=options.timeout_s)
+        self.correct_deadline(connection)
+
+    def correct_deadline(self, connection: StoreConnection) -> None:
+        """Count the timeout of a scheduled job from the store's clock, if that was set back."""
+        head = self.head
+        if head.deadline is not None:
+            head.deadline -= head.created_at - self._start_of_durations(head.created_at, connection)
+
+    def _start_of_durations(self, submitted_at: float, connection: StoreConnection) -> float:
+        """Return the time from which the job's delay and timeout count.
+
+        The times of a process's submits keep their order, so they stay ahead of a clock that was
+        set back. A job with a key keeps such a time, because its turn and `if_queued` depend on it.
+        """
+        clock_now = connection.in_seconds(0)
+        is_set_back = submitted_at > clock_now + _SET_BACK_MIN_S
+        return clock_now if is_set_back and self.head.key is None else submitted_at
 
     def ranked_delay(self, options: SubmitOptions, now: float, rows: JobRows) -> float:
         """Return the delay of this submit, and record its rank in `rows`. Jobs of one key with

@@ -110,5 +110,6 @@ def _write_of(firing: Firing, stored: Mapping[bytes, Row], connection: StoreConn
             size += len(job.given.value)
             options.apply_to(job.head)
             job.schedule(connection.ordered(connection.in_seconds(0)), timeout_s=options.timeout_s)
+            job.correct_deadline(connection)
             rows.update(job.puts(row_version))
     return firing.write_of(planned, row_version, [*rows.items()])

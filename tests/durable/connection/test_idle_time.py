@@ -87,12 +87,12 @@ def test_an_idle_engine_keeps_its_lease_until_it_has_a_fault(fault):
     run(scenario)
 
 
-def test_an_idle_engine_whose_clock_is_too_slow_loses_its_lease():
+def test_an_idle_engine_whose_clock_is_too_slow_renews_by_the_clock_of_the_store():
     async def scenario(sim):
         world, node = await a_day_into_a_step(sim)
         sim.skew(node, drift=-0.9)
         await asyncio.sleep(2 * LEASE_S)
-        assert world.runs["long"] == 2
+        assert world.runs["long"] == 1
 
     run(scenario)
 

@@ -3,6 +3,7 @@
 import pytest
 
 from holon_actors.testing import Simulation, explore
+from tests.durable.simulation.clock_jumps import entities_across_jumps
 from tests.durable.simulation.entities import failover, random_calls, rolling_restart, takeovers
 from tests.durable.simulation.entity_hosts import (
     new_message_class,
@@ -28,6 +29,11 @@ def test_entities_keep_their_guarantees_while_an_old_owner_goes_on_running():
 @pytest.mark.slow
 def test_the_entities_of_a_dead_host_reply_within_its_lease_and_two_seconds():
     explore(failover, seeds=runs(40, quick=3), **OPTIONS)
+
+
+@pytest.mark.slow
+def test_only_dead_hosts_lose_their_entities_when_the_clock_of_the_store_jumps():
+    explore(entities_across_jumps, seeds=runs(60, quick=3), **OPTIONS)
 
 
 @pytest.mark.slow

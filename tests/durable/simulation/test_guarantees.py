@@ -5,6 +5,7 @@ import pytest
 from holon_actors.durable.claiming.plan import ClaimRate
 from holon_actors.testing import Simulation, explore
 from tests.durable.simulation.changes import random_change
+from tests.durable.simulation.clock_jumps import jobs_across_jumps
 from tests.durable.simulation.jobs import random_jobs, takeover
 from tests.durable.simulation.queues import random_queues, turns_of_queues
 from tests.durable.simulation.stopping import random_stops
@@ -48,6 +49,11 @@ def test_a_changed_flow_continues_or_pauses_as_the_check_predicts():
 @pytest.mark.slow
 def test_the_jobs_of_a_dead_engine_are_taken_over_within_its_lease_and_two_seconds():
     explore(takeover, seeds=runs(40, quick=4), **OPTIONS)
+
+
+@pytest.mark.slow
+def test_only_dead_engines_lose_their_jobs_when_the_clock_of_the_store_jumps():
+    explore(jobs_across_jumps, seeds=runs(60, quick=3), **OPTIONS)
 
 
 @pytest.mark.matrix
