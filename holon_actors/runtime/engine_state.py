@@ -88,6 +88,10 @@ class ExecutorPool(Generic[E, G]):
             self.assigned[executor] = grant
         return executor
 
+    def note_no_thread(self, executor: E) -> None:
+        """Note that a busy executor has got no thread, so that those with one are chosen first."""
+        self.members[executor] = _FRESH
+
     def finished(self, executor: E, grant: G) -> bool:
         """Mark the executor as idle. Returns False if it no longer has this grant."""
         if self.assigned.get(executor) is not grant:

@@ -25,6 +25,7 @@ from holon_actors.runtime.execution import begin, context_of, drive, perform
 from holon_actors.runtime.messages import AnyGrant, RunGrant
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.threads import WorkerThread
+from holon_actors.util.flow_warnings import warn_once
 from holon_actors.util.interrupts import is_from_user
 
 if TYPE_CHECKING:
@@ -34,6 +35,9 @@ if TYPE_CHECKING:
 
 
 _STOPPED = "it was stopped"  # why an execution has lost its executor
+_THREAD_RETRY_S = 0.1  # A slot stays occupied for this long if its thread could not start.
+# Python's error at a limit of threads. Others, as at the interpreter's exit, are permanent.
+_AT_THREAD_LIMIT = "can't start new thread"
 
 
 class Executor(Actor):
@@ -203,11 +207,32 @@ class Executor(Actor):
 
     async def _run_in_thread(self, grant: AnyGrant) -> None:
         if self._thread is None:
-            self._thread = self._engine_state.start_thread()
+            try:
+                self._thread = self._engine_state.start_thread()
+            except RuntimeError as error:
+                if _AT_THREAD_LIMIT not in str(error):
+                    raise
+                await self._give_back(grant)
+                return
             self._engine_state.thread_starters[self.ref] = self.start_in_thread
         freed = self._engine_state.workload.loop.create_future()
         self._thread.work(grant, partial(_set_unless_cancelled, freed))
         self._finished(grant, await freed)
+
+    async def _give_back(self, grant: AnyGrant) -> None:
+        """Return a grant for which no thread could start, after a backoff."""
+        warn_once(
+            "sync flows are waiting, because no further thread can start: raise the limit"
+            " (ulimit -u, TasksMax, or the container's pids), or lower the concurrency"
+        )
+        engine_state = self._engine_state
+        engine_state.executor_pool.note_no_thread(self.ref)
+        if engine_state.threads:
+            # The jobs return before the backoff, or later ones would get each thread that is freed.
+            engine_state.workload.planner.reclaim(grant)
+            engine_state.wake()
+        await asyncio.sleep(_THREAD_RETRY_S)
+        self._finished(grant, 0)
 
     async def _run_in_process(self, grant: AnyGrant) -> None:
         """Run jobs in one worker process for up to `SLICE_S`. The rest return to the queue."""

@@ -11,7 +11,7 @@ import pytest
 
 from holon_actors.actors import ActorFailed, ActorRef, ActorSystem
 from holon_actors.flows import flow
-from holon_actors.runtime import Engine, ErrorRecovery, ExecutorCrashed
+from holon_actors.runtime import Engine, EngineClosed, ErrorRecovery, ExecutorCrashed
 from tests.runtime.sample_flows import echo, fail_until, sleep_forever
 
 Until = Callable[[Callable[[], object]], Awaitable[None]]
@@ -234,3 +234,49 @@ async def test_a_blocking_inline_flow_is_named_and_the_executor_is_not(
     texts = [record.getMessage() for record in caplog.records]
     assert [text for text in texts if text.startswith("flow 'size' blocked the event loop for")]
     assert not [text for text in texts if "executor" in text]
+
+
+class ThreadLimit:
+    """Lets only `free` further threads start."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, free: int) -> None:
+        self.free = free
+        self.rejected = 0
+        self.error = "can't start new thread"
+        real_start = threading.Thread.start
+
+        def start(thread: threading.Thread) -> None:
+            if not self.free:
+                self.rejected += 1
+                raise RuntimeError(self.error)
+            self.free -= 1
+            real_start(thread)
+
+        monkeypatch.setattr(threading.Thread, "start", start)
+
+
+async def test_a_call_waits_until_a_thread_can_start(monkeypatch, until: Until) -> None:
+    async with Engine() as engine:
+        limit = ThreadLimit(monkeypatch, free=0)
+        waiting = engine.submit(echo, 1, isolation="thread")
+        await until(lambda: limit.rejected >= 2)
+        assert await engine.execute(echo, 2, isolation="inline") == 2
+        limit.free = 10
+        assert await waiting == 1
+        assert engine.stats().executors <= 2
+
+
+async def test_calls_share_the_threads_that_could_start(monkeypatch, caplog) -> None:
+    async with Engine(max_concurrency=8) as engine:
+        ThreadLimit(monkeypatch, free=1)
+        calls = [engine.submit(echo, number, isolation="thread") for number in range(30)]
+        assert await asyncio.gather(*calls) == list(range(30))
+    assert "ERROR" not in caplog.text
+
+
+@pytest.mark.slow
+async def test_a_call_fails_if_no_thread_will_ever_start(monkeypatch) -> None:
+    async with Engine() as engine:
+        ThreadLimit(monkeypatch, free=0).error = "can't create new thread at interpreter shutdown"
+        with pytest.raises(EngineClosed):
+            await engine.execute(echo, 1, isolation="thread")
