@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import math
 import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -310,6 +312,20 @@ async def test_a_snapshot_for_which_there_is_no_room_does_not_stop_the_member(si
         assert not member.status().stopped
         assert await member.snapshot() > before
         assert not [name for name in disk.names() if name.startswith("partial")]
+
+
+@with_group
+async def test_a_snapshot_that_gets_no_descriptor_does_not_stop_the_member(sim, group) -> None:
+    member = group.groups[group.leader]
+    await member.propose(["put", "k", "x"], timeout=30.0)
+    before = member.status().snapshot_index
+    error = OSError(errno.EMFILE, "Too many open files")
+    with (
+        patch.object(type(sim.disk(group.leader)), "open", side_effect=error),
+        pytest.raises(Exception, match=r"snapshot-failed.*open files"),
+    ):
+        await member.snapshot()
+    assert await member.snapshot() > before
 
 
 class Vague(Registers):

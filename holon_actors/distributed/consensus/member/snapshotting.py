@@ -13,6 +13,7 @@ between two pauses for other tasks.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
@@ -109,8 +110,11 @@ class Snapshotting:
     async def _save(self, meta: SnapshotMeta, parts: Iterator[bytes | Work]) -> Taken | NotTaken:
         try:
             writer = self._files.create(meta.index, meta.term)
-        except DiskFull as error:
-            return _not_taken(error)
+        except OSError as error:
+            lacks_descriptor = error.errno in (errno.EMFILE, errno.ENFILE)
+            if lacks_descriptor or isinstance(error, DiskFull):
+                return _not_taken(error)
+            raise
         try:
             return await self._write(writer, meta, parts)
         except DiskFull as error:
