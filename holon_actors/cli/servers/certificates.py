@@ -6,6 +6,7 @@ certificate.
 
 from __future__ import annotations
 
+import errno
 import logging
 import ssl
 import threading
@@ -142,7 +143,11 @@ class _Files(Generic[T]):
         try:
             loaded = self._load(*self._paths)
         except OSError as error:
-            text = "keeping the old TLS files, as the changed ones are not valid: %s: %s"
+            if error.errno in (errno.EMFILE, errno.ENFILE):
+                self._last_versions = []  # The next handshake retries.
+                text = "keeping the old TLS files until the changed ones can be opened: %s: %s"
+            else:
+                text = "keeping the old TLS files, as the changed ones are not valid: %s: %s"
             _log.warning(text, names, error)
             return
         # If the files changed again while they were read, the next handshake loads them.

@@ -171,6 +171,21 @@ class LocalCluster:
         draft.write_text(json.dumps(state))
         draft.replace(self.folder / _STATE)
 
+    @property
+    def is_led_by_this_process(self) -> bool:
+        """True in the cluster's coordinator."""
+        return bool(self.members) and self.members[0].pid == os.getpid()
+
+    def restore(self) -> None:
+        """Write the state file again, after a logout or a cleanup has removed it. A cluster that
+        has taken the name meanwhile is left alone. Raises `OSError` and `RuntimeFolderRefused`.
+        """
+        self.folder = runtime_folder(create=True) / _CLUSTERS / self.name
+        with self._locked():
+            if not (self.folder / _STATE).exists():
+                self.folder.mkdir(mode=0o700, exist_ok=True)
+                self._write()
+
     def _log_of(self, name: str) -> Path:
         return self.folder / f"{name}.log"
 
@@ -250,7 +265,9 @@ class LocalCluster:
 
     def _new_worker_name(self) -> str:
         logs = self.folder.glob("worker-*[0-9].log")
-        numbers = [int(log.stem.removeprefix("worker-")) for log in logs]
+        names = [log.stem for log in logs]
+        names += [worker.name for worker in self.members[1:]]  # Their logs may have been removed.
+        numbers = [int(name.removeprefix("worker-")) for name in names]
         return f"worker-{max(numbers, default=0) + 1}"
 
     def _spawn_worker(self, name: str, environment: Mapping[str, str]) -> None:
@@ -284,10 +301,16 @@ class LocalCluster:
             except OSError as error:
                 raise ClusterNotStarted(f"{name} failed to start: {error}") from error
         began_at = psutil.Process(process.pid).create_time()
+        self.members.append(ClusterProcess(name, process.pid, began_at, self._log_of(name)))
+        try:
+            self._write()
+        except OSError:
+            # `holon cluster down` would not find a process that is not recorded.
+            process.kill()
+            process.wait()
+            raise
         # The process outlives this command. A return code keeps `Popen` from warning about that.
         process.returncode = 0
-        self.members.append(ClusterProcess(name, process.pid, began_at, self._log_of(name)))
-        self._write()
 
     def wait_for_start(self, member: ClusterProcess, deadline: float = math.inf) -> dict[str, Any]:
         """Return what a process prints once it has started. Raises `ClusterNotStarted`."""
@@ -332,13 +355,18 @@ class LocalCluster:
                 if worker.is_draining or worker.lives:
                     continue
                 # A worker that has run keeps its log. Attempts that fail to start share one.
-                has_run = self._announcement_of(worker) is not None
-                name = self._new_worker_name() if has_run else worker.name
+                name = self._new_worker_name() if self._has_run(worker) else worker.name
                 environment = self._environment()
                 self.members.remove(worker)
                 self._spawn_worker(name, environment)
                 replacements[worker.name] = self.members[-1]
         return replacements
+
+    def _has_run(self, worker: ClusterProcess) -> bool:
+        try:
+            return self._announcement_of(worker) is not None
+        except FileNotFoundError:  # A logout or a cleanup has removed its output.
+            return True
 
     def restart(self, timeout_s: float) -> list[ClusterProcess]:
         """Start new workers, and only then let the old ones drain. Returns the new ones. Raises

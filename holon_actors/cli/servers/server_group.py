@@ -15,6 +15,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import TYPE_CHECKING, Any, Protocol, TypeGuard
 
 from holon_actors.actors import ActorSystem
+from holon_actors.cli.servers.socket_file import keeping_socket_files
 from holon_actors.runtime import Engine
 from holon_actors.serving import FlowStatistics
 from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, Lifecycle
@@ -118,6 +119,7 @@ class ServerGroup(Lifecycle):
             # A mesh node starts first and stops last, as the calls of the others may need it.
             for server in sorted(self._servers, key=lambda member: not _is_mesh_node(member)):
                 await stack.enter_async_context(server)
+            stack.enter_context(keeping_socket_files(self.systems))
             self._stack = stack.pop_all()
 
     async def stop(self) -> None:

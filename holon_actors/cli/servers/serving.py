@@ -100,10 +100,12 @@ class ExitLimit:
     def start(self, code: int = ExitCode.FAILED) -> None:
         """Start to wait. `code` is the exit code if the deadline is reached."""
         deadline = max(self._settings.exit_deadline or 0.0, time.monotonic() + _GRACE_MIN_S)
-        self._thread = threading.Thread(
+        thread = threading.Thread(
             target=self._run, args=[deadline, code], name="holon-exit-limit", daemon=True
         )
-        self._thread.start()
+        with suppress(RuntimeError):  # At a limit of threads, the exit goes on without a deadline.
+            thread.start()
+            self._thread = thread
 
     def cancel(self) -> None:
         """Stop waiting."""
@@ -420,9 +422,14 @@ def announce(started: Announcement, health: str | None, *, as_json: bool) -> Non
         click.echo(json_line(fields))
         return
 
-    click.echo(started.text)
-    if health is not None:
-        click.echo(f"health checks and metrics at {health}")
+    # A log on a full disk must not keep a server from serving. With `--json` that is an error,
+    # because another program waits for the line.
+    try:
+        click.echo(started.text)
+        if health is not None:
+            click.echo(f"health checks and metrics at {health}")
+    except OSError as error:
+        _logger.warning("cannot print that the server has started: %s", error)
 
 
 async def _end_tasks() -> None:

@@ -1,7 +1,8 @@
 """The socket file on which a host of entities listens if it has no `--bind`.
 
 The file is in the user's runtime directory, and its name starts with the process id. A new host
-removes the files that killed processes have left there.
+removes the files that killed processes have left there. A logout removes the whole directory, so a
+running host makes its file again.
 
 An *entity* is an actor whose state is kept in a store, and its *host* is the process that runs it.
 Other processes send their asks to this socket.
@@ -9,18 +10,26 @@ Other processes send their asks to this socket.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import secrets
 import socket
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from holon_transports import TransportError
+
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.admin.errors import RuntimeFolderRefused
 from holon_actors.actors.admin.runtime_folder import runtime_folder
+from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.util.posix import IS_POSIX
 
 _SUFFIX = ".entities"
 # The path of a socket is limited to about 100 bytes, and the file's name needs the rest.
 _DIRECTORY_MAX = 75
+_CHECK_S = 2.0  # The time between two checks that the file exists.
 
 
 def socket_endpoint() -> str:
@@ -37,6 +46,45 @@ def socket_endpoint() -> str:
             if _is_stale(path):
                 path.unlink()
     return f"ipc://{directory}/{os.getpid()}-{secrets.token_hex(4)}{_SUFFIX}"
+
+
+@contextmanager
+def keeping_socket_files(systems: Iterable[ActorSystem]) -> Iterator[None]:
+    """During the block, restore the file of each system that listens at a `socket_endpoint`.
+
+    A path that the user has given is never restored: a deploy may remove it for the next server.
+    """
+    tasks = []
+    for system in systems:
+        if system.endpoint is None:
+            continue
+        path = Path(endpoint_url(system.endpoint).removeprefix("ipc://"))
+        if path.match(f"{os.getpid()}-*{_SUFFIX}"):
+            tasks.append(asyncio.create_task(_keep_file(system, path)))
+    try:
+        yield
+    finally:
+        for task in tasks:
+            task.cancel()
+
+
+async def _keep_file(system: ActorSystem, path: Path) -> None:
+    while True:
+        await asyncio.sleep(_CHECK_S)
+        with suppress(OSError, RuntimeFolderRefused, TransportError):  # The next check retries.
+            _restore_if_missing(system, path)
+
+
+def _restore_if_missing(system: ActorSystem, path: Path) -> None:
+    """Listen at the path again. The old listener stays, as it still has its connections."""
+    if path.exists():
+        return
+    # While the user is logged out, the runtime directory is another one, and nothing matches.
+    for is_short in (False, True):
+        if runtime_folder(short=is_short) == path.parent:
+            runtime_folder(create=True, short=is_short)
+            system._remote.bind(f"ipc://{path}")
+            return
 
 
 def _is_stale(path: Path) -> bool:

@@ -20,6 +20,7 @@ from holon_actors.actors import ActorSystem
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.cli.servers.interface import Announcement
+from holon_actors.cli.servers.socket_file import keeping_socket_files
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.worker_engine import WorkerEngine
 from holon_actors.serving.lifecycle import DRAIN_S, STARTING, Lifecycle
@@ -90,6 +91,7 @@ class StoreWorker(Lifecycle):
             await stack.enter_async_context(self._system)
             await self.engine.start()
             stack.push_async_callback(self.engine.shutdown, 0.0)
+            stack.enter_context(keeping_socket_files(self.systems))
             self._stack = stack.pop_all()
         gc.freeze()  # otherwise each full collection would examine all imported modules
 

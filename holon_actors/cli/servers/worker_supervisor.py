@@ -3,6 +3,9 @@
 `holon cluster up` returns at once, so the supervisor is a thread in the cluster's coordinator, and
 ends with that process. It changes the cluster under the same lock as `restart` and `down`, and so
 never replaces a worker that one of those commands has stopped.
+
+A logout removes the runtime directory, and with it the only record of the cluster. The supervisor
+then writes the state that it has read last.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ import time
 from contextlib import suppress
 from threading import Thread
 
+from holon_actors.actors.admin.errors import RuntimeFolderRefused
 from holon_actors.cli.errors import ClusterNotFound, ClusterNotStarted
 from holon_actors.cli.servers.local_cluster import LocalCluster
 from holon_actors.util.backoff import backoff_s
@@ -30,21 +34,34 @@ def supervise_workers(cluster_name: str) -> None:
 
 def _supervise(cluster_name: str) -> None:
     failures = 0
+    own_cluster: LocalCluster | None = None
     while True:
-        time.sleep(backoff_s(failures + 1, _POLL_S, _BACKOFF_MAX_S))
         _reap_children()
         try:
-            cluster = LocalCluster.find(cluster_name)
+            cluster = _find_or_restore(cluster_name, own_cluster)
+            if cluster.is_led_by_this_process:
+                own_cluster = cluster
             replacements = cluster.replace_exited_workers()
             for exited_name, worker in replacements.items():
                 _log.warning("%s has exited: starting %s", exited_name, worker.name)
             for worker in replacements.values():
                 cluster.wait_for_start(worker)
-        except (ClusterNotFound, ClusterNotStarted, OSError) as error:
+        except (ClusterNotFound, ClusterNotStarted, RuntimeFolderRefused, OSError) as error:
             failures += 1
             _log.error("cannot replace workers: %s", error)
         else:
             failures = 0
+        time.sleep(backoff_s(failures + 1, _POLL_S, _BACKOFF_MAX_S))
+
+
+def _find_or_restore(name: str, last_known: LocalCluster | None) -> LocalCluster:
+    try:
+        return LocalCluster.find(name)
+    except ClusterNotFound:
+        if last_known is None or not last_known.is_led_by_this_process:
+            raise
+    last_known.restore()
+    return LocalCluster.find(name)
 
 
 def _reap_children() -> None:
