@@ -78,7 +78,7 @@ class Offloader:
         self._threads = OffloadThreads(name, self._loop, max(slots, _IDLE_THREADS_MIN), exiting)
         # The stages that are running, and how to stop each.
         self._running: dict[asyncio.Future[AttemptOutcome], Callable[[], object]] = {}
-        self._is_closed = False
+        self.is_closed = False
         # True once a stage has run in a thread or a process.
         self.was_used = False
 
@@ -110,14 +110,15 @@ class Offloader:
 
     async def in_thread(self, call: Call, value: Any, *, is_async: bool = False) -> AttemptOutcome:
         """Run a call in a thread. An async one gets an event loop there."""
-        if self._is_closed:
+        if self.is_closed:
             return False, EngineClosed(self._workload.name, "closed")
+        work = partial(_run_own_loop if is_async else thread_work, call)
+        return await self.with_thread(partial(copy_context().run, run_in_scope, work, value))
+
+    async def with_thread(self, work: Callable[[CancelScope], Any]) -> AttemptOutcome:
+        """Call `work` in a thread, with a scope that is cancelled if this call is."""
         scope = CancelScope()
-        context = copy_context()
-        context.run(current_scope.set, scope)
-        work = partial(_run_own_loop, call, scope) if is_async else partial(thread_work, call)
-        scoped_work = partial(_run_in_scope, scope, work)
-        done = self._threads.run(partial(context.run, attempt, scoped_work, value))
+        done = self._threads.run(partial(attempt, work, scope))
         return await self._until(done, scope.cancel)
 
     async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> AttemptOutcome:
@@ -130,7 +131,7 @@ class Offloader:
         pool = self._processes.of(limit)
         loads = stage if stage.resources else None
         slot = await pool.take(loads)
-        if self._is_closed:
+        if self.is_closed:
             pool.give_back(slot)
             return False, EngineClosed(self._workload.name, "closed")
         offload = ProcessCall(stage, value, current_execution.get(), self._loop.time())
@@ -188,7 +189,7 @@ class Offloader:
 
     def close(self) -> None:
         """Stop the offloaded stages that are running, and start no more."""
-        self._is_closed = True
+        self.is_closed = True
         for stop in tuple(self._running.values()):
             stop()
         self._threads.close()
@@ -197,17 +198,18 @@ class Offloader:
 
     def blocking(self, offload: Offload, value: Any) -> Any:
         """Offload a stage from a thread, and return its result or raise its error."""
-        return _unwrapped(_outcome_of(self._start(offload, value)))
+        return _unwrapped(_outcome_of(self.start(offload, value)))
 
     async def awaited(self, offload: Offload, value: Any) -> Any:
         """Like `blocking`, from the engine's event loop or from that of a thread."""
         if threading.get_ident() == self._loop_thread:
             return _unwrapped(await offload(value))
-        return _unwrapped(await asyncio.wrap_future(self._start(offload, value)))
+        return _unwrapped(await asyncio.wrap_future(self.start(offload, value)))
 
-    def _start(self, offload: Offload, value: Any) -> concurrent.futures.Future[AttemptOutcome]:
+    def start(self, offload: Offload, value: Any) -> concurrent.futures.Future[AttemptOutcome]:
+        """Start an offload from a thread. It is cancelled together with that thread's work."""
         scope = current_scope.get() or CancelScope()
-        if scope.is_cancelled or self._is_closed:
+        if scope.is_cancelled or self.is_closed:
             raise StageCancelled
         future = asyncio.run_coroutine_threadsafe(offload(value), self._loop)
         cancel = future.cancel
@@ -247,6 +249,30 @@ class Offloader:
         finally:
             self._release(permits)
             held_permits.set(outer)
+
+    async def for_thread(
+        self, limits: Sequence[Limit], offload: Offload, value: Any
+    ) -> AttemptOutcome:
+        """Do on the event loop what a thread would do with `limited` and `blocking`. This needs a
+        task of its own, in a copy of that thread's context.
+        """
+        permits = [Permit() for _ in limits]
+        held_permits.set((*held_permits.get(), *permits))
+        try:
+            self._raise_if_thread_stopped()
+            if limits:
+                with waiting_for(limits, StageCancelled):
+                    await self._acquire(limits, permits)
+                self._raise_if_thread_stopped()
+            return await offload(value)
+        except (Exception, StageCancelled) as error:  # noqa: BLE001  # The thread raises it.
+            return False, error
+        finally:
+            self._release(permits)
+
+    def _raise_if_thread_stopped(self) -> None:
+        if self.is_closed or any(stop.is_due() for stop in stops.get() if stop.thread):
+            raise StageCancelled
 
     async def _acquire(self, limits: Sequence[Limit], permits: list[Permit]) -> AttemptOutcome:
         """Wait on the event loop until each permit is granted, one after another."""
@@ -303,12 +329,12 @@ class Offloader:
         return semaphore if offloader is self else None
 
     def together(
-        self, concurrent_parts: frozenset[int], most: float, work: Iterable[tuple[int, Any]]
+        self, concurrent_parts: frozenset[int], work: Iterable[tuple[int, Any]]
     ) -> list[Any]:
-        """Run the branches of a sync `parallel`, `split` or `map`, and return their results.
+        """Run the branches of a sync `parallel` or `split`, and return their results.
 
         `work` has the index of a part and a function for each branch: see `Wiring`. The branches of
-        `concurrent_parts` get threads, at most `most` at a time. The others run in this thread.
+        `concurrent_parts` get threads. The others run in this thread.
         """
         branches = _Branches()
         in_thread = partial(self.in_thread, operator.call)
@@ -316,15 +342,14 @@ class Offloader:
         try:
             for position, (part, run_branch) in enumerate(branches.until_failure(work)):
                 if part in concurrent_parts:
-                    branches.wait_for_fewer_than(most)
                     if branches.is_needed(position):
-                        branches.add(position, self._start(in_thread, run_branch))
+                        branches.add(position, self.start(in_thread, run_branch))
                 else:
                     local_branches.append((position, run_branch))
             for position, run_branch in local_branches:
                 if branches.is_needed(position):
                     branches.settle(position, attempt(operator.call, run_branch))
-            branches.wait_for_fewer_than(1)
+            branches.wait_for_all()
         finally:
             branches.cancel_after(-1)  # cancels all branches that still run
         return branches.results()
@@ -363,8 +388,8 @@ class _Branches:
         self._running[position] = future
         future.add_done_callback(lambda _: self._ended.put(position))
 
-    def wait_for_fewer_than(self, count: float) -> None:
-        while len(self._running) >= count:
+    def wait_for_all(self) -> None:
+        while self._running:
             self._take()
 
     def _take(self) -> None:
@@ -395,10 +420,11 @@ class _Branches:
         return [self._results[position] for position in range(len(self._results))]
 
 
-def _run_in_scope(scope: CancelScope, work: Call, value: Any) -> Any:
+def run_in_scope(work: Call, value: Any, scope: CancelScope) -> Any:
     """Run `work` in this thread. It starts no further stage once `scope` is cancelled, or once a
     thread that waits for this one has to stop.
     """
+    current_scope.set(scope)
     thread_stops = [Stop(stop.is_due, in_thread=True) for stop in stops.get() if stop.thread]
     stops.set((Stop(lambda: scope.is_cancelled, in_thread=True), *thread_stops))
     set_up_thread = thread_setup.get()
@@ -407,8 +433,10 @@ def _run_in_scope(scope: CancelScope, work: Call, value: Any) -> Any:
     return work(value)
 
 
-def _run_own_loop(call: Call, scope: CancelScope, value: Any) -> Any:
-    """Run an async call on a new event loop in this thread. `scope` can cancel the call."""
+def _run_own_loop(call: Call, value: Any) -> Any:
+    """Run an async call on a new event loop in this thread. The current scope can cancel it."""
+    scope = current_scope.get()
+    assert scope is not None
 
     async def run() -> Any:
         task = asyncio.current_task()

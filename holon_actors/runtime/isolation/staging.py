@@ -42,6 +42,7 @@ from holon_actors.flows.resources import Resource
 from holon_actors.flows.signatures.shape import is_async_generator
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
+from holon_actors.runtime.isolation.concurrent_map import ProcessMap, ThreadMap
 from holon_actors.runtime.isolation.offloading import Call, Offload, Offloader
 from holon_actors.runtime.processes.process_stage import Stage, place_of_whole
 from holon_actors.util.cgroups import available_cores
@@ -127,6 +128,9 @@ class Compiler:
             pieces = list(_pieces_of(flow, site))
             if len(pieces) < len(body.stages):
                 return self._pipe(flow, pieces, site)
+        is_sync_in_thread = not flow.is_async and site.here == "thread"
+        if isinstance(body, MapBody) and is_sync_in_thread and _blocking_parts(flow):
+            return self._concurrent_map(flow, _items_at_once(body), site)
 
         calls = [self._part(flow, part, site) for part in body.parts]
         if flow.is_async:
@@ -142,38 +146,30 @@ class Compiler:
             offload = partial(self.offloader.within, body.limit_s, body.flow.label, calls[0])
             return partial(body.with_items, partial(self.offloader.blocking, offload))
         wait = self.offloader.wait if _has_to_wait(flow, frozenset()) else None
-        return body.sync(Wiring(flow.label, calls, self._together(flow, site), wait))
+        return body.sync(Wiring(flow.label, calls, self._together(flow), wait))
 
-    def _together(self, flow: AnyFlow, site: Site) -> Any:
+    def _together(self, flow: AnyFlow) -> Any:
         """Return the function that runs the branches of a sync node concurrently, or None."""
-        body = flow.body
         concurrent = _blocking_parts(flow)
-        if not concurrent or not isinstance(body, ParallelBody | SplitBody | MapBody):
+        if not concurrent or not isinstance(flow.body, ParallelBody | SplitBody):
             return None
-        branches_max: float = math.inf
-        if isinstance(body, MapBody):
-            limit = body.flow.settings.limit
-            if body.concurrency:
-                branches_max = body.concurrency
-            elif limit is not None:
-                branches_max = limit.most
-            elif "process" in summary_of(body.flow).isolations:
-                branches_max = processes_at_once()
-            else:
-                branches_max = _THREADS_AT_ONCE
-        return partial(self.offloader.together, concurrent, branches_max)
+        return partial(self.offloader.together, concurrent)
+
+    def _concurrent_map(self, flow: AnyFlow, concurrency: int, site: Site) -> Call:
+        """Return the callable of a sync `map` whose items have a stage in a thread or a process."""
+        (part,) = flow.body.parts
+        if place_of_whole(part.flow) != "process":
+            call = self._part(flow, part, site)
+            return ThreadMap(self.offloader, flow.label, part.flow, concurrency, call).run
+        part_site = _site_of_part(flow, part, site)
+        limits = in_order(self._limits_of(part.flow, part_site))
+        offload = partial(self.offloader.for_thread, limits, self._in_process(part.flow, part_site))
+        return ProcessMap(self.offloader, flow.label, part.flow, concurrency, offload).run
 
     def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
         """Return the callable with which `parent`, at `site`, calls one of its parts."""
         body = parent.body
-        has_next_stage = isinstance(body, PipeBody) and part.selector != body.last_selector
-        is_read = site.is_read or has_next_stage
-        parent_recovers = parent.is_async and body.starts_generators
-        outer_node_recovers = site.is_recovered and body.outcome is not None
-        is_recovered = parent_recovers or outer_node_recovers
-        path = wiring.child_path(site.path, part)
-        part_site = replace(site, path=path, is_read=is_read, is_recovered=is_recovered)
-
+        part_site = _site_of_part(parent, part, site)
         limits = self._limits_of(part.flow, part_site)
         if isinstance(body, ThrottleBody | RateLimitBody) and limits:
             # The permit is taken before the rate limit. Otherwise, calls that have passed the rate
@@ -292,6 +288,30 @@ class Compiler:
                     on_blocking(_names(flow), clock() - started)
 
         return run
+
+
+def _site_of_part(parent: AnyFlow, part: Part, site: Site) -> Site:
+    """Return where `parent`, at `site`, calls one of its parts."""
+    body = parent.body
+    has_next_stage = isinstance(body, PipeBody) and part.selector != body.last_selector
+    is_read = site.is_read or has_next_stage
+    parent_recovers = parent.is_async and body.starts_generators
+    outer_node_recovers = site.is_recovered and body.outcome is not None
+    is_recovered = parent_recovers or outer_node_recovers
+    path = wiring.child_path(site.path, part)
+    return replace(site, path=path, is_read=is_read, is_recovered=is_recovered)
+
+
+def _items_at_once(body: MapBody) -> int:
+    """Return how many items of a sync `map` run at a time."""
+    limit = body.flow.settings.limit
+    if body.concurrency:
+        return body.concurrency
+    if limit is not None:
+        return limit.most
+    if "process" in summary_of(body.flow).isolations:
+        return processes_at_once()
+    return _THREADS_AT_ONCE
 
 
 def _reading(call: Call) -> Call:

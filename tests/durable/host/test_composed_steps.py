@@ -54,6 +54,10 @@ def check_and_pay(directory: str) -> str:
     return (flow(check) | pay)(directory)
 
 
+def twice(directory: str) -> list[str]:
+    return [directory, directory]
+
+
 def isolated(target, isolation):
     return flow(target, isolation=isolation)
 
@@ -67,6 +71,7 @@ STEPS = {
     "branch": lambda where: flows.parallel(
         one=isolated(flow(check) | pay, where), two=len
     ).memoize(),
+    "map": lambda where: (flow(twice) | isolated(check, where).map(1)).memoize(),
     "direct call": lambda where: isolated(check_and_pay, where),
     "batch": lambda _: flows.batch(flows.map(flow(check) | pay), 1, 0.001),
     "debounce": lambda _: flows.debounce(flow(check) | pay, 0.001),
