@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 class DeferredReply:
     """A handle to reply to one message, once, from `Actor.defer_reply`.
 
-    It may be used from another actor, task or thread. If its actor terminates or restarts first,
-    the ask fails with `ActorStopped`, and a later reply is dropped. If the message came by `tell`,
-    `send` sends the value to the sender, and `fail` does nothing.
+    It may be used from another actor, task or thread of the same process. If its actor terminates
+    or restarts first, the ask fails with `ActorStopped`, and a later reply is dropped. If the
+    message came by `tell`, `send` sends the value to the sender, and `fail` does nothing.
     """
 
     __slots__ = ("_cell", "_envelope", "_used")

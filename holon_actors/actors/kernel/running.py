@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
@@ -102,3 +103,68 @@ def cause_of_new_pipe(cell: Cell) -> Cause:
         gate = cell._uncommon().gate
         return Cause(id(cell), 1 if gate is None else gate.next_round)
     return cause
+
+
+class TaskOrigin:
+    """The message for which a task runs beside the handlers of its actor.
+
+    Suppose that a pipe for Ada's ask calls `reply` while the actor handles Bob's ask. That would
+    answer Bob. So a task may use the current message only if that is its own `item`. With None as
+    the item, it never may.
+    """
+
+    __slots__ = ("_item", "_item_id", "_number", "cell", "is_call")
+
+    def __init__(self, cell: Cell, item: Any, *, is_call: bool = False) -> None:
+        self.cell = weakref.ref(cell)  # A context must not keep the cell alive.
+        self.is_call = is_call  # Whether the task is the call of a concurrent method.
+        self._item = item
+        self._item_id = id(item)
+        self._number: int | None = None
+        cell._uncommon().has_side_tasks = True
+
+    def release_item(self, cell: Cell) -> None:
+        """Know the message by its number from now on, so that a long task does not keep it."""
+        if self._item is None or cell._dispatcher.current is not None:
+            return  # An eager task starts within the turn, which has not counted its messages yet.
+        number = cell._processed
+        if cell._current is self._item:
+            self._number = number
+        self._item = None
+
+    def owns_current_message(self, cell: Cell) -> bool:
+        """Return whether the actor is still handling the message of this task."""
+        if id(cell._current) != self._item_id:
+            return False
+        # Python gives the id of a freed item to a later one, so the number must match too.
+        return self._item is not None or self._number == cell._processed
+
+
+task_origin: ContextVar[TaskOrigin | None] = ContextVar("holon_task_origin", default=None)
+
+
+def get_task_origin(cell: Cell) -> TaskOrigin | None:
+    """Return the origin of the running code, if that runs beside the handlers of `cell`."""
+    origin = task_origin.get()
+    return origin if origin is not None and origin.cell() is cell else None
+
+
+def is_other_message_current(cell: Cell) -> bool:
+    """Return whether the running code is a task that was started for an earlier message."""
+    origin = get_task_origin(cell)
+    return origin is not None and not origin.owns_current_message(cell)
+
+
+def find_origin_of_new_pipe(cell: Cell) -> TaskOrigin | None:
+    """Return the origin of a pipe that the running code starts.
+
+    A pipe from a hook has none. It may serve all handlers, as one that owns a connection does.
+    """
+    outer_origin = get_task_origin(cell)
+    if outer_origin is not None:
+        return outer_origin
+    cause = current_cause.get()
+    is_in_first_pipe = cause is not None and cause.is_from_start and cause.cell_id == id(cell)
+    if cell._current is None or is_in_first_pipe:
+        return None
+    return TaskOrigin(cell, cell._current)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import weakref
 from typing import Any
 
 import pytest
@@ -17,6 +18,7 @@ from holon_actors import (
     DeferredReply,
     LateAnswer,
     NotInHandler,
+    PipeFailed,
 )
 from tests.actors.kit import Boom, Collector, Heard, Ping, Scripted, iterate_until, iterations
 
@@ -209,3 +211,64 @@ async def test_a_deferred_reply_that_is_never_used_is_forgotten_with_its_ask(
         await ref.ask(1, timeout=0.001)
     await iterations()
     assert not ref._rare.deferred
+
+
+@pytest.mark.parametrize("dispatcher", ["loop", "thread"])
+@pytest.mark.parametrize("verb", ["reply", "defer_reply", "stash", "unhandled"])
+async def test_a_pipe_cannot_touch_the_message_of_a_later_caller(system, dispatcher, verb) -> None:
+    bob_is_current = asyncio.Event()
+    pipe_has_ended = asyncio.Event()
+    errors = []
+
+    async def serve_ada(me):
+        await bob_is_current.wait()
+        pipe_has_ended.set()
+        arguments = ["for Ada"] if verb in ("reply", "unhandled") else []
+        getattr(me, verb)(*arguments)
+
+    async def serve_bob():
+        bob_is_current.set()
+        await pipe_has_ended.wait()
+        return "for Bob"
+
+    def handle(me, message, sender):
+        if message == "Ada":
+            me.pipe_to_self(serve_ada(me))
+        elif isinstance(message, PipeFailed):
+            errors.append(type(message.error))
+        return serve_bob() if message == "Bob" else None
+
+    ref = system.spawn(Scripted, handle, dispatcher=dispatcher)
+    await ref.ask("Ada")
+    assert await ref.ask("Bob") == "for Bob"
+    await ref.ask("anything else")
+    assert errors == ([] if verb == "unhandled" else [NotInHandler])
+
+
+@pytest.mark.parametrize("dispatcher", ["loop", "thread"])
+async def test_a_pipe_can_reply_while_its_own_handler_waits(system, dispatcher) -> None:
+    async def accept(me, number, accepted):
+        await iterations(2)
+        accepted.set()
+        me.reply(number)
+
+    def handle(me, message, sender):
+        if message is None:
+            return None
+        accepted = asyncio.Event()
+        me.pipe_to_self(accept(me, message, accepted))
+        return accepted.wait()
+
+    ref = system.spawn(Scripted, handle, dispatcher=dispatcher)
+    ref.tell(None)
+    assert await asyncio.gather(*(ref.ask(number) for number in (5, 6, 7))) == [5, 6, 7]
+
+
+async def test_a_pipe_does_not_keep_the_message_that_has_started_it(system) -> None:
+    ref = system.spawn(Scripted, lambda me, *_: me.pipe_to_self(asyncio.Event().wait()))
+    upload = {"large"}
+    watched = weakref.ref(upload)
+    ref.tell(upload)
+    del upload
+    await iterations()
+    assert watched() is None

@@ -136,6 +136,7 @@ class Rare:
     # Timers and pipes are cancelled when the instance ends.
     timers: dict[Cancellable, None] = field(default_factory=dict)
     pipes: dict[asyncio.Task[Any], Cause] = field(default_factory=dict)
+    has_side_tasks: bool = False  # Whether any task has been given a `TaskOrigin` of this actor.
     # The uid of the first child that the instance has spawned after its own start.
     first_late_child: float = math.inf
     gate: Gate | None = None  # This is set while the actor or an ancestor prepares to move.
