@@ -110,6 +110,11 @@ class ClusterGroups(Groups):
         if self._started is not None and isinstance(name, str):
             self._started.set_own((str.__str__(name), str(ref.address)), is_member=False)
 
+    def _can_remove(self, name: str, ref: ActorRef[Any]) -> bool:
+        """Return False for a membership that another node has made."""
+        is_joining = any((change.name, change.ref) == (name, ref) for change in list(self._queued))
+        return is_joining or name in self._added.groups_of(ref, by_address=True)
+
     def _actor_ended(self, name: str, ref: ActorRef[Any], reason: str) -> None:
         """End a membership. If only the link to the actor was lost, keep it for `_restore`."""
         self._leave(name, ref)

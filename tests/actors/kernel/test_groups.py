@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+
+import pytest
 
 from holon_actors import ActorSystem, GroupJoined, GroupLeft
 from tests.actors.kit import Boom, Collector, Echo, ended, iterate_until, iterations
@@ -129,3 +132,25 @@ async def test_groups_that_an_actor_has_left_are_not_remembered_with_it(
         assert name in ref._rare.groups  # it subscribes still
         system.groups.unsubscribe(name, ref)
     assert not ref._rare.groups
+
+
+@pytest.mark.parametrize("scope", ["system", "cluster"])
+async def test_a_thread_sees_its_changes_while_the_loop_waits_for_it(system, scope) -> None:
+    groups = system.groups if scope == "system" else system.cluster.groups
+    old, new, brief, stopped = (system.spawn(Echo) for _ in range(4))
+    stopped.stop()
+    await stopped.wait_stopped()
+    groups.join("before", old)
+
+    def change_and_read():
+        groups.leave("before", old)
+        for ref in (new, brief, stopped, old):
+            groups.join("after", ref)
+        groups.leave("after", brief)
+        return groups.names(), groups.members("after")
+
+    with ThreadPoolExecutor() as threads:
+        assert threads.submit(change_and_read).result(30) == (["after"], [new, old])
+    await iterations()
+    assert (groups.names(), groups.members("after")) == (["after"], [new, old])
+    assert not groups._queued
