@@ -21,6 +21,7 @@ from holon_actors import (
     NameTaken,
     OneForOne,
 )
+from holon_actors.actors.kernel.pools import PoolCell
 from tests.actors.kit import Boom, Echo, Heard, Ping, ended, iterate_until, iterations
 
 
@@ -259,3 +260,14 @@ async def test_a_worker_s_constructor_that_raises_leaves_nothing(system: ActorSy
         system.spawn_pool(Third, name="pool")
     await iterate_until(lambda: system.statistics().actors == 0)
     assert system.lookup("/user/pool") is None
+
+
+@pytest.mark.parametrize("verb", ["stop", "kill"])
+async def test_a_pool_that_ends_does_not_list_its_workers_for_each(system, monkeypatch, verb):
+    pool = system.spawn_pool(Echo, size=50)
+    listings = []
+    monkeypatch.setattr(PoolCell, "_update_routing", lambda pool: listings.append(pool.size))
+    getattr(pool, verb)()
+    await pool.wait_stopped()
+    assert listings == []
+    assert system.snapshot() == []

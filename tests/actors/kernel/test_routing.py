@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import ConfigError
+from holon_actors.actors.kernel import routing
 from holon_actors.actors.kernel.routing import HashRing, make_router
 
 NAMES = st.lists(st.text("abcdef0123", min_size=1, max_size=6), min_size=2, max_size=8, unique=True)
@@ -124,3 +125,35 @@ def test_all_processes_agree_about_the_owner_of_a_key() -> None:
 def test_invalid_routings_are_refused(routing: str, key: object, names: str) -> None:
     with pytest.raises(ConfigError, match=names):
         make_router(routing, key, random.Random(1))  # type: ignore[arg-type]
+
+
+def test_a_ring_that_has_changed_gives_each_key_the_owner_of_the_next_point(monkeypatch) -> None:
+    monkeypatch.setattr(HashRing, "POINTS", 4)
+    rng = random.Random(1)
+    ring = HashRing(())
+    for _ in range(40):
+        names = [f"worker-{rng.randrange(30)}" for _ in range(rng.choice([1, 3, 20]))]
+        ring.set_names(names)
+        points = sorted(
+            (routing._point(f"{name}#{replica}"), index)
+            for index, name in enumerate(names)
+            for replica in range(4)
+        )
+        for key in range(20):
+            position = routing._point(repr(key))
+            _, owner = next((point for point in points if point[0] > position), points[0])
+            assert ring.index_of(key) == owner
+
+
+def test_a_change_of_a_ring_hashes_only_the_new_names(monkeypatch) -> None:
+    ring = HashRing(["a", "b", "c"])
+    hashed = []
+    monkeypatch.setattr(routing, "_point", lambda text: hashed.append(text[0]) or 1)
+    ring.set_names(["b", "c", "d"])
+    assert set(hashed) == {"d"}
+
+
+def test_least_loaded_looks_no_further_than_the_first_idle_worker() -> None:
+    idle = FakeWorker("idle")
+    route = make_router("least-loaded", None, random.Random(1))
+    assert route((FakeWorker("busy", 1), idle, object()), "message") == (idle,)
