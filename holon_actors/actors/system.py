@@ -28,7 +28,7 @@ from holon_actors.actors._shutdown import ShutdownReport, start_shutdown
 from holon_actors.actors.cluster.cluster import Cluster
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address, check_name
-from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
+from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, AskDeadlines, parse_timeout
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.thread_cell import Threads
 from holon_actors.actors.kernel.component import ALWAYS_RESTART
@@ -310,7 +310,11 @@ class ActorSystem(SystemBase):
         return in_process or DeadRef(self, address)
 
     def lookup(self, path: str) -> ActorRef[Any] | None:
-        """Return the live actor at a path such as `/user/ada`, or None."""
+        """Return the actor at a path such as `/user/ada`, or None.
+
+        An actor keeps its path until its `stopped` hook has returned. Its `is_alive` is False
+        during that time, so await `wait_stopped` before you spawn another with its name.
+        """
         cell = self._cell_at(path)
         if cell is None and self._process_table is not None:
             return self._process_table.lookup("/" + path.strip("/"))
@@ -407,6 +411,8 @@ class ActorSystem(SystemBase):
             ending = asyncio.run_coroutine_threadsafe(self.shutdown(timeout), self._loop)
             return await asyncio.wrap_future(ending)
         if self._shutdown is None:
+            if type(timeout) in DURATION_TYPES:
+                timeout = parse_timeout(timeout, "shutdown")
             # None means no limit. A hint with None would make mypy reject existing overrides.
             timeout_s = math.inf if timeout is None else timeout  # type: ignore[redundant-expr]
             self._shutdown = start_shutdown(self, timeout_s)

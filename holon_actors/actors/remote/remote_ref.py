@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
 from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
 from holon_actors.actors.kernel.ref import ActorRef
@@ -123,6 +124,8 @@ class RemoteRef(ActorRef[Any]):
         conversation = self._reach()
         reply: asyncio.Future[Any] = ReplyFuture(loop=loop)
         limit = system.ask_timeout if timeout is None else timeout
+        if type(limit) in DURATION_TYPES:
+            limit = parse_timeout(limit)
         # An ask without time left is sent all the same, as to a local actor.
         seconds_left = None if limit == math.inf else max(0.0, limit)
         number = conversation.ask(self, message, sender, reply, seconds_left)

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
-from typing import Any
+from datetime import timedelta
+from typing import Any, Generic, TypeVar
 
 import pytest
 
-from holon_actors import Actor, ActorSystem, CodecError, MessageUnhandled, message
-from tests.actors.kit import Echo, Note, Scripted, iterations, on_thread
+from holon_actors import (
+    Actor,
+    ActorFailed,
+    ActorSystem,
+    AskTimeout,
+    CodecError,
+    ConfigError,
+    MessageUnhandled,
+    message,
+)
+from holon_actors.testing import Simulation
+from tests.actors.kit import Boom, Echo, Heard, Note, Recorder, Scripted, iterations, on_thread
 
 
 @message
@@ -88,3 +100,52 @@ async def test_another_node_or_process_wants_message_classes(system: ActorSystem
                 await other.ask(Forgotten(1), timeout=30)
             with pytest.raises(CodecError, match=r"send an instance, Deposit\(\.\.\.\), not the"):
                 await other.ask(Deposit, timeout=30)
+
+
+@pytest.mark.parametrize("timeout", ["30s", timedelta(seconds=30)])
+@pytest.mark.parametrize("asking_node", ["bank", "shop"])
+def test_the_timeout_of_an_ask_can_be_a_duration(timeout, asking_node) -> None:
+    async def scenario(sim):
+        nodes = {name: sim.node(name) for name in ("bank", "shop")}
+        sleeper = nodes["bank"].spawn(Scripted, lambda me, time, _: asyncio.sleep(time, "awake"))
+        ref = nodes[asking_node].ref(sleeper.address)
+        assert await ref.ask(29, timeout) == "awake"
+        with pytest.raises(AskTimeout):
+            await ref.ask(31, timeout)
+
+    Simulation().run(scenario)
+
+
+async def test_a_thread_can_give_a_duration_as_its_timeout(system) -> None:
+    echo = system.spawn(Echo)
+    asker = system.spawn(
+        Scripted, lambda me, *_: me.ask_blocking(echo, 1, "1m"), dispatcher="thread"
+    )
+    assert await asyncio.wrap_future(asker.ask_future("go", "1m")) == 1
+
+
+async def test_a_shutdown_with_an_invalid_timeout_can_be_repeated(system) -> None:
+    calls = []
+    await system.spawn(Recorder, calls).ask("hello")
+    with pytest.raises(ConfigError, match="soon"):
+        await system.shutdown("soon")
+    await system.shutdown("30s")
+    assert calls[-1] == ("stopped",)
+
+
+async def test_spawn_says_to_leave_out_type_arguments(system) -> None:
+    class Cache(Actor, Generic[TypeVar("T")]): ...
+
+    with pytest.raises(TypeError, match=r"write spawn\(Cache, \.\.\.\)"):
+        system.spawn(Cache[int])
+
+
+async def test_an_attribute_that_hides_a_hook_is_named(system) -> None:
+    class Timed(Echo):
+        def __init__(self):
+            self.started = 1.5
+
+    failures = Heard(system, ActorFailed)
+    system.spawn(Timed).tell(Boom())
+    await failures.wait(2)
+    assert "self.started hides the hook" in failures[1].error.__notes__[0]

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import AskTimeout
@@ -25,6 +26,16 @@ _LASTING_BUCKETS = 32
 
 # Builds the error of an expired ask from its target, its message and its time limit.
 _ErrorOf = Callable[[Any, Any, float], Exception]
+
+# The forms of a timeout that are not a number of seconds.
+DURATION_TYPES: tuple[type, ...] = (str, timedelta)
+
+
+def parse_timeout(timeout: Any, verb: str = "ask") -> float:
+    """Return a timeout such as "30s" in seconds. Raises `ConfigError`."""
+    from holon_actors.typed_values.units import parse_duration  # noqa: PLC0415  # It is rarely used.
+
+    return parse_duration(timeout, f"{verb}(timeout)")
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -100,6 +111,10 @@ class AskDeadlines:
         """Return the bucket for asks with this time limit, and create it if needed."""
         bucket = self._buckets.get(timeout_s)
         if bucket is None:
+            # The message has been sent by now, so a duration must not raise. An earlier test for
+            # one would slow down every ask.
+            if type(timeout_s) in DURATION_TYPES:
+                return AskDeadlines.bucket(self, parse_timeout(timeout_s))
             is_lasting = len(self._buckets) < _LASTING_BUCKETS
             bucket = _Bucket(self._loop, timeout_s, self._drop, is_lasting, self._error_of)
             self._buckets[timeout_s] = bucket

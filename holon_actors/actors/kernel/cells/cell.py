@@ -34,6 +34,7 @@ from itertools import repeat
 from typing import Any
 
 from holon_actors.actors.errors import AskDeadlock
+from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
 from holon_actors.actors.kernel.asks.thread_asks import (
     AskFuture,
     limit_ask,
@@ -204,9 +205,11 @@ class Cell(CellBase):
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Future[Any]:
         system = self.system
+        limit = system.ask_timeout if timeout is None else timeout
+        if type(limit) in DURATION_TYPES:
+            limit = parse_timeout(limit)
         reply = AskFuture()
         post_ask(self, message, sender, reply)
-        limit = system.ask_timeout if timeout is None else timeout
         if limit != math.inf:
             system._on_loop(limit_ask, self, message, reply, limit)
         return reply
@@ -219,6 +222,8 @@ class Cell(CellBase):
         if self._flags & WAITING:
             note_request(self, sender)
         limit = self.system.ask_timeout if timeout is None else timeout
+        if type(limit) in DURATION_TYPES:
+            limit = parse_timeout(limit)
         if not limit > 0:  # Even with no time to wait, an idle actor can reply on the event loop.
             return super()._ask_blocking(message, timeout, sender)
         return wait_for_reply(self, message, sender, limit)

@@ -19,6 +19,7 @@ from holon_actors.actors.kernel.cells.flags import BUSY
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import detach
 from holon_actors.actors.kernel.running import call_as
 from holon_actors.util.loops.eager_tasks import cancelled_from_outside
+from holon_actors.util.user_errors import add_note
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
@@ -87,8 +88,19 @@ async def run_hook(cell: Cell, hook: Callable[..., Any], *args: Any) -> BaseExce
             _check_not_abandoned(cell)
             raise
         error = raised
+        if type(error) is TypeError:
+            _note_hidden_hooks(cell, hook, error)
     _check_not_abandoned(cell)
     return error
+
+
+def _note_hidden_hooks(cell: Cell, hook: object, error: TypeError) -> None:
+    """Explain the "not callable" that follows from an attribute such as `self.started = 0.0`."""
+    instance = getattr(hook, "__self__", cell._actor)
+    attributes = getattr(instance, "__dict__", {})
+    for name in ("started", "stopped", "restarting", "restarted"):
+        if name in attributes and not callable(attributes[name]):
+            add_note(error, f"the attribute self.{name} hides the hook {name}(); rename it")
 
 
 def _check_not_abandoned(cell: Cell) -> None:

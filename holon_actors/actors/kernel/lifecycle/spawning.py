@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, get_origin
 
 from holon_actors.actors.errors import ActorLimitReached, ActorStopped, NameTaken
 from holon_actors.actors.kernel.address import check_name
@@ -150,6 +150,10 @@ def check_class(cls: Any) -> None:
 
 
 def _wrong_class_text(cls: Any) -> str:
+    generic_class = get_origin(cls)
+    if isinstance(generic_class, type):
+        name = generic_class.__name__
+        return f"spawn({name}[...]): leave out the type arguments; write spawn({name}, ...)"
     name = cls.__name__ if isinstance(cls, type) else type(cls).__name__
     if isinstance(cls, type):
         return f"spawn({name}): {name} is not derived from Actor; write class {name}(Actor)"
