@@ -13,12 +13,14 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+import warnings
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from importlib import import_module, metadata
 from typing import Literal
 
 from holon_actors import __version__
+from holon_actors.util.free_threading import IS_FREE_THREADED, is_gil_enabled
 from holon_actors.util.posix import IS_POSIX, needs_posix
 
 Status = Literal["ok", "absent", "broken"]
@@ -26,6 +28,14 @@ Status = Literal["ok", "absent", "broken"]
 PYTHON_MINIMUM = (3, 11)
 PROCESS_TIMEOUT_S = 30.0
 DOT_TIMEOUT_S = 10.0
+
+_GIL_PROBE = """
+import sys
+if not sys._is_gil_enabled():
+    for module in sys.argv[1:]:
+        __import__(module)
+    print(sys._is_gil_enabled())
+"""
 
 # The module to import for each distribution, to see whether it works.
 REQUIREMENTS = {
@@ -144,7 +154,10 @@ def run_checks() -> Iterator[Finding]:
 
 def _python() -> Finding:
     fits = sys.version_info >= PYTHON_MINIMUM
-    detail = f"{platform.python_implementation()} {platform.python_version()} at {sys.executable}"
+    build = f"{platform.python_implementation()} {platform.python_version()}"
+    if IS_FREE_THREADED:
+        build += f" (free-threaded, the GIL is {'on' if is_gil_enabled() else 'off'})"
+    detail = f"{build} at {sys.executable}"
     return Finding(name="python", status="ok" if fits else "broken", detail=detail, required=True)
 
 
@@ -158,7 +171,7 @@ def _holon() -> Finding:
 def _requirement(distribution: str, module: str) -> Finding:
     problem = _import_problem(module) or _age_problem(distribution)
     status: Status = "broken" if problem else "ok"
-    detail = problem or _version(distribution)
+    detail = problem or _version(distribution) + _gil_note([module])
     return Finding(name=distribution, status=status, detail=detail, required=True)
 
 
@@ -175,7 +188,27 @@ def _extra(extra: str, modules: dict[str, str]) -> Finding:
     if problems:
         return Finding(name=name, status="broken", detail="; ".join(problems))
     versions = ", ".join(f"{dist} {_version(dist)}" for dist in modules)
-    return Finding(name=name, status="ok", detail=f"{use} ({versions})")
+    detail = f"{use} ({versions}){_gil_note(modules.values())}"
+    return Finding(name=name, status="ok", detail=detail)
+
+
+def _gil_note(modules: Iterable[str]) -> str:
+    """Return a note if these modules, which were just imported, turn the GIL on, and else ""."""
+    if IS_FREE_THREADED and is_gil_enabled() and _turns_gil_on(modules):
+        return "; importing it turns the GIL on"
+    return ""
+
+
+def _turns_gil_on(modules: Iterable[str]) -> bool:
+    """Import modules in a new interpreter, because in this one the GIL stays on once it is on."""
+    command = [sys.executable, "-P", "-c", _GIL_PROBE, *modules]
+    try:
+        probe = subprocess.run(  # noqa: S603 - our own interpreter and program
+            command, capture_output=True, timeout=PROCESS_TIMEOUT_S, check=True
+        )
+    except (OSError, subprocess.SubprocessError):
+        return False
+    return probe.stdout.rstrip().endswith(b"True")
 
 
 def _installed(distribution: str) -> bool:
@@ -217,7 +250,10 @@ def _numbers(version: str) -> list[int]:
 
 def _import_problem(module: str) -> str:
     try:
-        import_module(module)
+        with warnings.catch_warnings():
+            # Python warns only of the first module that turns the GIL on. The findings name all.
+            warnings.filterwarnings("ignore", "The global interpreter lock", RuntimeWarning)
+            import_module(module)
     except Exception as error:  # noqa: BLE001 - a broken package may raise anything on import
         return f"import {module}: {type(error).__name__}: {error}"
     return ""

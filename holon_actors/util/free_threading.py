@@ -13,6 +13,11 @@ T = TypeVar("T")
 IS_FREE_THREADED = "free-threading" in sys.version
 
 
+def is_gil_enabled() -> bool:
+    """Return whether the GIL is on. In a free-threaded build, an import can turn it on."""
+    return bool(getattr(sys, "_is_gil_enabled", lambda: True)())
+
+
 def start_without_context(start: Callable[[], T]) -> T:
     """Call `start`, so that the thread which it starts inherits no context variables.
 
