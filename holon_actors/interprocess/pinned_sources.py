@@ -39,7 +39,7 @@ def keeping_sources() -> Iterator[None]:
 def imported_sources() -> dict[str, bytes]:
     """Return the source of each module of the user that is imported, by its real path."""
     sources = {}
-    for name, module in tuple(sys.modules.items()):
+    for name, module in sys.modules.copy().items():
         top = name.partition(".")[0]
         if top in _OWN or top in sys.stdlib_module_names:
             continue

@@ -17,6 +17,7 @@ from typing import Protocol, TypeGuard
 
 from holon_actors.errors import HolonError
 from holon_actors.storage._socket_polls import READABLE, new_poll
+from holon_actors.util.free_threading import start_without_context
 from holon_actors.util.loops.green_threads import halt_if_forked
 
 # The signal that a listener gets when it has connected or lost its connection, and so may have
@@ -109,7 +110,7 @@ class Listener:
             target=self._run, args=(stopper, stopped), name="holon-store-listener", daemon=True
         )
         self._stopper = stopper
-        thread.start()
+        start_without_context(thread.start)
         self._thread = thread
 
     def stop(self) -> None:

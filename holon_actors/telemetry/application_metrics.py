@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.telemetry.metric_values import Readings
+from holon_actors.util.free_threading import start_without_context
 
 if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric as Family
@@ -63,7 +64,7 @@ class _DefaultRegistry:
             self._thread = thread = threading.Thread(
                 target=self._collect, args=[registry], name="holon-metrics", daemon=True
             )
-            thread.start()
+            start_without_context(thread.start)
         thread.join(_WAIT_S)
         return self._texts
 

@@ -103,7 +103,7 @@ class LogTail:
     def page(self, after: int) -> SystemLogPage:
         """Return the lines numbered above `after`, oldest first."""
         lines = []
-        for number, entry in tuple(self._entries):
+        for number, entry in self._entries.copy():
             if number <= after:
                 continue
             line = entry if isinstance(entry, SystemLogLine) else _line(number, entry)

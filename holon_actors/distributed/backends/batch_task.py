@@ -44,6 +44,7 @@ from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
 from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer
 from holon_actors.serving.lifecycle import flow_server
+from holon_actors.util.free_threading import start_without_context
 
 # Called in the task's thread while a batch runs. Returns False to cancel the batch.
 Watch = Callable[[Status], bool]
@@ -116,7 +117,8 @@ class _Host:
     def __init__(self) -> None:
         self.spares = SpareProcesses()
         self._loop = asyncio.new_event_loop()
-        Thread(target=self._loop.run_forever, name="holon-tasks", daemon=True).start()
+        thread = Thread(target=self._loop.run_forever, name="holon-tasks", daemon=True)
+        start_without_context(thread.start)
         self._engines: list[Engine] = []  # New flows use the last engine.
         self._engine_path: list[str] = []  # The `sys.path` of the last engine's processes.
         atexit.register(self._close)

@@ -100,10 +100,10 @@ def allow_imported(name: str, _modules: int) -> None:
     """Allow the classes of the flows with this name that the process has imported. The number of
     modules is part of the cache key, so that a later import is found.
     """
-    for module in tuple(sys.modules.values()):
+    for module in list(sys.modules.values()):
         # `vars` would make a lazy module load itself.
         if type(module) is ModuleType:
-            for value in tuple(vars(module).values()):
+            for value in list(vars(module).values()):
                 if issubclass(type(value), Flow) and value.meta.name == name:
                     values.allow_flow(value)
 

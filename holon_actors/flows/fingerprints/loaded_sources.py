@@ -54,7 +54,7 @@ def keep_sources(function: Any) -> None:
     _SCANNED[path] = source_at(path, space)
     sources_max = len(_SOURCES) + _FILES_MAX
     # The latest imports come first, because they are the most likely to be the user's.
-    for module in reversed(tuple(sys.modules.values())):
+    for module in reversed(list(sys.modules.values())):
         other = _vars(module)
         path = other.get("__file__")
         is_own = isinstance(path, str) and not is_installed(path) and not is_standard_or_holon(path)

@@ -27,6 +27,7 @@ from holon_actors.flows.resources import OVERRIDES, Override, Resource
 from holon_actors.flows.running import current_execution
 from holon_actors.util.flow_warnings import warn_once
 from holon_actors.util.forks import register_at_fork
+from holon_actors.util.free_threading import start_without_context
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop, Task
@@ -209,7 +210,7 @@ class ResourceSet:
             loop.close()
 
         self._loop_thread = threading.Thread(target=run, name="holon-resources", daemon=True)
-        self._loop_thread.start()
+        start_without_context(self._loop_thread.start)
         return loop
 
     # --- closing ---

@@ -106,10 +106,10 @@ def defined_tasks() -> dict[str, Any]:
     backends count too, because of `using(backend=...)`.
     """
     autodiscover_modules("tasks")
-    for name, module in tuple(sys.modules.items()):
+    for name, module in sys.modules.copy().items():
         if ".tasks" not in name:
             continue
-        for value in tuple(getattr(module, "__dict__", {}).values()):
+        for value in list(getattr(module, "__dict__", {}).values()):
             if package_of_task(value):
                 note_task(value)
     return _tasks

@@ -8,6 +8,7 @@ A *node* is one of the flows that a flow is made of. A *span* records one run of
 
 from __future__ import annotations
 
+import threading
 from dataclasses import asdict, dataclass
 from math import inf
 from typing import Any
@@ -73,16 +74,18 @@ class NodeTimings(Trace):
     `SPANS_MAX` spans themselves. Flows add spans from any thread.
     """
 
-    __slots__ = ("nodes",)
+    __slots__ = ("_lock", "nodes")
 
     def __init__(self, flow: str, nodes: dict[str, Timing]) -> None:
         super().__init__(flow)
         self.nodes = nodes
+        self._lock = threading.RLock()  # The items of a `map` count their runs at the same time.
 
     def _add(self, span: Span) -> None:
         timing = self._timing(span.path)
         if timing is not None:
-            timing.add(span.duration, span.status == "failed")
+            with self._lock:
+                timing.add(span.duration, span.status == "failed")
         if self._has_capacity(span):
             self._spans.append(span)
 
@@ -117,5 +120,5 @@ class NodeTimings(Trace):
     def _timing(self, path: str) -> Timing | None:
         timing = self.nodes.get(path)
         if timing is None and len(self.nodes) < NODES_MAX:
-            timing = self.nodes[path] = Timing()
+            timing = self.nodes.setdefault(path, Timing())
         return timing

@@ -308,7 +308,7 @@ class Debugger:
     def history(self) -> tuple[NodeRun, ...]:
         """The runs of nodes so far, in the order in which they were entered."""
         with self._runner.lock:
-            return tuple(self._control.history)
+            return tuple(self._control.history.copy())
 
     def recording(self) -> Recording:
         """Return the run as data, for later inspection. Raises `StillRunning` if the flow has not

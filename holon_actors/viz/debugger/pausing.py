@@ -56,7 +56,7 @@ class PausingRunner:
         """Cancel the run: each node that is paused, and the next that starts."""
         with self.lock:
             self._abandoned = True
-            for pause in tuple(self._control.pauses):
+            for pause in self._control.pauses.copy():
                 pause.waits_for.cancel()
 
     def pause_next(self) -> None:

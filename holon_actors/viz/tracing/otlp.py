@@ -9,6 +9,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.util.free_threading import start_without_context
 from holon_actors.viz.tracing import environment
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ class OtlpExporter:
         self._waiting: deque[SpanRecord] = deque(maxlen=WAITING_MAX)
         self._ending = threading.Event()
         self._thread = threading.Thread(target=self._run, name="holon-traces", daemon=True)
-        self._thread.start()
+        start_without_context(self._thread.start)
 
     def export(self, span: SpanRecord) -> None:
         """Put a span into the queue."""
