@@ -33,6 +33,7 @@ jobs:
           - system
           - python
           - python 3.14
+          - python 3.14t
           - lowest
           - services kafka
           - services redis
@@ -57,7 +58,7 @@ jobs:
             3.11
           cache: pip
           cache-dependency-path: requirements-dev.txt
-      - if: contains(fromJSON('["system", "python", "python 3.14", "lowest", "services redis", "services prometheus"]'), matrix.part)
+      - if: contains(fromJSON('["system", "python", "python 3.14", "python 3.14t", "lowest", "services redis", "services prometheus"]'), matrix.part)
         uses: mamba-org/setup-micromamba@v2 # for the Pythons and servers from conda-forge
       - if: matrix.part != 'services hosts'
         run: .ci/run $BREADTH ${{ matrix.part }}
