@@ -76,8 +76,10 @@ class Call:
     if TYPE_CHECKING:
         _convert_fallback: Callable[[Any], Awaitable[Any]] | None = field(init=False)
         _delivery: Delivery | None = field(init=False)
+        _record: Callable[[Any], Any] | None = field(init=False)
         _span_attributes: dict[str, str | int] | None = field(init=False)
     _convert_fallback = None  # converts a result for which `convert` has raised
+    _record = None  # see `Placement.with_recorder`
     _delivery = None  # see `delivery_of`
     # True if the server has chosen `version`, and not the client.
     _takes_any_version = False

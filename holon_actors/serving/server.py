@@ -590,6 +590,9 @@ class FlowServer:
         timeout = None if timeout_s == inf else timeout_s
         if put is not None:
             return self._stream_submitted(flow, data, put, timeout, call.caller)
+        if call._record is not None:
+            placement = submitter.isolations.placement_of(flow, None)
+            placement = placement.with_recorder(call._record, is_async=flow.is_async)
         return submitter.submit_now(
             flow, data, timeout=timeout, priority=call.priority, placement=placement
         )

@@ -2,7 +2,7 @@
 
 A flow may refill one array or dict for each of its inputs, but the results of a batch are sent
 together at its end. So each result is encoded as soon as the flow returns it, and those bytes are
-its copy.
+its copy. The same goes for the result of a slice, which the next slice could overwrite.
 
 Scalars and flat dicts are encoded together at the end instead, which is twice as fast for them. So
 are the results that come from a worker process, which are copies already.
@@ -26,6 +26,7 @@ from holon_actors.distributed.packed import (
     FEW_BUFFERS,
     PART_BYTES,
     Packed,
+    detached,
     pack,
     pack_or_pickle,
     pack_parts,
@@ -46,6 +47,13 @@ class _EncodedResult(NamedTuple):
     part: ListEncoder
     data: bytes | Packed | CodecError  # A pickled result is `Packed`, and is sent alone.
     failure: str | None  # the text of the error, if the result stands for one
+
+
+class _EncodedSlice(NamedTuple):
+    """The result of a slice."""
+
+    data: Packed | CodecError
+    has_errors: bool = False
 
 
 class BatchResults:
@@ -102,6 +110,29 @@ class BatchResults:
             if not self._may_pickle:
                 raise
         return pack_or_pickle([result])
+
+    def record_slice(self, result: Any) -> _EncodedSlice:
+        """Encode the result of a slice, with copies of its arrays. Runs in the flow's thread."""
+        try:
+            packed, has_errors = self.pack_slice(result)
+        except CodecError as error:
+            # The flow has not failed, so this error must not cause a retry.
+            return _EncodedSlice(error)
+        return _EncodedSlice(detached(packed), has_errors)
+
+    def pack_slice(self, result: Any) -> tuple[Packed, bool]:
+        """Return the encoded result of a slice, and whether it stands for an error.
+
+        A result from a worker process was not recorded, as it is a copy. Raises `CodecError`.
+        """
+        if type(result) is _EncodedSlice:
+            if isinstance(result.data, CodecError):
+                raise result.data
+            return result.data, result.has_errors
+        has_errors = any(self.failures([result]))
+        if self._is_plain:
+            result = copy_context().run(without_classes, result)
+        return self.pack(result), has_errors
 
     def pack(self, value: Any) -> Packed:
         """Encode a list of results, or the result of a slice. Raises `CodecError`."""
