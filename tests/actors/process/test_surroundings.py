@@ -169,3 +169,20 @@ async def test_a_suspended_process_is_reported_as_not_answering(seen: ActorSyste
         os.kill(pid, signal.SIGCONT)
     assert "does not respond" in detail.stack.waits_for
     assert await ref.ask("inherited") == [0, 1, 2]
+
+
+async def test_a_process_has_the_values_of_its_spawn_and_the_variables_that_are_new(
+    system: ActorSystem, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refs = []
+    for word in ("first", "second", "last"):
+        (tmp_path / word).mkdir()
+        monkeypatch.chdir(tmp_path / word)
+        refs.append(system.spawn(Looking, dispatcher="process"))
+        monkeypatch.setenv("HOLON_TEST_WORD", word)
+    (tmp_path / "second").rmdir()
+    assert [await ref.ask("surroundings") for ref in refs] == [
+        ["last", str(tmp_path / "first")],
+        ["first", str(tmp_path / "last")],
+        ["second", str(tmp_path / "last")],
+    ]
