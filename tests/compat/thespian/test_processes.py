@@ -216,3 +216,28 @@ def test_an_endless_thread_is_cut_off_with_a_warning(
     processes.shutdown()
     (record,) = [record for record in caplog.records if "'poller'" in record.getMessage()]
     assert (record.levelno, vars(record)["actorAddress"]) == (logging.WARNING, str(actor))
+
+
+@pytest.mark.parametrize("is_child", [False, True])
+def test_the_program_may_change_a_message_that_it_has_told(processes, is_child) -> None:
+    actor = processes.createActor(Puppet)
+    if is_child:
+        actor = processes.ask(actor, lambda parent: parent.createActor(Puppet), 60)
+    processes.tell(actor, lambda _: None)
+    rows = []
+    for number in range(5):
+        rows.append(number)
+        processes.tell(actor, rows)
+        rows.clear()
+    assert [processes.listen(60) for _ in range(5)] == [f"[{number}]" for number in range(5)]
+
+
+def test_a_pipe_in_a_message_works_in_both_directions(processes) -> None:
+    actor = processes.createActor(Puppet)
+    reader, writer = multiprocessing.Pipe(duplex=False)
+    with reader, writer:
+        with processes.ask(actor, lambda _: writer.send("there") or writer, 60) as returned:
+            returned.send("back")
+        writer.send("here")
+        assert [reader.recv() for _ in range(3)] == ["there", "back", "here"]
+    assert processes.ask(actor, lambda _: writer.closed, 60) is True
