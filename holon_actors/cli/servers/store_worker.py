@@ -11,6 +11,7 @@ whose end tells the process to stop. To *drain* is to let the steps in flight fi
 from __future__ import annotations
 
 import asyncio
+import atexit
 import gc
 import logging
 from contextlib import AsyncExitStack, suppress
@@ -94,6 +95,8 @@ class StoreWorker(Lifecycle):
             stack.enter_context(keeping_socket_files(self.systems))
             self._stack = stack.pop_all()
         gc.freeze()  # otherwise each full collection would examine all imported modules
+        # The exit skips frozen objects, so it would not flush a file that a module has left open.
+        atexit.register(gc.unfreeze)
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Release all jobs. Returns the number whose steps did not finish within `timeout`."""
