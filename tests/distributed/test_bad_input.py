@@ -260,7 +260,7 @@ def test_what_is_no_sequence_cannot_be_partitioned(data: Any) -> None:
 
 def test_results_that_cannot_be_joined_ask_for_a_function() -> None:
     async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
-        with pytest.raises(JobError, match=r"returns a int for each slice.*reduce=sum"):
+        with pytest.raises(JobError, match=r"returns a int for each slice.*reduce=list"):
             await coordinator.execute(total, [1, 2, 3], partition="data")
 
     run_cluster(scenario, FLOWS)

@@ -31,7 +31,7 @@ def endpoint_text(url: str) -> str:
     scheme, separator, rest = url.partition("://")
     rest = rest.partition("?")[0]
     if not (scheme and separator and rest):
-        raise InvalidAddress(url, "expected an endpoint such as tcp://127.0.0.1:7400")
+        raise InvalidAddress(url, "expected an endpoint with a scheme, like tcp://127.0.0.1:7400")
     quoted = quote(rest, safe=_SAFE)
     if scheme == "tcp" and rest.partition(":")[0] not in _SCHEMES:
         return quoted

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 _DOWN_MAX = 4_096
 # A peer that was busy for at least this long gets a warning when it responds again.
 _LONG_S = 60.0
+# The first message of a coordinator to a worker. A coordinator repeats it until it gets a reply.
+_ENLIST = "holon.work.Enlist"
 
 _logger = logging.getLogger("holon_actors.remote")
 
@@ -34,6 +36,7 @@ class LinkLog:
     # The nodes whose links were reported as lost, oldest first.
     _down: dict[str, None] = field(default_factory=dict)
     lost: int = 0  # how many links were reported as lost
+    _has_reported_enlist: bool = False
 
     def up(self, up: LinkUp) -> None:
         """Note that a link is up."""
@@ -105,6 +108,12 @@ class LinkLog:
 
     def unread(self, ref: ActorRef[Any], error: Exception) -> None:
         """Log that a message cannot be decoded here."""
+        if _ENLIST in str(error) and not ref.is_alive:
+            if not self._has_reported_enlist:
+                text = "%s: a coordinator has dialled this node, which is no worker"
+                self._log(logging.WARNING, "coordinators", text, self._system)
+            self._has_reported_enlist = True
+            return
         self._log(
             logging.WARNING,
             "undecodable messages",

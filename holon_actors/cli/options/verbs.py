@@ -96,7 +96,10 @@ def parse_verb(
     name, *rest = words or (next(iter(verbs)),)
     if name not in verbs or (rest and not name):
         *leading, last = filter(None, verbs)
-        raise click.UsageError(f"unknown verb: expected one of {', '.join(leading)} or {last}")
+        text = f"unknown verb: expected one of {', '.join(leading)} or {last}"
+        if "" in verbs:
+            text += f"; `holon {command}` without a verb prints a list"
+        raise click.UsageError(text)
     verb = verbs[name]
     # Check the options that belong only to other verbs. `reject` raises if the user gave one.
     for any_verb in verbs.values():

@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Callable
 from itertools import chain
 from math import inf
-from numbers import Number
 from typing import Any, get_args, get_origin
 
 from holon_actors.distributed.client.client_actor import Contact
@@ -123,8 +122,7 @@ async def joined(parts: list[Any], flow: str) -> Any:
 
 def _suitable_reduce(part: Any) -> str:
     """Return the name of a function that can combine results like this one."""
-    if isinstance(part, Number):
-        return "sum"
+    # Numbers get "list" too, because the sum of means or maxima would be wrong.
     if isinstance(part, Counter):
         return "operator.add"
     if isinstance(part, set | frozenset):

@@ -63,7 +63,7 @@ class StateMachine:
         change. The read then waits at the member, which calls `query` repeatedly, so it must be
         quick.
         """
-        raise NotImplementedError
+        raise NotImplementedError(f"{type(self).__name__} does not override query()")
 
     def snapshot(self) -> Any:
         """Return the whole state as one serializable value, which `restore` accepts. It is

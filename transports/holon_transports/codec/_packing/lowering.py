@@ -235,7 +235,7 @@ def _reason_against(cls: type) -> str:
     if dataclasses.is_dataclass(cls) or issubclass(cls, enum.Enum) or hasattr(cls, "_fields"):
         return (
             f"{name} is not a message class here: write @message above it, or call "
-            f"register_message({cls.__name__}), or name it in a type hint of the flow"
+            f"register_message({cls.__name__}); for a flow, a type hint that names it is enough"
         )
     base = next((base for base in cls.__mro__ if _is_supported(base)), None)
     if base is not None:
