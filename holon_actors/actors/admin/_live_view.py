@@ -10,6 +10,7 @@ stderr.
 
 from __future__ import annotations
 
+import itertools
 import logging
 import traceback
 from collections import deque
@@ -66,7 +67,7 @@ class LogTail:
         self._entries: deque[tuple[int, logging.LogRecord | SystemLogLine]] = deque(
             maxlen=_LINES_MAX
         )
-        self._count = 0
+        self._numbers = itertools.count(1)  # Any thread may log, and `+=` could repeat a number.
         self._factory: _Factory | None = None
 
     def open(self) -> None:
@@ -95,10 +96,10 @@ class LogTail:
         A record from another process is created empty, without a name, and is filled in afterwards.
         It has only plain values, so it is kept as it is, and becomes text when a client asks.
         """
-        self._count += 1
+        number = next(self._numbers)
         name: Any = record.name
-        entry = record if name is None else _line(self._count, record)
-        self._entries.append((self._count, entry))
+        entry = record if name is None else _line(number, record)
+        self._entries.append((number, entry))
 
     def page(self, after: int) -> SystemLogPage:
         """Return the lines numbered above `after`, oldest first."""

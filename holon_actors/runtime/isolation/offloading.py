@@ -113,7 +113,8 @@ class Offloader:
         if self.is_closed:
             return False, EngineClosed(self._workload.name, "closed")
         work = partial(_run_own_loop if is_async else thread_work, call)
-        return await self.with_thread(partial(copy_context().run, run_in_scope, work, value))
+        context = copy_context()
+        return await self.with_thread(lambda scope: context.run(run_in_scope, work, value, scope))
 
     async def with_thread(self, work: Callable[[CancelScope], Any]) -> AttemptOutcome:
         """Call `work` in a thread, with a scope that is cancelled if this call is."""
