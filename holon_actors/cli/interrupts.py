@@ -13,7 +13,8 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
 from types import FrameType
 from typing import Any, NoReturn, TypeVar
 
@@ -43,13 +44,30 @@ def run_interruptible(
     """
     interrupts = _Interrupts(notice, write or _write_stderr, is_supervised)
     try:
-        with interrupts, asyncio.Runner(loop_factory=loop_factory) as runner:
+        with interrupts, _open_runner(loop_factory) as runner:
             return runner.run(interrupts.guard(body))
     except BaseException as error:
         # After a signal, the signal is reported as the reason, whatever the body raises.
         if interrupts.signal_number is None:
             raise
         raise Interrupted(interrupts.signal_number) from error
+
+
+@contextmanager
+def _open_runner(
+    loop_factory: Callable[[], asyncio.AbstractEventLoop] | None,
+) -> Iterator[asyncio.Runner]:
+    """Yield an `asyncio.Runner` whose close also succeeds at a limit of threads."""
+    runner = asyncio.Runner(loop_factory=loop_factory)
+    try:
+        yield runner
+    finally:
+        try:
+            runner.close()
+        except RuntimeError as error:
+            # asyncio starts a thread to wait for those of `to_thread`. The exit waits for them too.
+            if "can't start new thread" not in str(error):
+                raise
 
 
 class _Interrupts(ParentHandler):

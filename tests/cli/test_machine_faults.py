@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import json
 import os
 import shutil
 import threading
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import click
 import psutil
 import pytest
 
 from holon_actors.cli.errors import ClusterNotFound
+from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.servers.certificates import _Files
 from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster
@@ -71,6 +73,18 @@ def test_the_exit_needs_no_thread():
         limit.start()
     limit.cancel()
     start.assert_called_once()
+
+
+def test_the_event_loop_of_a_command_closes_without_a_further_thread(monkeypatch):
+    async def use_the_last_thread():
+        thread = await asyncio.to_thread(threading.current_thread)
+        error = RuntimeError("can't start new thread")
+        monkeypatch.setattr(threading.Thread, "start", Mock(side_effect=error))
+        return thread
+
+    thread = run_interruptible(use_the_last_thread())
+    thread.join(30)
+    assert not thread.is_alive()
 
 
 def test_a_coordinator_restores_only_its_own_cluster(name):
