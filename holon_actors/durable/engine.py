@@ -198,6 +198,8 @@ class DurableEngine(ScheduleClient):
         self._schedulers: tuple[Scheduler | StoredScheduler, ...] = ()
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[None] | None = None  # The task that shuts the engine down.
+        # Those who serve the engine. They are called when it can no longer run its jobs.
+        self._close_listeners: list[Callable[[EngineClosed], None]] = []
         self._parts = AsyncExitStack()  # Stops the parts that have started, in reverse order.
 
     @property
@@ -418,6 +420,7 @@ class DurableEngine(ScheduleClient):
         self._parts.callback(self.system.remove_metrics, metrics.read)
         self._parts.push_async_callback(self._stop_runner, runner, jobs)
         self._parts.callback(self._entities.abort)
+        self._parts.callback(engine._watch_close(self._on_step_engine_closed))
 
         await self._entities.start(runner, jobs, self.system)
         async with jobs.connection.time_limit():
@@ -523,6 +526,17 @@ class DurableEngine(ScheduleClient):
             self._own_jobs.runner = None
             self._entities.abort()
             self._runner.abort()
+            self._report_close(EngineClosed("durable", "closed"))
+
+    def _on_step_engine_closed(self, error: EngineClosed) -> None:
+        """Leave the jobs to other engines, as this one would claim them and run no step."""
+        if self._state == "running" and self._runner is not None:
+            self._runner.tasks.spawn(self._runner.drain(None))
+            self._report_close(error)
+
+    def _report_close(self, error: EngineClosed) -> None:
+        for listener in tuple(self._close_listeners):
+            listener(error)
 
     # --- shutdown ---
 
@@ -566,6 +580,8 @@ class DurableEngine(ScheduleClient):
             if self._runner is not None:
                 await self._entities.drain(self._runner, timeout_s)
         finally:
+            if self._runner is not None:
+                self._report_close(EngineClosed("durable", "closed"))
             await self._stop_parts()
             self._state = "closed"
 
@@ -646,6 +662,20 @@ class EngineShare:
                 if durable.state == "new":
                     register()
                     await durable._start_on(engine, is_alone=is_alone)
+
+    def watch_close(self, listener: Callable[[EngineClosed], None]) -> Callable[[], None]:
+        """See `Jobs.watch_close`."""
+        durable = self._durable
+        loop = asyncio.get_running_loop()
+
+        def on_close(error: EngineClosed) -> None:
+            # A program may shut down an engine that it has started itself, and start it again.
+            is_planned = self._servers is None and durable._closing is not None
+            if not is_planned and not loop.is_closed():
+                loop.call_soon_threadsafe(listener, error)  # The engine may run on another loop.
+
+        durable._close_listeners.append(on_close)
+        return partial(durable._close_listeners.remove, on_close)
 
     async def run_jobs(self) -> None:
         """Start the runner of an engine that a server has started without flows."""

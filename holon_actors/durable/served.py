@@ -175,6 +175,10 @@ class ServedJobs:
             added.append(flow)
         return added
 
+    def watch_close(self, listener: Callable[[Exception], None]) -> Callable[[], None]:
+        """See `Jobs.watch_close`."""
+        return self._share.watch_close(listener)
+
     def release(self) -> None:
         """Start no further step, and release all jobs to other engines. Calls still store jobs."""
         runner = self._share.runner

@@ -42,6 +42,10 @@ class WorkerEngine:
         """Call `callback` when the running engine starts to stop its parts."""
         self.engine._parts.callback(callback)
 
+    def watch_close(self, listener: Callable[[Exception], None]) -> None:
+        """Call `listener` if the engine or that of its steps closes, also by a shutdown."""
+        self.engine._close_listeners.append(listener)
+
     def companion(self, flows: Iterable[Flow[Any, Any]]) -> DurableEngine:
         """Return a second engine with one slot of its own, which shares this one's connections."""
         engine = self.engine

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
@@ -91,6 +91,11 @@ class Jobs(Protocol):
         """Return a reader of a caller's job as the value of an `Answer`. Each call of it waits for
         the next `StreamUpdate`, whose values are JSON values and bytes. It returns None if the job
         has been deleted, is no longer the caller's, or cannot be read.
+        """
+
+    def watch_close(self, listener: Callable[[Exception], None]) -> Callable[[], None]:
+        """Call `listener` if the `DurableEngine` or the engine of its steps closes. Returns the
+        function that cancels this.
         """
 
     def release(self) -> None:

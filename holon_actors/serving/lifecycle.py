@@ -8,6 +8,9 @@ the one before it:
 - `FlowServing` has an engine and a `FlowServer`, and optionally runs durable jobs.
 - `FlowHost` runs on an actor system, and its flows can change while it runs.
 
+An engine that has closed never runs again. If that happens outside of its server's own stop, the
+server has a *fatal error*: its probes fail, it takes no further work, and `serve_forever` raises.
+
 Only `run()` handles SIGTERM and Ctrl-C. A server that is started in another way at most observes
 these signals.
 """
@@ -18,8 +21,9 @@ import asyncio
 import math
 import signal
 import threading
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property
 from types import FrameType
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
@@ -165,6 +169,45 @@ def check_first_start(server: str, *, has_started: bool) -> None:
         raise ConfigError(f"{server} has started before and cannot be restarted: create a new one")
 
 
+class FatalError:
+    """Holds the error after which a server has to be replaced, once there is one."""
+
+    def __init__(self) -> None:
+        self.error: Exception | None = None
+        self._listeners: list[Callable[[Exception], object]] = []
+
+    @property
+    def reason(self) -> str | None:
+        """The text for the probes, or None while there is no error."""
+        return None if self.error is None else str(self.error)
+
+    def set(self, error: Exception) -> None:
+        """Record the error and notify the listeners, unless there has been an earlier one."""
+        if self.error is None:
+            self.error = error
+            for listener in tuple(self._listeners):
+                listener(error)
+
+    @contextmanager
+    def notifying(self, listener: Callable[[Exception], object]) -> Iterator[None]:
+        """Call `listener` with the error, if that is set before or during the block."""
+        if self.error is not None:
+            listener(self.error)
+        self._listeners.append(listener)
+        try:
+            yield
+        finally:
+            self._listeners.remove(listener)
+
+    async def wait(self) -> Exception:
+        """Return the error once it is set."""
+        is_set = asyncio.Event()
+        with self.notifying(lambda _: is_set.set()):
+            await is_set.wait()
+        assert self.error is not None
+        return self.error
+
+
 class Startable:
     """Base class whose `async with` calls `start` and `stop`."""
 
@@ -229,6 +272,10 @@ class SystemUser:
 class Lifecycle(Startable):
     """A server that runs until it is stopped. Adds `ready`, `drain` and `run`."""
 
+    @cached_property
+    def _fatal(self) -> FatalError:
+        return FatalError()
+
     @property
     def ready(self) -> bool:
         """True while the server can do its work. Otherwise `why_not_ready` has the reason."""
@@ -254,8 +301,7 @@ class Lifecycle(Startable):
 
     async def serve_forever(self) -> NoReturn:
         """Wait until the caller is cancelled. Raises the cause if the server cannot continue."""
-        await asyncio.get_running_loop().create_future()
-        raise AssertionError("this future is never completed")
+        raise await self._fatal.wait()
 
     async def run(self, drain_timeout: Duration = DRAIN_S) -> int:
         """Start, serve until SIGTERM or Ctrl-C, then drain and stop: `asyncio.run(server.run())`.
@@ -294,6 +340,8 @@ class FlowServing(Lifecycle):
     _started_engine = False
     _is_leaving = False  # a drain has started, but calls may still be accepted
     _draining: asyncio.Lock | None = None
+    _close_watches: ExitStack | None = None  # Closing it stops the calls of `_on_engine_closed`.
+    _turning_away: asyncio.Task[None] | None = None  # This runs `_turn_work_away`.
     # Returns why another server of this process is not ready yet. Once it has returned None, it
     # always does.
     _waits_for: Callable[[], str | None] | None = None
@@ -324,6 +372,9 @@ class FlowServing(Lifecycle):
             raise
 
     async def _end_engine(self) -> None:
+        self._unwatch_engines()
+        if self._turning_away is not None:
+            self._turning_away.cancel()
         jobs = self._jobs
         try:
             if jobs is not None:
@@ -351,6 +402,36 @@ class FlowServing(Lifecycle):
         server.jobs = self._jobs
         self._is_leaving = False
         self._draining = None
+        self._fatal.error = None
+        self._turning_away = None
+        self._watch_engines()
+
+    def _watch_engines(self) -> None:
+        self._unwatch_engines()
+        watches = self._close_watches = ExitStack()
+        watches.callback(self._engine._watch_close(self._on_engine_closed))
+        if self._jobs is not None:
+            watches.callback(self._jobs.watch_close(self._on_engine_closed))
+
+    def _unwatch_engines(self) -> None:
+        if self._close_watches is not None:
+            self._close_watches.close()
+
+    def _on_engine_closed(self, error: Exception) -> None:
+        if not self._is_leaving and self._fatal.error is None:
+            self._fatal.set(error)
+            self._turning_away = asyncio.create_task(self._turn_work_away())
+
+    async def _turn_work_away(self) -> None:
+        """Leave all further work to other servers. The work in flight gets its time limit from the
+        drain or the stop, which are up to the server's owner.
+        """
+        assert self._server is not None
+        steps: list[Awaitable[object]] = [self._server.drain(math.inf), self._tell_end()]
+        if self._jobs is not None:
+            steps.append(self._jobs.drain(math.inf))
+        # A step may fail if the actor system has stopped too, but then no work arrives anyway.
+        await asyncio.gather(*steps, return_exceptions=True)
 
     @property
     def _is_serving(self) -> bool:
@@ -360,6 +441,8 @@ class FlowServing(Lifecycle):
     @property
     def why_not_ready(self) -> str | None:
         """Why the server cannot do its work, as `/readyz` reports it, or None if it can."""
+        if self._fatal.error is not None:
+            return self._fatal.reason
         if not self._is_serving:
             return STARTING if self._server is None and not self._is_leaving else DRAINING
         reason = self._why_unable()

@@ -27,6 +27,7 @@ class ActorHost:
 
     def __init__(self, node: mesh.MeshNode) -> None:
         self.node = node
+        self._fatal = node._fatal
 
     @property
     def why_not_ready(self) -> str | None:

@@ -119,6 +119,8 @@ class ServerGroup(Lifecycle):
             # A mesh node starts first and stops last, as the calls of the others may need it.
             for server in sorted(self._servers, key=lambda member: not _is_mesh_node(member)):
                 await stack.enter_async_context(server)
+                if isinstance(server, Lifecycle):
+                    stack.enter_context(server._fatal.notifying(self._fatal.set))
             stack.enter_context(keeping_socket_files(self.systems))
             self._stack = stack.pop_all()
 

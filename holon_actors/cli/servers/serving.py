@@ -1,7 +1,8 @@
 """The common part of commands that run a server until a signal ends the process.
 
 The first SIGTERM or Ctrl-C starts a drain. After the drain the exit code is 0, or 1 if calls had to
-be cancelled. The second signal ends the process at once.
+be cancelled. The second signal ends the process at once. A server whose engine has closed drains
+without a signal, and exits with 1.
 
 To *drain* is to accept no new work, and to let the work in flight finish. `serve` runs any
 `Server`, and adds what all servers have: logging, traces, health endpoints and a dashboard.
@@ -46,7 +47,7 @@ from holon_actors.cli.servers.open_files import raise_open_files_limit
 from holon_actors.cli.settings import Settings
 from holon_actors.interprocess.pinned_sources import keeping_sources
 from holon_actors.interprocess.processes import flush_output
-from holon_actors.serving.lifecycle import STARTING
+from holon_actors.serving.lifecycle import STARTING, FatalError
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -367,10 +368,16 @@ class _HealthState:
         return getattr(self._starting, "why_not_ready", None) or STARTING
 
     def why_not_alive(self) -> str | None:
-        return getattr(self.server, "why_not_alive", None)  # only a supervisor has it
+        why_blocked = getattr(self.server, "why_not_alive", None)  # only a supervisor has it
+        return _fatal_error_of(self.server).reason or why_blocked
 
     def metrics(self) -> str | Awaitable[str]:
         return "" if self.server is None else self.server.metrics()
+
+
+def _fatal_error_of(server: Server | None) -> FatalError:
+    """Return the holder of a server's fatal error. That of a supervisor stays empty."""
+    return getattr(server, "_fatal", None) or FatalError()
 
 
 async def _serve(
@@ -380,6 +387,8 @@ async def _serve(
     settings: Settings,
 ) -> tuple[int, str | None]:
     """Serve and drain. Returns the number of cancelled calls, and the health URL or None."""
+    task = asyncio.current_task()
+    assert task is not None
     starting = make()
     health_state = _HealthState(starting)
     async with (
@@ -388,6 +397,7 @@ async def _serve(
         starting as server,
         AsyncExitStack() as stack,
     ):
+        fatal = _fatal_error_of(server)
         try:  # the server accepts work from here on
             stack.enter_context(heartbeats())
             record_traces(server.systems)
@@ -399,17 +409,19 @@ async def _serve(
                     text = f"{started.text}\ndashboard at {dashboard}"
                     started = Announcement(text, started.fields | {"dashboard": dashboard})
                 announce(started, health, as_json=options.as_json)
-            await server.serve_forever()
+            if fatal.error is None:
+                with fatal.notifying(lambda _: task.cancel()):
+                    await server.serve_forever()
         except asyncio.CancelledError:
-            task = asyncio.current_task()
-            assert task is not None
-            task.uncancel()  # the signal asks for a drain
+            task.uncancel()  # a signal or a fatal error asks for a drain
         settings.exit_deadline = time.monotonic() + options.drain_timeout
         abandoned = await server.drain(options.drain_timeout)
         # A supervisor has no systems, and its processes have logged their own cancelled calls.
         if abandoned and server.systems and not options.server_logs_cut_off:
             _logger.warning("calls cancelled at the drain timeout: %d", abandoned)
     await _end_tasks()
+    if fatal.error is not None:
+        raise fatal.error
     return abandoned, health
 
 

@@ -61,10 +61,20 @@ class StoreWorker(Lifecycle):
         self._connection = self._worker_engine.connection()
         self._schedules = sorted(schedule.name for schedule in file.schedules)
         self._stack = AsyncExitStack()
+        self._is_leaving = False
+        self._worker_engine.watch_close(self._on_engine_closed)
+        if self._punctual_engine is not None:
+            WorkerEngine(self._punctual_engine).watch_close(self._on_engine_closed)
+
+    def _on_engine_closed(self, error: Exception) -> None:
+        if not self._is_leaving:
+            self._fatal.set(error)
 
     @property
     def why_not_ready(self) -> str | None:
         """Why the worker runs no jobs now, or None."""
+        if self._fatal.error is not None:
+            return self._fatal.reason
         state = self.engine.state
         failure = self._worker_engine.store_failure(self._connection)
         if failure is not None:
@@ -100,6 +110,7 @@ class StoreWorker(Lifecycle):
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Release all jobs. Returns the number whose steps did not finish within `timeout`."""
+        self._is_leaving = True
         runner = self.engine._runner
         unfinished: list[str] = []
 
@@ -122,6 +133,7 @@ class StoreWorker(Lifecycle):
 
     async def stop(self) -> None:
         """End the engine and the actor system."""
+        self._is_leaving = True
         await self._stack.aclose()
 
     def announcement(self) -> Announcement:

@@ -184,7 +184,7 @@ class Worker(FlowHost):
         self._begin(server)
 
     def _on_replace(self) -> None:
-        if self._is_leaving:
+        if self._is_leaving or self._fatal.error is not None:
             self._tell(worker_actor.Leave())
 
     def _new_server(self, runnable: list[ServedFlow]) -> FlowServer:

@@ -196,6 +196,16 @@ class Consumer(FlowServing):
         finally:
             self._has_drained = True
 
+    async def _tell_end(self) -> None:
+        """Leave the group after the engine has closed, so that other members get the messages."""
+        if self._is_leaving:
+            return
+        self._is_leaving = True
+        if self._session is not None:
+            await self._session.drain(self._drain_s(None))
+        if self._supervisor is not None:
+            self._supervisor.stop()
+
     async def stop(self) -> None:
         """Drain, and leave the consumer group. After an earlier drain, this does not wait again."""
         try:

@@ -24,7 +24,7 @@ from holon_actors.integrations.http.openapi import openapi
 from holon_actors.integrations.http.problems import other_method, problem
 from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.serving.jobs import Jobs
-from holon_actors.serving.lifecycle import DRAINING
+from holon_actors.serving.lifecycle import DRAINING, FatalError
 
 _FILES = {
     "/docs/swagger-ui-bundle.js": "text/javascript; charset=utf-8",
@@ -116,6 +116,9 @@ class Observed(Protocol):
     _jobs: Jobs | None
 
     @property
+    def _fatal(self) -> FatalError: ...
+
+    @property
     def why_not_ready(self) -> str | None: ...
 
     async def _metrics_page(self) -> str: ...
@@ -154,7 +157,7 @@ class Pages:
         if path == "/metrics":
             kind = "text/plain; version=0.0.4; charset=utf-8"
             return _text(await self.server._metrics_page(), kind)
-        reason = self.server.why_not_ready if path == "/readyz" else None
+        reason = self.server.why_not_ready if path == "/readyz" else self.server._fatal.reason
         if reason is not None:
             if reason == DRAINING:
                 return problem(503, "the server is shutting down", kind="draining")
