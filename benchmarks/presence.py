@@ -8,6 +8,9 @@ import os
 import shutil
 from importlib.util import find_spec
 
+from benchmarks.process import FREE_THREADED_PYTHON
+from benchmarks.work import FREE_THREADED
+
 PACKAGES = {
     "holon_kernel": "holon_actors",
     "holon_engine": "holon_actors",
@@ -66,6 +69,8 @@ def absent(worker: str, options: tuple[str, ...] = ()) -> str | None:
         for package in PACKAGES_OF_OPTIONS.get(option, ()):
             if find_spec(package) is None:
                 return package
+    if FREE_THREADED in options and not FREE_THREADED_PYTHON.exists():
+        return "the Python of `.ci/run python 3.14t`"
     if "one-core" in options and not hasattr(os, "sched_setaffinity"):
         return "a way to pin to one core"
     for program in PROGRAMS.get(worker, ()):

@@ -12,9 +12,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from benchmarks.work import Entrant
+from benchmarks.work import FREE_THREADED, Entrant
 
 ROOT = Path(__file__).resolve().parent.parent
+FREE_THREADED_PYTHON = ROOT / ".venv-3.14t" / "bin" / "python"
 
 
 class MeasurementFailed(Exception):
@@ -31,7 +32,8 @@ def measure(work: str, entrant: Entrant, size: int, timeout_s: float | None = No
         MeasurementFailed: it crashed, printed no value, or ran out of time.
     """
     module = f"benchmarks.workers.{entrant.worker}"
-    command = [sys.executable, "-m", module, work, str(size), *entrant.options]
+    python = str(FREE_THREADED_PYTHON) if FREE_THREADED in entrant.options else sys.executable
+    command = [python, "-m", module, work, str(size), *entrant.options]
     output, errors, code = _run(command, timeout_s or entrant.timeout_s)
     if code != 0:
         raise MeasurementFailed(_tail(errors) or f"exit code {code}")

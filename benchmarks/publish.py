@@ -2,10 +2,12 @@
 
 Run `python -m benchmarks.publish` on an idle machine. A page marks the place of a table with a
 comment such as `<!-- figures: actors -->`. If a measurement fails, no page is changed.
+With names of tables as arguments, it measures and writes only those, and leaves the README alone.
 """
 
 import re
 import sys
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -54,18 +56,22 @@ def round_ratio(ratio: float) -> str:
     return f"{rounded:.0f}" if rounded >= 10 else f"{rounded:#.2g}"
 
 
-def publish(root: Path) -> None:
-    """Measure all rows, and replace the tables of the pages below `root`."""
-    tables = dict.fromkeys([*TABLES, "headlines"], _HEAD)
-    for name, rows in TABLES.items():
-        for row in rows:
+def publish(root: Path, only: Sequence[str] = ()) -> None:
+    """Measure all tables, or `only` these, and replace them in the pages below `root`."""
+    if not TABLES.keys() >= set(only):
+        sys.exit(f"the tables are: {', '.join(TABLES)}")
+    tables = dict.fromkeys(only or [*TABLES, "headlines"], _HEAD)
+    for name in only or TABLES:
+        for row in TABLES[name]:
             lines = _measure_row(row)
             print("".join(lines), end="", flush=True)
             tables[name] += "".join(lines)
-            if row.is_headline:
+            if row.is_headline and not only:
                 tables["headlines"] += lines[0]
 
     def new_table(mark: re.Match[str]) -> str:
+        if mark[1] not in tables:
+            return mark[0]
         return f"<!-- figures: {mark[1]} -->\n\n{tables[mark[1]]}"
 
     for page in PAGES:
@@ -74,4 +80,4 @@ def publish(root: Path) -> None:
 
 
 if __name__ == "__main__":
-    publish(Path(__file__).parents[1])
+    publish(Path(__file__).parents[1], sys.argv[1:])

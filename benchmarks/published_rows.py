@@ -14,6 +14,15 @@ class Row(NamedTuple):
 
 
 TABLES = {
+    # This table is first, so that a run without free-threaded Python fails at once.
+    "cores": (
+        Row("map-thread-0.1ms", "Free-threaded: a map, 0.1 ms an item", ("ThreadPoolExecutor",)),
+        Row("map-thread-1ms", "Free-threaded: a map, 1 ms an item", ("ThreadPoolExecutor",)),
+        Row("thread-tell-1ms", "Free-threaded: thread actors, 1 ms a tell", ("Pykka",)),
+        Row("map-process-1ms", "Processes: a map, 1 ms an item", ("ProcessPoolExecutor",)),
+        Row("map-process-10ms", "Processes: a map, 10 ms an item", ("ProcessPoolExecutor",)),
+        Row("map-cpu-1ms", "Processes: the parent's CPU time for an item", ("holon, single",)),
+    ),
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",), is_headline=True),
         Row("ask-actor", "Asks between async actors", ("xoscar",)),

@@ -3,6 +3,7 @@
 Sizes differ, so that measurements last about as long; values are rates or per-item costs.
 """
 
+from benchmarks.core_works import CORE_WORKS
 from benchmarks.network_works import NETWORK_WORKS
 from benchmarks.observed_works import OBSERVED_WORKS
 from benchmarks.stage_works import STAGE_WORKS
@@ -432,4 +433,5 @@ WORKS: tuple[Work, ...] = (
     *NETWORK_WORKS,
     *OBSERVED_WORKS,
     *STAGE_WORKS,
+    *CORE_WORKS,
 )

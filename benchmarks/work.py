@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from benchmarks.units import Unit
 
 OURS = "holon"
+FREE_THREADED = "free-threaded"  # An entrant with this option runs on that build of Python.
 
 
 @dataclass(frozen=True, kw_only=True)

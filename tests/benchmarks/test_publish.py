@@ -36,6 +36,15 @@ def test_each_row_is_written_once_with_the_best_setup_of_its_peer(root):
             assert readme.count(f"| {row.label} |") == row.is_headline
 
 
+def test_one_table_can_be_written_alone(root):
+    publish.publish(root, ["actors"])
+    new_lines = "".join(texts(root)).splitlines()
+    old_lines = "".join(texts(REPOSITORY)).splitlines()
+    changed = [new for new, old in zip(new_lines, old_lines, strict=True) if new != old]
+    labels = [line.split("|")[1].strip() for line in changed]
+    assert labels == [row.label for row in TABLES["actors"]]
+
+
 def test_a_missing_peer_leaves_the_pages_as_they_are(root, monkeypatch):
     monkeypatch.setattr(publish, "absent", lambda worker, _: "Ray" if "ray" in worker else None)
     with pytest.raises(SystemExit, match="Ray is not installed"):

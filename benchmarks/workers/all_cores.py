@@ -1,0 +1,120 @@
+"""CPU-bound items on two workers: a `map` beside the executors, and thread actors beside Pykka.
+
+The first option is the CPU time of an item in microseconds, and the second says who runs it.
+"""
+
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
+from functools import partial
+from time import perf_counter, process_time, thread_time
+from typing import Any
+
+import pykka
+
+from benchmarks.workers._serve import options, serve, warm_up_size
+from holon_actors import Actor, Engine, blocking, flow
+
+WORKERS = 2
+Items = list[float]
+Clock = Callable[[], float]
+
+
+def compute(seconds: float) -> float:
+    """Run Python code for this much CPU time."""
+    ends_at = thread_time() + seconds
+    while thread_time() < ends_at:
+        sum(step % 7 for step in range(100))
+    return seconds
+
+
+in_process = flow(compute, isolation="process", max_concurrency=WORKERS)
+in_processes = in_process.map()
+in_threads = flow(compute, isolation="thread").map(concurrency=WORKERS)
+
+
+class HolonComputer(Actor):
+    """Computes each message."""
+
+    def receive(self, message: float, sender: Any) -> float:
+        return compute(message)
+
+
+class PykkaComputer(pykka.ThreadingActor):
+    """Computes each message."""
+
+    def on_receive(self, message: float) -> float:
+        return compute(message)
+
+
+def _time(run: Callable[[Items], object], items: Items, clock: Clock) -> float:
+    run(items[: max(WORKERS, warm_up_size(len(items)))])
+    started = clock()
+    run(items)
+    return clock() - started
+
+
+def _on_executor(new_executor: Callable[[int], Executor], items: Items, clock: Clock) -> float:
+    with new_executor(WORKERS) as executor:
+        return _time(lambda part: list(executor.map(compute, part)), items, clock)
+
+
+def _on_engine(run: Callable[[Engine, Items], Awaitable[Any]], items: Items, clock: Clock) -> float:
+    async def measure() -> float:
+        async with Engine() as engine:
+            await run(engine, items[: max(WORKERS, warm_up_size(len(items)))])
+            started = clock()
+            assert await run(engine, items) == items
+            return clock() - started
+
+    return asyncio.run(measure())
+
+
+def _call_each(engine: Engine, items: Items) -> Awaitable[Any]:
+    return asyncio.gather(*(engine.execute(in_process, item) for item in items))
+
+
+def _tell_in_turn(actors: list[Any], items: Items) -> None:
+    for index, item in enumerate(items):
+        actors[index % WORKERS].tell(item)
+    for actor in actors:
+        actor.ask(0.0, timeout=60)
+
+
+def _on_holon_actors(items: Items, clock: Clock) -> float:
+    with blocking.ActorSystem("bench") as system:
+        actors = [system.spawn(HolonComputer, dispatcher="thread") for _ in range(WORKERS)]
+        return _time(partial(_tell_in_turn, actors), items, clock)
+
+
+def _on_pykka(items: Items, clock: Clock) -> float:
+    actors = [PykkaComputer.start() for _ in range(WORKERS)]
+    try:
+        return _time(partial(_tell_in_turn, actors), items, clock)
+    finally:
+        pykka.ActorRegistry.stop_all()
+
+
+WAYS: dict[str, Callable[[Items, Clock], float]] = {
+    "process-map": partial(_on_engine, lambda engine, items: engine.execute(in_processes, items)),
+    "thread-map": partial(_on_engine, lambda engine, items: engine.execute(in_threads, items)),
+    "calls": partial(_on_engine, _call_each),
+    "process-pool": partial(_on_executor, ProcessPoolExecutor),
+    "thread-pool": partial(_on_executor, ThreadPoolExecutor),
+    "actors": _on_holon_actors,
+    "pykka": _on_pykka,
+}
+
+
+def measure_items(count: int) -> float:
+    """Return items per second. With the option `cpu`, return this process's CPU time for one."""
+    item_us, way, *flags = options()
+    items = [int(item_us) / 1e6] * count
+    if "cpu" in flags:
+        return WAYS[way](items, process_time) / count
+    return count / WAYS[way](items, perf_counter)
+
+
+if __name__ == "__main__":
+    serve({sys.argv[1]: measure_items})
