@@ -5,6 +5,9 @@ then stops the user's actors. Those that miss the time limit are killed, which c
 Those that ignore the cancellation are *abandoned*: the system goes on without waiting for them.
 Holon's own actors, the links and the tasks end last. Messages that are still crossing a link get
 the rest of the time limit.
+
+With `drain=True`, the user's actors handle their messages and stop before the system leaves its
+cluster, because they may need other nodes for that.
 """
 
 from __future__ import annotations
@@ -14,10 +17,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from holon_actors.actors.kernel.cells.calls import get_running_calls
+from holon_actors.actors.kernel.inspection.backlog import holdings, unread_items, walk
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.overdue import abandon
+from holon_actors.actors.kernel.lifecycle.overdue import abandon, youngest_first
+from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.reasons import STOPPED
-from holon_actors.actors.kernel.snapshot import take_snapshot
+from holon_actors.actors.kernel.signals import Signal
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
@@ -32,6 +38,8 @@ _KILLS = 3
 # The seconds that this system's actors get at least, even if sending away the actors hosted for
 # other nodes has used up the time limit.
 _AFTER_GUESTS_S = 1.0
+# The seconds that Holon's own actors get at least after a drain.
+_AFTER_DRAIN_S = 1.0
 # Seconds that other nodes have to acknowledge messages, beyond the time in which those move.
 _ACKNOWLEDGE_S = 1.0
 
@@ -96,9 +104,15 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         late_paths.update(await system._placed.leave(timeout_s))
         left_s = timeout_s - (system.clock() - started)
         timeout_s = max(left_s, min(timeout_s, _AFTER_GUESTS_S))
+    all_paths: dict[str, None] = {}
+    if system._is_draining:
+        started = system.clock()
+        all_paths |= _list_paths(system)
+        late_paths.update(await _drain(system, timeout_s))
+        timeout_s = max(timeout_s - (system.clock() - started), _AFTER_DRAIN_S)
     await system.cluster._depart(timeout_s)
 
-    all_paths = [snapshot.path for snapshot in take_snapshot(system._user, 0.0)]
+    all_paths |= _list_paths(system)
     user = system._user
     transitions.stop(user, STOPPED)
     try:
@@ -106,7 +120,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
             await transitions.until_gone(user)
             await system._threads.wait_ended(system.loop)
     except TimeoutError:
-        late_paths.update(snapshot.path for snapshot in take_snapshot(user, 0.0))
+        late_paths.update(_list_paths(system))
         late_paths.update(system._threads.alive())
         await _kill_all(system)
 
@@ -124,6 +138,48 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
 
     stopped_paths = tuple(path for path in all_paths if path not in late_paths)
     return ShutdownReport(stopped=stopped_paths, abandoned=tuple(sorted(late_paths)))
+
+
+def _list_paths(system: ActorSystem) -> dict[str, None]:
+    """Return the paths of the actors below `/user`, as an ordered set."""
+    return {cell.local_path: None for cell in walk(system._user) if cell is not system._user}
+
+
+async def _drain(system: ActorSystem, timeout_s: float) -> list[str]:
+    """Stop the user's actors, the newest first, each after its queued messages.
+
+    Kill those that are left at the timeout, and return their paths.
+    """
+    try:
+        async with asyncio.timeout(timeout_s):
+            while top_cells := _list_users_top_cells(system):  # An actor may spawn another.
+                for cell in top_cells:
+                    await transitions.drain_tree(cell)
+    except TimeoutError:
+        top_cells = _list_users_top_cells(system)
+        late_cells = [cell for top_cell in top_cells for cell in walk(top_cell)]
+        if late_cells:
+            system._log.drain_overdue(sum(map(_count_open_messages, late_cells)))
+        for cell in top_cells:
+            transitions.kill(cell)
+        return [cell.local_path for cell in late_cells]
+    finally:
+        system._is_draining = False
+    return []
+
+
+def _list_users_top_cells(system: ActorSystem) -> list[Cell]:
+    """Return the user's top-level actors, newest first. All others have their own strategy."""
+    return [cell for cell in youngest_first(system._user) if transitions.own_strategy(cell) is None]
+
+
+def _count_open_messages(cell: Cell) -> int:
+    """Return how many messages a kill of the actor would leave unfinished."""
+    unread = sum(not isinstance(opened(item)[0], Signal) for item in unread_items(cell))
+    if cell.node is not None:
+        return unread + cell.load - cell.depth
+    has_current = cell.current_item is not None
+    return unread + has_current + len(get_running_calls(cell)) + holdings(cell).stashed
 
 
 async def _stop_system_actors(root: Cell) -> None:

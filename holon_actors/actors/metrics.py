@@ -11,6 +11,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel import reasons
+from holon_actors.actors.kernel.cells.calls import get_running_calls
 from holon_actors.actors.kernel.dispatcher import BOUNDS_S, HandlerTimes
 from holon_actors.actors.kernel.inspection.backlog import activity_of
 from holon_actors.actors.kernel.inspection.observed import measure
@@ -33,6 +34,9 @@ OLDEST = Metric(
     "Age of the oldest unread message.",
     ("actor",),
     largest=True,
+)
+CALLS = Metric(
+    "holon_concurrent_calls", "gauge", "Running calls of concurrent methods.", ("actor",)
 )
 HANDLERS = Metric(
     "holon_handler_seconds",
@@ -93,6 +97,7 @@ _ACTOR_METRICS = (
     SPAWNED,
     UNREAD,
     OLDEST,
+    CALLS,
     HANDLERS,
     FAILURES,
     RESTARTS,
@@ -140,6 +145,7 @@ def _read_actors(system: ActorSystem, readings: Readings) -> None:
     now = system.clock()
     actors: defaultdict[type, int] = defaultdict(int)
     unread: defaultdict[type, int] = defaultdict(int)
+    calls: defaultdict[type, int] = defaultdict(int)
     oldest: defaultdict[type, float] = defaultdict(float)
     pending = [child for root in system._roots() for child in root.child_cells]
     while pending:
@@ -147,7 +153,9 @@ def _read_actors(system: ActorSystem, readings: Readings) -> None:
         cls = cell.actor_class
         actors[cls] += 1
         pending.extend(cell.child_cells)
+        calls[cls] += len(get_running_calls(cell))
         if cell.depth or cell.node is not None:
+            cls = cell.receiver_class
             activity = activity_of(cell)
             unread[cls] += activity.unread
             arrived_at = activity.oldest_at
@@ -157,6 +165,8 @@ def _read_actors(system: ActorSystem, readings: Readings) -> None:
         readings.add(ACTORS, count, cls.__name__)
         readings.add(UNREAD, unread[cls], cls.__name__)
         readings.add(OLDEST, oldest[cls], cls.__name__)
+        if calls[cls]:
+            readings.add(CALLS, calls[cls], cls.__name__)
 
 
 def _read_counts(system: ActorSystem, readings: Readings) -> None:

@@ -175,6 +175,9 @@ class ActorSystem(SystemBase):
         self._nobody: ActorRef[Any]
         # Set once the shutdown has started.
         self._shutdown: asyncio.Future[ShutdownReport] | None = None
+        self._is_draining = (
+            False  # True until `shutdown(drain=True)` has stopped the user's actors.
+        )
         # Set by clients that only ask. Their shutdown has no messages left to deliver, and so does
         # not wait for acknowledgements.
         self._only_asks = False
@@ -247,6 +250,10 @@ class ActorSystem(SystemBase):
         `supervision` applies to the workers. The pool terminates with its last worker. With
         `size=PerNode(n)` and `dispatcher=Remote(...)`, each eligible host gets `n` workers. Raises
         the errors of `spawn`.
+
+        With "first-free", messages wait in one queue, to which `mailbox` applies. The worker that
+        has been free longest gets the next one. A stashed message, a deferred reply and a running
+        concurrent call do not keep a worker busy. A remote worker is free once it has replied.
 
         Equal keys reach the same worker. A key without `__eq__` is routed by its `repr`. A key with
         `__eq__` needs `__hash__` or `__repr__`, or else `ActorFailed` is published.
@@ -397,24 +404,34 @@ class ActorSystem(SystemBase):
         endpoint = ref.address.endpoint
         return endpoint is not None and node.is_busy(endpoint)
 
-    async def shutdown(self, timeout: float = 10.0) -> ShutdownReport:
+    async def shutdown(self, timeout: float = 10.0, *, drain: bool = False) -> ShutdownReport:
         """Stop all actors, children before their parents, and wait for them.
 
         Actors that have not stopped after `timeout` seconds are killed, and reported as abandoned.
         Messages that are still crossing a link get the rest of that time. A second call waits for
-        the first.
+        the first, which also decides about `drain`.
+
+        With `drain=True`, your top-level actors stop one after the other, the newest first. Each
+        handles its queued messages, then its children do the same, and then its `stopped` runs. A
+        pool drains all its workers at once. Engines and clients on this system serve until then.
+
+        A drain does not wait for stashes, timers or pipes. The children of an actor in a process,
+        or of a remote child, stop without a drain. During its drain, a child that escalates stops.
         """
         self._check_process()
         if self._loop is None or self._loop.is_closed():
             return ShutdownReport((), ())
         if asyncio.get_running_loop() is not self._loop:
-            ending = asyncio.run_coroutine_threadsafe(self.shutdown(timeout), self._loop)
+            # An override in a subclass may take only the timeout.
+            shutdown = self.shutdown(timeout, drain=True) if drain else self.shutdown(timeout)
+            ending = asyncio.run_coroutine_threadsafe(shutdown, self._loop)
             return await asyncio.wrap_future(ending)
         if self._shutdown is None:
             if type(timeout) in DURATION_TYPES:
                 timeout = parse_timeout(timeout, "shutdown")
             # None means no limit. A hint with None would make mypy reject existing overrides.
             timeout_s = math.inf if timeout is None else timeout  # type: ignore[redundant-expr]
+            self._is_draining = drain
             self._shutdown = start_shutdown(self, timeout_s)
         return await quiet_shield(self._shutdown)
 

@@ -176,13 +176,13 @@ class ActorSystem(EndedByBlock):
         """The sources that were added and not removed, in order."""
         return self._system.metric_sources
 
-    def shutdown(self, timeout: float = 10.0) -> ShutdownReport:
+    def shutdown(self, timeout: float = 10.0, *, drain: bool = False) -> ShutdownReport:
         """Stop all actors and the thread. See `holon_actors.ActorSystem.shutdown`. Returns the
         final report; so does a second call.
         """
 
         async def shut_down() -> None:
-            self._report = await self._system.shutdown(timeout)
+            self._report = await self._system.shutdown(timeout, drain=drain)
 
         self._loop.run_unless_closed(shut_down())
         self._loop.close()

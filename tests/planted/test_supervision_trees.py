@@ -3,7 +3,9 @@
 from dataclasses import replace
 
 from holon_actors.actors.kernel import pools, supervisor
+from holon_actors.actors.kernel.cells import handling
 from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.queue_pool import QueuePoolCell
 from holon_actors.actors.kernel.lifecycle import ordering, overdue, termination, transitions
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import abandon_task
 from holon_actors.actors.kernel.reply import DeferredReply
@@ -177,3 +179,33 @@ def test_an_error_of_decide_that_reaches_the_kernel_is_found(monkeypatch):
     assert_found(
         mutant(random_trees, actions=["fail"]), (AssertionError, UnhandledErrors), **OPTIONS
     )
+
+
+def test_an_answer_that_fails_its_actor_is_found(monkeypatch):
+    monkeypatch.setattr(handling, "is_declared_error", do_nothing)
+    assert_reported("internal error.*Refusal", actions=["refuse"])
+
+
+def test_a_last_hook_that_does_not_wait_for_concurrent_calls_is_found(monkeypatch):
+    async def do_not_wait(cell):
+        pass
+
+    monkeypatch.setattr(transitions, "end_calls", do_not_wait)
+    assert_reported("two at once: a call", actions=["hang", "fail"])
+
+
+def test_a_pool_that_leaves_a_message_in_its_queue_and_with_a_worker_is_found(monkeypatch):
+    def hand_a_copy(pool, worker):
+        item = next(iter(pool._queue))
+        hand_next(pool, worker)
+        if pool.processed == 1:
+            pool._queue.extendleft([item])
+
+    hand_next = QueuePoolCell._hand_next
+    monkeypatch.setattr(QueuePoolCell, "_hand_next", hand_a_copy)
+    assert_reported("not exactly once", tree=only_a_pool, actions=["sleep"], disturbances=["tell"])
+
+
+def test_a_drain_that_leaves_out_the_children_is_found(monkeypatch):
+    monkeypatch.setattr(transitions, "drains_children", do_nothing)
+    assert_reported("the drain loses", actions=["nothing"], disturbances=["tell"])

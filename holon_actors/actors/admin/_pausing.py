@@ -31,6 +31,7 @@ from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.inspection.backlog import current_message, doing, unread_items
 from holon_actors.actors.kernel.inspection.holding import (
     can_step,
+    choose_for_step,
     handle_next,
     hold,
     is_held,
@@ -120,8 +121,7 @@ class Pausing:
         if not is_held(cell):
             return Refused("rejected", "ConfigError", f"{cell.path} is not paused")
         mailboxes = mailboxes_of(cell)
-        # In a pool, the worker with the most unread messages takes the step.
-        cell = max(mailboxes, key=lambda mailbox: mailbox.depth, default=cell)
+        cell = choose_for_step(cell)
         until = self._system.clock() + timeout_s
         if not await self._is_free(cell, until):
             return Refused("timeout", "TimeoutError", f"{cell.path} is {doing(cell)}")

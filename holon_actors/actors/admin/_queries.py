@@ -43,7 +43,10 @@ from holon_actors.actors.admin.messages import (
     Stacks,
 )
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.inspection.backlog import current_message, walk
+from holon_actors.actors.kernel.inspection.backlog import (
+    get_executing_message,
+    walk,
+)
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -134,7 +137,7 @@ class QueryHandler:
         system = self._system
         dispatcher = system._dispatcher
         cell = dispatcher.current
-        message = None if cell is None else current_message(cell)
+        message = None if cell is None else get_executing_message(cell)
         return LoopBlocked(
             path="" if cell is None else cell.local_path,
             message="" if message is None else type(message).__name__,

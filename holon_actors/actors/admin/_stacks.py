@@ -21,6 +21,7 @@ from holon_actors.actors.admin.messages import NamedStack, Stack, StackFrame
 from holon_actors.actors.kernel import dispatcher, running
 from holon_actors.actors.kernel.cells import behaviours, handling, thread_cell
 from holon_actors.actors.kernel.cells import cell as cell_module
+from holon_actors.actors.kernel.cells.calls import get_oldest_call
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.dispatcher import Dispatcher
 from holon_actors.actors.kernel.lifecycle import hooks, transitions
@@ -75,13 +76,14 @@ _DRIVERS: dict[CodeType, str] = {
 
 
 def of_actor(cell: Cell) -> Stack | None:
-    """Return the stack of the handler or hook that an actor runs, or None if it runs neither."""
-    if not cell.is_busy:
+    """Return the stack of an actor's handler, its oldest concurrent call or its hook, or None."""
+    call = get_oldest_call(cell) if cell.current_item is None else None
+    if not cell.is_busy and call is None:
         return None
     pid = getattr(cell, "pid", None)
     if pid is not None:
         return Stack("process", [], f"process {pid}")
-    task = cell.task
+    task = cell.task if call is None else call.task
     if isinstance(task, asyncio.Task):
         return of_task(task)
     name = f"holon-actor {cell.path}"

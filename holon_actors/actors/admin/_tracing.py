@@ -14,11 +14,13 @@ from __future__ import annotations
 import threading
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin._plain import in_words
 from holon_actors.actors.admin._trace_buffer import Seen, TraceBuffer
 from holon_actors.actors.kernel.cells.behaviours import Handler, observe
+from holon_actors.actors.kernel.cells.calls import Call
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.events import DeadLetter, Subscription
@@ -109,7 +111,7 @@ class ActiveTraces:
             outcome = "handled"
             if error is not None:
                 outcome = f"failed {type(error).__name__}"
-            elif verb == "ask" and not cell.has_replied:
+            elif verb == "ask" and not cell.has_replied and not isinstance(result, Call):
                 outcome = f"answered {in_words(result)}"
             self.note(sender, cell, verb, message, outcome, clock() - started)
 
@@ -182,5 +184,8 @@ async def _finish(awaitable: Awaitable[Any], done: Callable[..., None]) -> Any:
     except BaseException as error:
         done(None, error)
         raise
-    done(result)
+    if isinstance(result, Call):
+        result.add_done_callback(partial(done, result))
+    else:
+        done(result)
     return result

@@ -21,6 +21,7 @@ from inspect import (
     isgeneratorfunction,
     unwrap,
 )
+from numbers import Integral
 from types import FunctionType
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
@@ -36,10 +37,14 @@ Reply_co = TypeVar("Reply_co", covariant=True)
 Result_co = TypeVar("Result_co", covariant=True)  # For an async method, this is its coroutine.
 
 Function = Callable[..., Any]
+Errors = type[Exception] | tuple[type[Exception], ...]
 
 
 class HandlerMethod(Generic[P, Reply_co, Result_co]):
     """What `@handler` returns: a message class on its class, and the method on an instance."""
+
+    raises: tuple[type[Exception], ...] = ()
+    concurrent: int | None = None
 
     def __init__(
         self, function: Function, name: str | None = None, aliases: Iterable[str] | None = None
@@ -94,9 +99,21 @@ def handler(
 @overload
 def handler(method: Callable[Concatenate[Any, P], R], /) -> HandlerMethod[P, R, R]: ...
 @overload
-def handler(*, name: str | None = None, aliases: Iterable[str] | None = None) -> _Decorator: ...
 def handler(
-    method: Any = None, /, *, name: str | None = None, aliases: Iterable[str] | None = None
+    *,
+    name: str | None = None,
+    aliases: Iterable[str] | None = None,
+    raises: Errors = (),
+    concurrent: int | None = None,
+) -> _Decorator: ...
+def handler(
+    method: Any = None,
+    /,
+    *,
+    name: str | None = None,
+    aliases: Iterable[str] | None = None,
+    raises: Errors = (),
+    concurrent: int | None = None,
 ) -> Any:
     """Make a method of an `Actor` or an `Entity` a message. Called on its class, it returns a
     `Request` with a field for each parameter. The default `receive` passes that to the method,
@@ -113,8 +130,17 @@ def handler(
     The wire name is `module.Class.method`. For an entity it is its stored name and the method.
     `name` and `aliases` are as for `@message`.
 
+    Two options are for actors only. They apply to the message, and not to a direct call. An
+    override keeps them, may add to `raises`, and may set another `concurrent`.
+
+    - `raises`: the errors that are an answer. The caller gets them, and the actor does not fail.
+    - `concurrent`: how many calls of this `async` method may run at once, beside other messages.
+      Each has a copy of the actor's context variables. An own `receive` must be sync. It only
+      starts the call, and sees a message again if a failure or a move has sent that back into the
+      mailbox. A call that has started is no load for a pool, and never becomes a dead letter.
+
     Defining the class raises `ConfigError` for `*args`, `**kwargs`, a generator, a name that
-    `Actor` or `Entity` has, or an override with other parameters or defaults.
+    `Actor` or `Entity` has, an override with other parameters or defaults, or an invalid option.
 
     Example:
         from holon_actors import Actor, ActorSystem, handler
@@ -128,10 +154,29 @@ def handler(
             assert await system.spawn(Greeter).ask(Greeter.greet("Ada")) == "Hello, Ada"
     """
     if method is None:
-        return partial(handler, name=name, aliases=aliases)
+        return partial(handler, name=name, aliases=aliases, raises=raises, concurrent=concurrent)
     if isinstance(method, str):
         raise ConfigError(f"@handler({method!r}): write @handler(name={method!r})")
-    return HandlerMethod(method, name, aliases)
+    declared: HandlerMethod[..., Any, Any] = HandlerMethod(method, name, aliases)
+    declared.raises = check_errors("@handler", raises)
+    declared.concurrent = None if concurrent is None else _check_limit(concurrent)
+    return declared
+
+
+def _check_limit(concurrent: object) -> int:
+    if isinstance(concurrent, bool) or not isinstance(concurrent, Integral) or int(concurrent) < 1:
+        raise ConfigError(f"@handler(concurrent={concurrent!r}): must be an integer of at least 1")
+    return int(concurrent)
+
+
+def check_errors(where: str, raises: object) -> tuple[type[Exception], ...]:
+    """Return the value of `raises=` as a tuple. Raises `ConfigError`."""
+    errors: tuple[Any, ...] = raises if isinstance(raises, tuple) else (raises,)
+    if not all(isinstance(error, type) and issubclass(error, Exception) for error in errors):
+        raise ConfigError(
+            f"{where}(raises={raises!r}): must be a subclass of Exception, or a tuple of them"
+        )
+    return errors
 
 
 # --- handling a message ---
@@ -145,6 +190,8 @@ class HandlerRoute:
     function: Function
     is_async: bool
     call: Function  # It takes the instance, the message, the sender, and resources by keyword.
+    raises: tuple[type[Exception], ...] = ()
+    concurrent: int | None = None
 
 
 def routes_of(cls: type | None) -> dict[type, HandlerRoute]:
@@ -166,6 +213,32 @@ def find_route(routes: dict[type, HandlerRoute], message: Any) -> tuple[HandlerR
         if wire_name(message_class) == name:
             return route, converted(message, message_class)
     return None, message
+
+
+def is_declared_error(cls: type, message: Any, error: BaseException) -> bool:
+    """Return whether the `raises=` of a class, or of the message's method, names `error`."""
+    kind = type(error)
+    if any(issubclass(kind, vars(base).get("_holon_raises", ())) for base in cls.__mro__):
+        return True
+    return any(
+        issubclass(kind, route.raises) and wire_name(message_class) == wire_name(type(message))
+        for message_class, route in routes_of(cls).items()
+    )
+
+
+def find_concurrent_method(cls: type) -> str | None:
+    """Return the name of a method with `concurrent=`, or None."""
+    return next((route.name for route in routes_of(cls).values() if route.concurrent), None)
+
+
+def check_fits_thread(cls: type) -> None:
+    """Raise `ConfigError` if an actor of this class cannot run in a thread."""
+    method = find_concurrent_method(cls)
+    if method is not None:
+        raise ConfigError(
+            f'{cls.__name__}.{method} has concurrent=, so dispatcher="thread" cannot run it; use'
+            " the event loop, and asyncio.to_thread for what blocks"
+        )
 
 
 def awaiting_handlers(receive: Function) -> Function:
@@ -267,10 +340,34 @@ class _Installer:
                 f"{self._cls.__name__}.{name} handles the message {owner.__name__}.{name}, so it"
                 f" must have the same parameters and defaults: ({', '.join(map(str, fields))})"
             )
+        self.routes[declared.message_class] = self._build_route(name, function)
+
+    def _build_route(self, name: str, function: Function) -> HandlerRoute:
+        """Return the route of a method, with its options and those of the methods it overrides."""
+        members = [vars(owner).get(name) for owner in self._cls.__mro__]
+        methods = [member for member in members if type(member) is HandlerMethod]
+        raises = tuple(error for method in methods for error in method.raises)
+        concurrent = next((method.concurrent for method in methods if method.concurrent), None)
+        where = f"@handler {self._cls.__name__}.{name}"
+        if (raises or concurrent) and hasattr(self._root, "_entity_name"):
+            raise ConfigError(f"{where}: raises= and concurrent= are for actors, not for entities")
         call = _caller_of(function, self._resources_of(function))
-        self.routes[declared.message_class] = HandlerRoute(
-            name, function, _is_async(function), call
-        )
+        if concurrent is not None:
+            self._check_concurrent(where, function)
+            # Imported here, as the cells need this module.
+            from holon_actors.actors.kernel.cells import concurrent_methods  # noqa: PLC0415
+
+            call = partial(concurrent_methods.start_call, name, concurrent, call)
+        return HandlerRoute(name, function, _is_async(function), call, raises, concurrent)
+
+    def _check_concurrent(self, where: str, function: Function) -> None:
+        if not _is_async(function):
+            raise ConfigError(f"{where} has concurrent=, so it must be async")
+        receive = getattr(self._cls, "receive", None)  # A mixin may have none.
+        if receive is not None and _is_async(receive):
+            raise ConfigError(
+                f"{where} has concurrent=, so `receive` cannot await it and must be sync"
+            )
 
     def _message_class(
         self, owner: type, name: str, method: HandlerMethod[..., Any, Any], fields: list[Parameter]

@@ -37,7 +37,8 @@ class ActorSnapshot:
     started. `oldest_age` is the time for which the oldest unread message has waited. Ages are in
     seconds, and None if there is no such message. `pid` is the process of an actor with
     `dispatcher="process"`, and `supervision` the class of the strategy for an actor's children, or
-    None without children.
+    None without children. Between two messages, the oldest running call of a concurrent method
+    counts as the current message.
 
     `node` is the host of an actor with `dispatcher=Remote(...)`, as in `Member.address`. Until it
     has one, its `state` is "waiting". Its messages on the host are included, with ages that are

@@ -21,6 +21,7 @@ from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.cells.proxy_cell import proxy_named
 from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.handlers import check_fits_thread
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import shutdown_s
 from holon_actors.actors.kernel.mailbox import is_pooled
@@ -63,6 +64,8 @@ def check_remote(system: ActorSystem, spec: Remote, cls: type[Actor]) -> None:
     where = f"spawn({cls.__name__}, dispatcher={spec!r})"
     if not is_remotable(cls):
         raise ConfigError(f"{where}: mark the class with @remotable, so that hosts may run it")
+    if spec.dispatcher == "thread":
+        check_fits_thread(cls)
     if not spec.nodes and system.bind is None:
         raise ConfigError(
             f"{where}: name the nodes in Remote(...), or give the system bind= and join a cluster"
@@ -88,6 +91,8 @@ class _Proxy(Actor):
         stay = self._cell.stay
         if stay is not None:
             await stay.retire(error)
+        if self._cell.shares_queue:
+            await self._cell.recall_pooled()  # Otherwise a message would wait for the backoff.
 
     async def stopped(self) -> None:
         stay = self._cell.stay
@@ -193,6 +198,9 @@ class RemoteCell(ForwardingCell):
         if self.stay is not None:
             self.stay.stop_finishing_for_ancestor()
 
+    def _is_moving(self) -> bool:
+        return self.stay is not None and self.stay.move is not None
+
     def _owed_replies(self) -> int:
         return 0 if self.stay is None else self.stay.owed_replies
 
@@ -231,7 +239,7 @@ class RemoteCell(ForwardingCell):
                         break
                 except Exception as error:
                     if not self.tries_another_host(stay.host, error):
-                        await self._recall_pooled()
+                        await self.recall_pooled()
                         raise
                     self.regain_instance(proxy)
         if not stay.starts_children:
@@ -279,8 +287,8 @@ class RemoteCell(ForwardingCell):
             backoff_s = max(_RETRY_S, min(waited_s, RETURN_S - waited_s))
             await self._hosts.wait_for_other_than(self._failed_hosts, backoff_s)
 
-    async def _recall_pooled(self) -> None:
-        """After a failed start, get back the messages that the pool may give to other workers.
+    async def recall_pooled(self) -> None:
+        """Between two instances, get back the messages that the pool may give to other workers.
 
         That takes closing the stay, which returns all its unread messages to the mailbox.
         """

@@ -550,6 +550,8 @@ class Stay:
             self._finish_attempt += 1  # A FINISHED that is on its way no longer counts.
             self._finishing_up_to = None
             self.order(wire.CONTINUE)
+            if self.cell.shares_queue:
+                self.cell.note_capacity()
         else:
             self._is_paused = False
             self.cell.note_capacity()

@@ -22,6 +22,7 @@ from holon_transports import Buffer, CodecError
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.guest_cell import GuestCell
 from holon_actors.actors.kernel.cells.node_pool import NodePoolCell
+from holon_actors.actors.kernel.cells.queue_pool import QueuePoolCell
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.cell import Pin, RemoteCell, check_remote
@@ -71,6 +72,14 @@ class RemotePoolCell(NodePoolCell):
     def _release_dispatcher(self) -> None:
         del self._hosts.listeners[self.note_hosts]
         self._hosts.release(self)
+
+
+class RemoteQueuePoolCell(QueuePoolCell, RemotePoolCell):
+    """A pool with `PerNode` and "first-free"."""
+
+    def _share_backlog(self) -> None:
+        """Leave the messages in the pool's queue, from which the free workers get them."""
+        self._reschedule()
 
 
 @cache
@@ -137,14 +146,15 @@ class Placement:
         return partial(self._kind(RemoteCell, "loop"), spec, pin)
 
     def pool_kind(
-        self, spec: Remote, cls: type[Actor], arguments: tuple[Any, Any]
+        self, spec: Remote, cls: type[Actor], arguments: tuple[Any, Any], *, has_one_queue: bool
     ) -> Callable[..., Cell]:
         """Return the factory for the cell of a pool with `PerNode`.
 
         The workers are spawned later, when nobody could catch an error, so they are checked now.
         """
         check_remote(self._system, spec, cls)
-        return partial(RemotePoolCell, spec, cls, wire.packed_arguments(self._system, *arguments))
+        kind = RemoteQueuePoolCell if has_one_queue else RemotePoolCell
+        return partial(kind, spec, cls, wire.packed_arguments(self._system, *arguments))
 
     def hosts(self, spec: Remote, cls: type[Actor], user: object) -> Hosts:
         """Return the eligible hosts for a class. They are kept up to date until each `user` has

@@ -95,10 +95,15 @@ class Remote:
         return system._placement.cell_kind(self)
 
     def _pool_kind(
-        self, system: ActorSystem, cls: type[Actor], arguments: tuple[Any, Any]
+        self,
+        system: ActorSystem,
+        cls: type[Actor],
+        arguments: tuple[Any, Any],
+        *,
+        has_one_queue: bool,
     ) -> Callable[..., Cell]:
         """Return the factory for the cell of a pool with `PerNode`. `spawn_pool` calls this."""
-        return system._placement.pool_kind(self, cls, arguments)
+        return system._placement.pool_kind(self, cls, arguments, has_one_queue=has_one_queue)
 
 
 def _url_of(node: str) -> str:

@@ -61,5 +61,13 @@ PIPES: Final = 56  # (whether work of `pipe_to_self` is running, whether a handl
 OWN: Final = 54
 BELOW: Final = 57  # (path of an actor in the process) -> its uid, or None once it has stopped
 
+# About the calls of concurrent methods, each of which has the number of its message. Only the last
+# kind goes to the process.
+METHOD_STARTED: Final = 60  # (number). The call outlasts its handler, whose DONE follows.
+METHOD_ENDED: Final = 61  # (number) -> its error, or None
+FAILED_AT: Final = 62  # -> the message whose call has caused the next FAILED or FAILED_LATE
+FAILED_LATE: Final = 63  # -> the error of a call whose instance ends anyway
+CANCEL_METHOD: Final = 64  # (number)
+
 # The name of the process's own `Admin`, below its actor. No child can have it.
 ADMIN_OF_PROCESS: Final = "admin~0"

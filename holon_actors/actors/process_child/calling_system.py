@@ -208,6 +208,7 @@ class CallingSystem(ActorSystem):
         peer: Peer = await self.call_async("connect", endpoint, timeout)
         return peer
 
-    async def shutdown(self, timeout: float = 10.0) -> ShutdownReport:
-        report: ShutdownReport = await self.call_async("shutdown", timeout)
+    async def shutdown(self, timeout: float = 10.0, *, drain: bool = False) -> ShutdownReport:
+        options = {"drain": True} if drain else {}  # An override may take only the timeout.
+        report: ShutdownReport = await self.call_async("shutdown", timeout, **options)
         return report

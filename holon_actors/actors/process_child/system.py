@@ -26,6 +26,7 @@ from holon_actors.actors._platform import RealPlatform
 from holon_actors.actors.errors import ActorNotFound
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.cells.calls import Call, CallFailure
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.proxy_cell import HostedCell
 from holon_actors.actors.kernel.cells.state import State
@@ -62,6 +63,10 @@ class ParentConnection(Protocol):
         ...
 
     def unstash(self) -> None: ...
+
+    def report_call(self, call: Call) -> None: ...
+
+    def report_call_failure(self, failure: CallFailure) -> None: ...
 
     def ending(self) -> None:
         """The actor has started to stop."""
@@ -369,6 +374,12 @@ class ChildCell(_ForwardingCell, HostedCell):
                 self.connection.rpc.send_item((_protocol.OWN, timer_id), message)
             except CodecError:
                 self.system.dead_letter(message, self, self, CODEC)
+
+    def _call_started(self, call: Call) -> None:
+        self.connection.report_call(call)
+
+    def _fail_for_call(self, failure: CallFailure) -> None:
+        self.connection.report_call_failure(failure)
 
     def _check_new_child(self) -> None:
         self.system._reject_children()

@@ -27,6 +27,7 @@ from holon_actors.actors.kernel.events import (
     ActorTerminated,
     DeadLetter,
 )
+from holon_actors.actors.kernel.handlers import check_fits_thread
 from holon_actors.actors.kernel.inspection.log import KernelLog
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.ref import ActorRef
@@ -176,6 +177,10 @@ class SimThreadCell(SimCell):
     __slots__ = ()
 
     simulates_thread = True
+
+    def __init__(self, system: Any, parent: Any, name: Any, cls: type, *args: Any) -> None:
+        check_fits_thread(cls)
+        super().__init__(system, parent, name, cls, *args)
 
     def handler(self) -> Callable[[Any, Any], Any]:
         return partial(threads.call_as_thread, super().handler())

@@ -136,6 +136,9 @@ class SimDispatcher(Dispatcher, TurnGiver):
             except BaseException as thrown:  # noqa: BLE001  # passed on to the handler
                 error = thrown
 
+    def watch_call(self, cell: Cell, awaitable: Awaitable[T]) -> Awaitable[T]:
+        return self.watched(cell, awaitable)
+
 
 class SimHandlerTasks:
     """Starts the tasks of async handlers like any other task of the loop.

@@ -21,8 +21,14 @@ T = TypeVar("T")
 Work = Coroutine[Any, Any, None]
 
 
+class StepRunner(Protocol):
+    """Runs each step of a coroutine in some surroundings, as a `Context` does."""
+
+    def run(self, step: Callable[..., Any], /, *args: Any) -> Any: ...
+
+
 @types.coroutine
-def steps_in(context: Context, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+def steps_in(context: StepRunner, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
     """Await `work`, each step of which runs in `context`.
 
     asyncio binds a context to a task when it makes the task. A task that exists already, as those

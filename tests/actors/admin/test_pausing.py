@@ -181,8 +181,9 @@ async def test_what_cannot_be_done_is_refused(
     assert answer.kind == kind
 
 
-async def test_a_paused_pool_handles_nothing_even_in_new_workers(bank, admin) -> None:
-    pool = bank.spawn_pool(Echo, size=2, name="pool")
+@pytest.mark.parametrize("routing", ["round-robin", "first-free"])
+async def test_a_paused_pool_handles_nothing_even_in_new_workers(bank, admin, routing) -> None:
+    pool = bank.spawn_pool(Echo, size=2, name="pool", routing=routing)
     await asked(admin, PauseActor("/user/pool"))
     pool.resize(3)
     asks = [asyncio.create_task(pool.ask(number, 50)) for number in range(6)]

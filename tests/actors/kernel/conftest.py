@@ -8,9 +8,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from holon_actors import ActorSystem
+from holon_actors import ActorSystem, Remote
 from holon_actors.actors.process import actor_process
 from tests.actors.kernel.scene import GRACE_S, MovableClock, Scene
+from tests.actors.kit import PATIENT
 
 
 @pytest.fixture
@@ -28,3 +29,13 @@ async def scene(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
         for actor in system.snapshot():
             if (ref := system.lookup(actor.path)) is not None:
                 ref.kill()
+
+
+@pytest.fixture
+async def place(request: pytest.FixtureRequest) -> AsyncIterator[str | Remote]:
+    """The dispatcher that a test's parameter names. "remote thread" is a thread on another node."""
+    if not request.param.startswith("remote "):
+        yield request.param
+        return
+    async with ActorSystem("host", bind="tcp://127.0.0.1:0", **PATIENT) as host:
+        yield Remote(host.endpoint, dispatcher=request.param.removeprefix("remote "))

@@ -20,6 +20,13 @@ IN_A_PROCESS = pytest.param("process", marks=pytest.mark.system)
 everywhere = pytest.mark.parametrize("dispatcher", ["loop", "thread", IN_A_PROCESS])
 
 
+def in_places(*names: str) -> Any:
+    """Run a test with each of these values of the fixture `place`."""
+    marks = {"loop": (), "thread": (), "remote process": (pytest.mark.system, pytest.mark.full)}
+    cases = [pytest.param(name, marks=marks.get(name, pytest.mark.system)) for name in names]
+    return pytest.mark.parametrize("place", cases, indirect=True)
+
+
 class _Probe(Actor):
     def __init__(self, scene: Scene) -> None:
         self.scene = scene

@@ -23,6 +23,7 @@ from holon_actors import (
     ReceiveTimeout,
     Supervisor,
     Terminated,
+    handler,
 )
 from tests.actors.trees.plans import (
     CLASS_SHUTDOWN_S,
@@ -30,6 +31,7 @@ from tests.actors.trees.plans import (
     BrokenFailure,
     Failure,
     Plan,
+    Refusal,
 )
 from tests.actors.trees.referee import Code, Instance, Job, Referee
 
@@ -41,8 +43,9 @@ WAITS = ["yield", "sleep", "slow failure", "hang", "ignore cancel", "ask", "send
 ACTIONS = [
     *WAITS,
     *["nothing", "fail", "fail", "fail", "timer", "periodic timer", "receive timeout", "pipe"],
-    *["watch", "defer", "stash", "stash signals", "unstash", "become", "tell", "stop"],
+    *["watch", "defer", "stash", "stash signals", "unstash", "become", "tell", "stop", "refuse"],
 ]
+CALLS_MAX = 2
 DELAYS_S = [0.0, 0.1, 0.5, 1.0, 3.0]
 
 VARIABLE: ContextVar[object] = ContextVar("variable", default=None)
@@ -76,6 +79,7 @@ class World:
         self.waits = ["yield", *(each for each in self.actions if each in WAITS)]
         self.hook_fault_rate = rng.choice([0.0, 0.1, 0.3, 0.6])
         self.broken_rate = rng.choice([0.0, 0.0, 0.2, 0.6])  # of errors and messages
+        self.concurrent_rate = rng.choice([0.0, 0.0, 0.3, 0.9])
         self.faults_left = 25  # of hooks and signals, whose failures cause further ones
         self.pool: ActorRef[Any] | None = None
 
@@ -125,7 +129,9 @@ class World:
         if target.path.startswith("/user/pool"):
             target = self.pool or target
         is_broken = self.rng.random() < self.broken_rate
-        return self.referee.job(self.rng.choice(self.actions), target, verb, is_broken=is_broken)
+        job = self.referee.job(self.rng.choice(self.actions), target, verb, is_broken=is_broken)
+        job.is_concurrent = self.rng.random() < self.concurrent_rate
+        return job
 
     async def call(self, job: Job, sender: ActorRef[Any] | None = None) -> None:
         """Deliver a job with `ask` or `send`, without a timeout."""
@@ -136,7 +142,7 @@ class World:
                 self.referee.require(reply is job, f"{job} gets the wrong reply {reply}")
             else:
                 await job.target.send(job, sender)
-        except (ActorError, Failure) as error:
+        except (ActorError, Failure, Refusal) as error:
             self.referee.call_failed(job, error)
         except asyncio.CancelledError:
             job.is_given_up = True
@@ -197,7 +203,7 @@ class ObservedSupervisor(Supervisor):
         self.referee.last_hook(self.instance, "stopped")
 
 
-class Member(Actor):
+class Member(Actor, raises=Refusal):
     def __init__(self, world: World, plan: Plan) -> None:
         self.world = world
         self.rng = world.rng
@@ -206,6 +212,7 @@ class Member(Actor):
         self.value: object = None  # of `VARIABLE`
         self.watched: list[ActorRef[Any]] = []
         self.deferred: list[tuple[Any, Job]] = []
+        self.running_calls = 0
         self.has_receive_timeout = False
         self.stashes_signals = False  # and the messages of its timers and pipes
         VARIABLE.set("set by a constructor")
@@ -270,6 +277,8 @@ class Member(Actor):
     def receive(self, message: Any, sender: Any) -> Any:
         with self.referee.runs(self.instance, "a handler"):
             self.check_variable()
+            if isinstance(message, Job) and message.is_concurrent:
+                return super().receive(Member.handle_concurrently(message), sender)
             if isinstance(message, Job):
                 return self.handle_job(message)
             if isinstance(message, ReceiveTimeout):
@@ -322,6 +331,21 @@ class Member(Actor):
         self.act(action)
         return job
 
+    @handler(concurrent=CALLS_MAX)
+    async def handle_concurrently(self, job: Any) -> Any:
+        job.outcomes.append("handled")
+        action = "nothing" if self.world.is_calm else job.action
+        self.running_calls += 1
+        self.referee.require(self.running_calls <= CALLS_MAX, f"too many calls in {self.instance}")
+        VARIABLE.set("set by a call")
+        try:
+            with self.referee.runs(self.instance, "a call") as code:
+                await self.wait(action if action in WAITS else self.rng.choice(["", "sleep"]), code)
+                self.act(action)
+        finally:
+            self.running_calls -= 1
+        return job
+
     def reply_to_deferred(self) -> None:
         while self.deferred:
             reply, job = self.deferred.pop()
@@ -330,8 +354,8 @@ class Member(Actor):
     def act(self, action: str) -> None:
         delay_s = self.rng.choice(DELAYS_S)
         match action:
-            case "fail":
-                raise self.world.failure()
+            case "fail" | "refuse":
+                raise self.world.failure() if action == "fail" else Refusal()
             case "timer":
                 self.schedule(delay_s, self.own_message())
             case "periodic timer":

@@ -36,6 +36,10 @@ class Failure(Exception):
         self.raised_by: object = None  # the actor of a constructor, until its failure is reported
 
 
+class Refusal(Exception):
+    """An error that `raises=` names, and that thus fails no actor."""
+
+
 class BrokenUserCode(Exception):
     """Raised by user code that the kernel calls outside of handlers and hooks."""
 

@@ -44,6 +44,7 @@ class Job:
     is_awaited: bool = field(default=False, repr=False)
     is_given_up: bool = field(default=False, repr=False)  # its caller no longer waits
     was_stashed: bool = field(default=False, repr=False)
+    is_concurrent: bool = False  # A concurrent method handles it.
 
 
 class BrokenJob(Job):
@@ -206,6 +207,7 @@ class Referee:
         for other in running:
             is_replaced = other.instance is not instance or name in ("restarting", "stopped")
             is_allowed = is_replaced and self.is_abandoned(other)
+            is_allowed |= not is_replaced and "a call" in (other.name, name)
             self.require(is_allowed, f"{instance} runs two at once: {other.name} and {name}")
         self.require(self.is_current(instance), f"the old instance {instance} runs {name}")
         running.append(code)

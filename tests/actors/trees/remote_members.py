@@ -16,6 +16,7 @@ from holon_actors import (
     MailboxFull,
     Supervisor,
     Terminated,
+    handler,
     remotable,
 )
 from tests.actors.trees.remote_plans import RemotePlan
@@ -25,8 +26,8 @@ SLOW_S = 0.2
 PIPE_S = 0.5
 SHUTDOWN_S = 3.0
 HARMLESS = ["nothing", "nothing", "quick", "slow", "stash", "defer", "watch"]
-HARMLESS += ["tell self", "tell child", "pipe"]
-HARMFUL = ["stop itself", "hang", "fail in started", "fail in constructor"]
+HARMLESS += ["tell self", "tell child", "pipe", "call", "call", "refuse"]
+HARMFUL = ["stop itself", "hang", "fail in started", "fail in constructor", "failing call"]
 HARMFUL += [directive.value for directive in Directive]
 
 
@@ -75,7 +76,7 @@ class ObservedSupervisor(Supervisor, Observed):
 
 
 @remotable
-class Member(Actor, Observed, shutdown=SHUTDOWN_S):
+class Member(Actor, Observed, shutdown=SHUTDOWN_S, raises=PermissionError):
     def __init__(self, path: str) -> None:
         self.instance = self.referee.built(self, self.referee.plans[path])
         self.spawned: list[ActorRef[Any]] = []
@@ -131,8 +132,15 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
             with suppress(MailboxFull):
                 self.schedule(0.5, "release")
                 return self.stash()
+        if job.action in ("call", "failing call"):
+            return super().receive(Member.handle_concurrently(job), None)
         self.referee.handled(delivery, self.instance)
+        return self.act(job, delivery)
+
+    def act(self, job: Job, delivery: Delivery) -> Any:
         match job.action:
+            case "refuse":
+                raise PermissionError(job.number)
             case "quick" | "slow" | "hang":
                 return self.wait(job)
             case "defer" if delivery.verb == "ask":
@@ -154,6 +162,18 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
                 raise ValueError(Directive.RESTART.value)
             case directive if directive in HARMFUL:
                 raise ValueError(directive)
+        return job.number
+
+    @handler(concurrent=2)
+    async def handle_concurrently(self, job: Job) -> int:
+        delivery = self.referee.deliveries[job.number]
+        self.referee.handled(delivery, self.instance)
+        delivery.has_open_pipe = True
+        await asyncio.sleep(SLOW_S)
+        delivery.has_open_pipe = False
+        self.referee.require(self.instance.last_hook is None, f"a call outlasts {self.instance}")
+        if job.action == "failing call":
+            raise ValueError(Directive.RESTART.value)
         return job.number
 
     def tell_own(self, ref: ActorRef[Any], plan: RemotePlan) -> None:

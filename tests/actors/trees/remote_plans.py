@@ -24,6 +24,7 @@ LABELS = {"a": {"cpu", "gpu"}, "b": {"cpu"}, "c": {"cpu", "gpu"}}  # by host
 BACKOFF_S = 4.0  # longer than any move
 WINDOW_S = 1.0  # of the restart limits; shorter than the time between two trials
 ROUTINGS = ["round-robin", "least-loaded", "random", "consistent-hash", "broadcast"]
+ROUTINGS += ["first-free"] * 2
 
 
 @dataclass(eq=False)

@@ -78,7 +78,7 @@ async def _finish(world: World) -> None:
         referee.crashed(HOME)
         await asyncio.sleep(LOSS_S + SHUTDOWN_S)
     else:
-        await world.home.shutdown(30)
+        await world.home.shutdown(30, drain=world.rng.randrange(2) == 0)
         await asyncio.sleep(1)
         referee.check_outcomes(referee.deliveries)
     referee.require(not referee.living(), f"orphans stay after their home: {referee.living()}")
@@ -143,9 +143,12 @@ class Round:
         return ref is not None and ref.is_alive
 
     def require_no_loss(self, event: str) -> None:
-        """A deferred reply ends with its instance, and a broadcast with a worker of its pool."""
+        """A deferred reply ends with its instance, and a broadcast with a worker of its pool. A
+        failure also cancels the running calls.
+        """
+        unfinished = ["defer", "call"] if event == "a failure" else ["defer"]
         for delivery in self.lost():
-            is_deferred = delivery.job.action == "defer" and delivery.handlers
+            is_deferred = delivery.job.action in unfinished and delivery.handlers
             self.require(is_deferred or self.is_for_a_worker(delivery), f"{event} loses {delivery}")
 
     def require_finished_work(self, event: str) -> None:

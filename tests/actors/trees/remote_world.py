@@ -123,7 +123,7 @@ class World:
             replies = reply if delivery.is_broadcast and reply is not None else [reply]
             is_right = delivery.verb == "send" or set(replies) == {delivery.job.number}
             self.referee.require(is_right, f"the wrong reply {reply} to {delivery}")
-        except ValueError:
+        except (ValueError, PermissionError):
             self.referee.require(delivery.handlers, f"the error of another message for {delivery}")
         except MailboxFull:
             delivery.losses[:] = ["mailbox-full"]

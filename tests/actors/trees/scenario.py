@@ -2,7 +2,7 @@
 
 A run has three parts. First the actors are disturbed. Then time passes, in which every stop and
 restart must finish. At last all waiting code returns, and every actor must become idle. Some runs
-shut the system down in the first part instead.
+shut the system down in the first part instead, with or without a drain.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from tests.actors.trees.referee import Referee
 OPTIONS = {"ask_cycles": "ignore", "check_determinism": False}  # of `explore`
 
 DISTURBANCES = ["tell", "ask", "send", "notice", "resize", "stop", "drain", "kill"]
+ROUTINGS = ["round-robin", "least-loaded", "random", "consistent-hash", "first-free", "first-free"]
 SETTLE_S = 1_000.0
 
 
@@ -52,7 +53,10 @@ async def run_tree(
     if rng.randrange(4):
         await _settle(world)
     referee.is_shutting_down = True
-    await system.shutdown(rng.choice([10.0, 1.0]))
+    if rng.randrange(3) == 0:
+        await _drain(world)
+    else:
+        await system.shutdown(rng.choice([10.0, 1.0]), drain=rng.randrange(4) == 0)
     referee.require(not system.snapshot(), f"left after the shutdown: {system.snapshot()}")
     if not world.is_calm:
         await asyncio.sleep(SETTLE_S)
@@ -66,9 +70,23 @@ async def run_tree(
     await asyncio.gather(*callers)
 
 
+async def _drain(world: World) -> None:
+    """With enough time, a drain ends by itself. Without faults, it also handles the backlog."""
+    referee = world.referee
+    jobs = [world.any_job("tell") for _ in range(30 if world.is_calm else 0)]
+    backlog = [job for job in jobs if job is not None]
+    for job in backlog:
+        job.action = "nothing"
+        job.target.tell(job)
+    report = await referee.system.shutdown(2 * RELEASE_AT_S, drain=True)
+    referee.require(not report.abandoned, f"the drain does not end: {report.abandoned}")
+    for job in backlog:
+        referee.require(job.outcomes in (["handled"], ["mailbox-full"]), f"the drain loses {job}")
+
+
 def _spawn_pool(world: World, plan: Plan) -> None:
     (worker,) = plan.children
-    routing = world.rng.choice(["round-robin", "least-loaded", "random", "consistent-hash"])
+    routing = world.rng.choice(ROUTINGS)
     world.pool = world.referee.system.spawn_pool(
         Member,
         world,

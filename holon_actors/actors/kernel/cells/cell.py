@@ -41,7 +41,14 @@ from holon_actors.actors.kernel.asks.thread_asks import (
     post_ask,
     wait_for_reply,
 )
-from holon_actors.actors.kernel.cells.cell_base import CellBase, first_queue, refuse, spill
+from holon_actors.actors.kernel.cells.calls import Call, CallFailure
+from holon_actors.actors.kernel.cells.cell_base import (
+    CellBase,
+    ensure_queue,
+    first_queue,
+    refuse,
+    spill,
+)
 from holon_actors.actors.kernel.cells.flags import BUSY, CLOSED, CONTROL, SIGNALS, WAITING
 from holon_actors.actors.kernel.cells.handling import deliver
 from holon_actors.actors.kernel.cells.state import ENDED, State
@@ -56,6 +63,7 @@ from holon_actors.actors.kernel.mailbox import (
     OwnSource,
     QueueBase,
     capacity_of,
+    opened,
     put_marker,
     put_own,
 )
@@ -495,6 +503,8 @@ class Cell(CellBase):
         flags = self._flags
         if flags & BUSY:
             return
+        if self._rare is not None and self._rare.on_change is not None:
+            self._rare.on_change()
         has_work = flags & SIGNALS or self._queue
         if flags & CONTROL or (has_work and not flags & CLOSED):
             self._schedule()
@@ -557,6 +567,28 @@ class Cell(CellBase):
     def _publish_failure(self, failed: ActorFailed) -> None:
         """Count, log and publish a failure of the actor."""
         self.system._publish_failure(failed)
+
+    def _put_back_current(self) -> None:
+        """Make the current message the next unread one, as its handler has not begun it."""
+        _, _, reply = opened(self._current)
+        ensure_queue(self).extendleft((self._current,))
+        self._processed -= 1
+        self._replied = reply is not None  # The handler's return must not answer the ask.
+
+    def _call_started(self, call: Call) -> None:
+        """Note that the current message has started a call of a concurrent method."""
+
+    def _fail_for_call(self, failure: CallFailure) -> None:
+        """Let the supervisor decide about a call's error, unless the instance ends anyway."""
+        error, envelope = failure
+        if self._is_active:
+            transitions.fail_after_handler(self, error, envelope)
+        else:
+            transitions.report_late_error(self, error, envelope[0])
+
+    def _is_moving(self) -> bool:
+        """Return whether this is a remote child that prepares to move."""
+        return False
 
     def _construct(self) -> None:
         """Start making the instance of an actor whose code does not run on this event loop."""

@@ -18,10 +18,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from functools import partial
 from typing import Any
 
-from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.cell_base import CellBase, spill
@@ -36,7 +34,6 @@ from holon_actors.actors.kernel.lifecycle.shutdown_limit import mark_abandoned, 
 from holon_actors.actors.kernel.mailbox import Envelope, is_marker
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained
-from holon_actors.actors.kernel.supervision import Directive
 
 
 class ForwardingCell(ProxyCell):
@@ -138,6 +135,8 @@ class ForwardingCell(ProxyCell):
         flags = self._flags
         if flags & BUSY:
             return
+        if self._rare is not None and self._rare.on_change is not None:
+            self._rare.on_change()
         if flags & CONTROL:
             self._schedule()
         elif flags & CLOSED:
@@ -147,8 +146,14 @@ class ForwardingCell(ProxyCell):
 
     def note_capacity(self) -> None:
         """Continue with the mailbox, as `free_slots` may have grown."""
-        if self._queue and not self._scheduled:
+        is_watched = self._rare is not None and self._rare.on_change is not None
+        if is_watched or (self._queue and not self._scheduled):
             self._reschedule()
+
+    @property
+    def shares_queue(self) -> bool:
+        """True for a worker of a pool with one queue."""
+        return self._uncommon().on_change is not None
 
     # --- the mailbox ---
 
@@ -160,6 +165,9 @@ class ForwardingCell(ProxyCell):
             queue.extendleft(reversed(items))
             message_count = sum(not is_marker(item) for item in items)
             self._processed = max(0, self._processed - message_count)
+            on_change = self._uncommon().on_change
+            if on_change is not None:
+                on_change()
 
     def leave_reply(self) -> None:
         """Keep the end of the proxy's handler from replying to the current ask."""
@@ -229,31 +237,14 @@ class ForwardingCell(ProxyCell):
 
     def fail_at(self, error: BaseException, message: Envelope | None) -> None:
         """Report a failure of the real instance, with the message that caused it, if any."""
-        if not self._is_active:
-            self.report_error(error, message)
-        elif self._flags & BUSY:
-            transitions.due(self, partial(self._fail_at, error, message))
+        if self._is_active:
+            self.fail_aside(error, message)
         else:
-            self._fail_at(error, message)
-            self._reschedule()
-
-    def _fail_at(self, error: BaseException, message: Envelope | None) -> None:
-        # A pool reads `_current` to tell a failed message from a failed start.
-        self._current = message
-        failed_message = None if message is None else message[0]
-        try:
-            transitions.fail(self, error, failed_message)
-        finally:
-            self._current = None
+            self.report_error(error, message)
 
     def report_error(self, error: BaseException, message: Envelope | None) -> None:
         """Publish an error of a real instance that ends anyway."""
-        is_stopping = self._reason is not None
-        directive = Directive.STOP if is_stopping else Directive.RESTART
-        failed_message = None if message is None else message[0]
-        transitions._report(self, error, failed_message, directive)
-        if is_stopping:
-            transitions._note_error(self, error)
+        transitions.report_late_error(self, error, None if message is None else message[0])
 
     def fail_without_instance(self, error: BaseException) -> None:
         """Fail because the real instance is out of reach. RESUME then acts like RESTART."""
@@ -267,10 +258,6 @@ class ForwardingCell(ProxyCell):
         """Restart without a failure, unless a restart or a stop is due anyway."""
         if self.keeps_instance:
             transitions._restart_failed(self, error, None, 0.0)
-
-    def no_reply_error(self) -> ActorStopped:
-        """Return the error for an ask whose instance has ended without a reply."""
-        return self._restarted_error() if self._reason is None else self._ended_error()
 
     def _become(self, state: State) -> None:
         is_resumed = self._state is State.FAILED and state is State.RUNNING

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.errors import ActorStopped, HandlerCancelled, HandlerExited
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.flags import BUSY, CONTROL, EXITS
+from holon_actors.actors.kernel.handlers import is_declared_error
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.lifecycle.overdue import limit_if_ending
 from holon_actors.actors.kernel.mailbox import (
@@ -220,26 +221,49 @@ def _leaked(cell: Cell, message: Any, cancelled: BaseException) -> HandlerCancel
 
 
 def failed(cell: Cell, item: Any, error: BaseException) -> None:
-    """Reject the ask with the handler's exception, then let the supervisor decide."""
-    message, _, reply = enveloped(item)
+    """Reject the ask with the handler's exception. Unless `raises=` names that, let the supervisor
+    decide.
+    """
+    message, _, reply = envelope = enveloped(item)
     exits = isinstance(error, EXITS)
-    if isinstance(error, asyncio.CancelledError):
-        error = _leaked(cell, message, error)
-    elif exits:
-        error = exited(cell, message, error)
+    error = wrap_error(cell, message, error)
     cell._replied = False
+    is_answer = answer_with_error(cell, envelope, error)
     if transitions.own_strategy(cell) is None or cell.is_guest:
         reject(reply, error)
     else:
         # This is a `Component`, whose callers expect only its documented errors.
         reject(reply, ActorStopped(cell.address, "restarted", error))
     _unstash_failing(cell)
-    transitions.fail(cell, error, message)
+    if not is_answer:
+        transitions.fail(cell, error, message)
     cell._after_messages()
     cell._reschedule()
     if exits:
         assert error.__cause__ is not None
         raise error.__cause__
+
+
+def wrap_error(cell: Cell, message: Any, error: BaseException) -> BaseException:
+    """Return a handler's error in a form that neither cancels its caller nor makes it exit."""
+    if isinstance(error, asyncio.CancelledError):
+        return _leaked(cell, message, error)
+    if isinstance(error, EXITS):
+        return exited(cell, message, error)
+    return error
+
+
+def answer_with_error(cell: Cell, envelope: Envelope, error: BaseException) -> bool:
+    """If `raises=` names an error, give it to the caller or else to the log, and return True."""
+    message, _, reply = envelope
+    if not is_declared_error(cell._cls, message, error):
+        return False
+    if isinstance(error, HandlerCancelled | HandlerExited):
+        return False
+    if reply is None or reply.done():
+        cell.system._log.error_without_caller(cell, message, error)
+    reject(reply, error)
+    return True
 
 
 def _unstash_failing(cell: Cell) -> None:

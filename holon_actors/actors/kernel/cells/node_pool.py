@@ -34,13 +34,12 @@ from operator import itemgetter
 from typing import Any, Protocol
 
 from holon_actors.actors.errors import NodeUnreachable
-from holon_actors.actors.kernel.asks.thread_asks import AskFuture, gathered, reject_anywhere
+from holon_actors.actors.kernel.asks.thread_asks import AskFuture, gathered
 from holon_actors.actors.kernel.cells.cell import Cell, admit_senders, wait_for_space
-from holon_actors.actors.kernel.cells.cell_base import spill
-from holon_actors.actors.kernel.cells.flags import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel.cells.cell_base import ensure_queue
 from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.events import ActorFailed
-from holon_actors.actors.kernel.lifecycle import hooks, transitions
+from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
     Queue,
@@ -49,12 +48,11 @@ from holon_actors.actors.kernel.mailbox import (
     in_any_order,
     is_marker,
     is_pooled,
-    opened,
 )
-from holon_actors.actors.kernel.pools import IDLE_CHECK_S, PerNode, PoolCell, PoolWorker
+from holon_actors.actors.kernel.pools import IDLE_CHECK_S, BufferingPoolCell, PerNode, PoolWorker
 from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.kernel.signals import Drained, Signal
+from holon_actors.actors.kernel.signals import Drained
 from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.errors import ConfigError
 from holon_actors.trace_context import current_trace
@@ -180,13 +178,11 @@ class Host(Protocol):
     def is_leaving(self) -> bool: ...
 
 
-class NodePoolCell(PoolCell):
+class NodePoolCell(BufferingPoolCell):
     """A pool with `PerNode`. A subclass finds the hosts, and calls `note_hosts` and `take_back`."""
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._flags = ELSEWHERE
-        self._arrivals = itertools.count()
         # The host of each worker that has not ended, and the worker's number on that host.
         self._places: dict[Cell, tuple[Host, int]] = {}
         self._staffed: dict[Host, None] = {}  # The hosts that have been given their workers.
@@ -207,24 +203,7 @@ class NodePoolCell(PoolCell):
         """Return the factory for the cell of a worker that is tied to `host`."""
         raise NotImplementedError
 
-    # --- the cell of the pool itself, whose handler gets no message ---
-
-    def _construct(self) -> None:
-        try:
-            hooks.build(self)
-        except BaseException:
-            transitions.discard(self)
-            raise
-
-    def _wait_constructed(self) -> None:
-        """Return at once, as the constructor has run."""
-
-    def _reschedule(self) -> None:
-        flags = self._flags
-        if flags & BUSY:
-            return
-        if flags & CONTROL or (flags & SIGNALS and not flags & CLOSED):
-            self._schedule()
+    # --- inspection ---
 
     @property
     def state_name(self) -> str:
@@ -238,13 +217,6 @@ class NodePoolCell(PoolCell):
         return depth, f"running {self.size} workers"
 
     # --- messages ---
-
-    ask = Cell.ask
-    ask_future = Cell.ask_future
-    _ask_blocking = Cell._ask_blocking
-
-    def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
-        self._post((message, sender, None))
 
     def _post(self, envelope: Envelope) -> None:
         with self._lock:
@@ -265,14 +237,6 @@ class NodePoolCell(PoolCell):
         trace = None if self.system._tracer is None else current_trace.get()
         sampled = trace if trace is not None and trace.sampled else None
         return envelope + (sampled, next(self._arrivals))  # noqa: RUF005  # This is faster.
-
-    def _give_up(self, item: Any, recipient: Cell, reason: str, error: BaseException) -> None:
-        """Fail an ask with `error`, or make a tell a dead letter for `reason`."""
-        message, sender, reply = opened(item)
-        if reply is not None:
-            reject_anywhere(self.system, reply, error)
-        elif not isinstance(message, Signal):
-            self.system.dead_letter(message, sender, recipient, reason)
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         if asyncio.get_running_loop() is not self.system.loop:
@@ -373,7 +337,7 @@ class NodePoolCell(PoolCell):
                 return
             items = self._take_unserved(workers)
             if self._is_shared:
-                level([_queue_of(worker.cell) for worker in workers], items)
+                level([ensure_queue(worker.cell) for worker in workers], items)
             elif self._routing == "broadcast":
                 for item in items:
                     _broadcast(workers, item)
@@ -385,12 +349,12 @@ class NodePoolCell(PoolCell):
 
     def _take_unserved(self, workers: tuple[PoolWorker, ...]) -> list[Any]:
         """Take the messages that have no worker, or one that is no longer among `workers`."""
-        items = take_pooled(_queue_of(self))
+        items = take_pooled(ensure_queue(self))
         if self._routing != "broadcast":
             takers = {worker.cell for worker in workers}
             for cell in (*self._ending, *self._unable, *self._starting):
                 if cell not in takers:
-                    items += take_pooled(_queue_of(cell))
+                    items += take_pooled(ensure_queue(cell))
         return by_arrival(items)
 
     def _share_by_key(self, workers: tuple[PoolWorker, ...], items: list[Any]) -> None:
@@ -401,7 +365,7 @@ class NodePoolCell(PoolCell):
             (worker,) = self._pick(workers, message)
             shares.setdefault(worker.cell, []).append(item)
         for cell, share in shares.items():
-            merge(_queue_of(cell), share)
+            merge(ensure_queue(cell), share)
 
     def take_back(self, cell: Cell) -> None:
         """Take the pool's messages from a worker that has just ended, and still has its mailbox."""
@@ -410,7 +374,7 @@ class NodePoolCell(PoolCell):
             self._ending.pop(cell, None)
             self._starting.pop(cell, None)
             if self._reason is None and self._routing != "broadcast" and cell._queue:
-                merge(_queue_of(self), by_arrival(take_pooled(cell._queue)))
+                merge(ensure_queue(self), by_arrival(take_pooled(cell._queue)))
             self._update_routing()
         if host.is_gone and not host.is_leaving and cell._queue:
             lost = NodeUnreachable(cell.address, f"the link to its host {host.node} is lost")
@@ -542,17 +506,12 @@ class NodePoolCell(PoolCell):
             transitions.request_stop(self)
 
 
-def _queue_of(cell: Cell) -> Queue:
-    with cell._dispatcher.lock:
-        return spill(cell)
-
-
 def _has_pooled(cell: Cell) -> bool:
     """Return whether a worker has any of the pool's messages, in flight or in its mailbox."""
     assert isinstance(cell, ForwardingCell)
     if any(map(is_pooled, cell.in_flight)):
         return True
-    return any(map(is_pooled, in_any_order(_queue_of(cell))))
+    return any(map(is_pooled, in_any_order(ensure_queue(cell))))
 
 
 def _broadcast(workers: tuple[PoolWorker, ...], item: Any) -> None:

@@ -60,15 +60,16 @@ class ProxyCell(Cell):
         else:
             stash.append(self._current)
 
-    def fail_aside(self, error: BaseException) -> None:
-        """Fail the actor with an error that no message has caused, such as its process's death.
+    def fail_aside(self, error: BaseException, envelope: Envelope | None = None) -> None:
+        """Fail the actor with an error that the current message has not caused, such as its
+        process's death. `envelope` is that of an earlier message which has caused it.
 
         If a handler or hook is running, the failure takes effect after it has finished.
         """
         if self._flags & BUSY:
-            transitions.due(self, partial(transitions.fail, self, error))
+            transitions.due(self, partial(transitions.fail_after_handler, self, error, envelope))
         else:
-            transitions.fail(self, error)
+            transitions.fail_after_handler(self, error, envelope)
             self._reschedule()
 
     def lose_instance(self) -> None:
@@ -78,6 +79,11 @@ class ProxyCell(Cell):
     def is_cancelled_to_end(self) -> bool:
         """Return whether the current task was cancelled for a stop or a restart."""
         return self._limit.cancelled is asyncio.current_task()
+
+    @property
+    def is_overdue(self) -> bool:
+        """True if the time of the present stop or restart has run out."""
+        return self._limit.is_overdue
 
     def note_readiness(self) -> None:
         """Report that `_starts_children_elsewhere` has changed. Siblings that start in order wait

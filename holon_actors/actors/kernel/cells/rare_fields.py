@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     import asyncio
 
     from holon_actors.actors.kernel.actor import Cancellable, ReceiveTimer
+    from holon_actors.actors.kernel.cells.calls import Calls
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.events import Subscription
     from holon_actors.actors.kernel.lifecycle.gate import Gate
@@ -74,6 +75,7 @@ class LifecycleState:
     # The children that have passed a failure on to this actor, and wait for the decision about it.
     escalated_children: tuple[Cell, ...] = ()
     stops_children: bool = False  # The actor is waiting for its children to stop.
+    drains_tree: bool = False  # At the actor's stop, its children handle their messages first.
     ended: tuple[asyncio.Future[None], ...] = ()  # These are resolved when the actor has ended.
 
 
@@ -136,6 +138,8 @@ class Rare:
     # Timers and pipes are cancelled when the instance ends.
     timers: dict[Cancellable, None] = field(default_factory=dict)
     pipes: dict[asyncio.Task[Any], Cause] = field(default_factory=dict)
+    calls: Calls | None = None  # This is set at the instance's first call of a concurrent method.
+    on_change: Callable[[], None] | None = None  # Notifies the worker's pool: see `queue_pool`.
     has_side_tasks: bool = False  # Whether any task has been given a `TaskOrigin` of this actor.
     # The uid of the first child that the instance has spawned after its own start.
     first_late_child: float = math.inf

@@ -20,7 +20,7 @@ from holon_actors.actors.kernel.cells.cell_base import spill
 from holon_actors.actors.kernel.cells.flags import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
 from holon_actors.actors.kernel.cells.thread_cell import ThreadCell
 from holon_actors.actors.kernel.mailbox import is_marker, is_own_message, is_pooled, opened
-from holon_actors.actors.kernel.pools import PoolRef
+from holon_actors.actors.kernel.pools import BufferingPoolCell, PoolRef
 
 
 def is_held(cell: Cell) -> bool:
@@ -44,11 +44,20 @@ def let_go(cell: Cell) -> None:
 
 def mailboxes_of(cell: Cell) -> list[Cell]:
     """Return the cells that have the messages for an actor: itself, or the workers of a pool. A
-    pool that waits for a host has them itself.
+    pool that has one queue, or waits for a host, has them itself.
     """
     if not isinstance(cell, PoolRef):
         return [cell]
     return [cell, *cell.child_cells] if cell.depth else [*cell.child_cells]
+
+
+def choose_for_step(cell: Cell) -> Cell:
+    """Return the cell that takes a held actor's next step: of a pool, the fullest worker."""
+    if isinstance(cell, BufferingPoolCell):
+        worker = cell.prepare_step()
+        if worker is not None:
+            return worker
+    return max(mailboxes_of(cell), key=lambda mailbox: mailbox.depth, default=cell)
 
 
 def can_step(cell: Cell) -> bool:

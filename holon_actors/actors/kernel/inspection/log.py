@@ -57,6 +57,18 @@ def _tells_more(error: BaseException) -> bool:
     return bool(getattr_static(error, "traceback_tells", True)) or error.__cause__ is not None
 
 
+def _log_with_error(log: Callable[..., None], error: BaseException) -> None:
+    """Call `log` with the end of its text, and with the error's traceback if that helps."""
+    if _tells_more(error):
+        # Formatting an error runs its methods, which may raise, and some log handlers let that
+        # escape. The plain text below is the fallback.
+        with suppress(Exception):
+            short = short_error(error)
+            log("", exc_info=(type(short), short, error.__traceback__))
+            return
+    log(f" after {type(error).__name__}: {error_text(error)}")
+
+
 class KernelLog:
     """The log of one system."""
 
@@ -114,7 +126,6 @@ class KernelLog:
         """Log the exception of a handler or hook."""
         if self._admit("failures", logging.ERROR):
             during = "" if failed.message is None else f" handling {type(failed.message).__name__}"
-            error = failed.error
             log = partial(
                 _logger.error,
                 "%s failed%s: %s%s",
@@ -122,14 +133,23 @@ class KernelLog:
                 during,
                 failed.directive.value,
             )
-            if _tells_more(error):
-                # Formatting an error runs its methods, which may raise, and some log handlers let
-                # that escape. The plain text below is the fallback.
-                with suppress(Exception):
-                    short = short_error(error)
-                    log("", exc_info=(type(short), short, error.__traceback__))
-                    return
-            log(f" after {type(error).__name__}: {error_text(error)}")
+            _log_with_error(log, failed.error)
+
+    def error_without_caller(self, cell: Cell, message: object, error: BaseException) -> None:
+        """Log an error that `raises=` names, and for which no caller waits."""
+        if self._admit("errors without a caller", logging.WARNING):
+            text = "%s raised handling %s, for which no caller waits; it goes on%s"
+            _log_with_error(
+                partial(_logger.warning, text, cell.address, type(message).__name__), error
+            )
+
+    def drain_overdue(self, lost_messages: int) -> None:
+        """Warn that a shutdown with `drain=True` has run out of time."""
+        _logger.warning(
+            "%s: the drain has run out of time, so the other actors are killed; messages lost: %d",
+            self._system,
+            lost_messages,
+        )
 
     def start_overdue(self, cell: Cell, why: str) -> None:
         """Warn that the next child starts although this one is not ready."""

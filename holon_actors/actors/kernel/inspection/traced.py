@@ -20,6 +20,7 @@ from collections.abc import Awaitable, Generator
 from functools import partial
 from typing import Any, ClassVar, TypeVar
 
+from holon_actors.actors.kernel.cells.calls import Call
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.cell_base import first_queue, refuse, spill
 from holon_actors.actors.kernel.cells.flags import BATCH
@@ -27,7 +28,7 @@ from holon_actors.actors.kernel.cells.handling import call_handler, open_item
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.cells.thread_cell import ThreadCell, _ThreadWork
 from holon_actors.actors.kernel.lifecycle.termination import reject_late
-from holon_actors.actors.kernel.mailbox import Envelope, is_marker, is_pooled, is_traced, opened
+from holon_actors.actors.kernel.mailbox import Envelope, is_marker, is_traced, opened
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.telemetry.application_spans import (
     restore_span,
@@ -85,7 +86,8 @@ class TracedCell(Cell):
 
     def _post(self, envelope: Envelope) -> None:
         trace = sender_span(self.system._tracer)
-        if trace is not None and trace.sampled and not is_pooled(envelope) and self._has_queue():
+        is_plain = len(envelope) == 3  # An item from a pool may have its trace already.
+        if trace is not None and trace.sampled and is_plain and self._has_queue():
             envelope = (*envelope, trace)  # type: ignore[assignment]  # It gets a fourth part.
         super()._post(envelope)
 
@@ -235,15 +237,20 @@ class _Wait:
         _set_trace(self._span)
         previous_shown = show_span(self._span)
         error: BaseException | None = None
+        result = None
         try:
-            return await self._awaitable
+            result = await self._awaitable
         except BaseException as raised:
             error = raised
             raise
         finally:
             _set_trace(outer_span)
             restore_span(previous_shown)
-            record_message(*self._record_args, error)
+            if isinstance(result, Call):  # The span of a concurrent method outlasts its handler.
+                result.add_done_callback(partial(record_message, *self._record_args))
+            else:
+                record_message(*self._record_args, error)
+        return result
 
 
 def record_message(

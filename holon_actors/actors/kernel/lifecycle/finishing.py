@@ -22,6 +22,7 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.actors.kernel.cells.calls import cancel_calls
 from holon_actors.actors.kernel.cells.flags import WAITING
 from holon_actors.actors.kernel.inspection.backlog import walk
 from holon_actors.actors.kernel.lifecycle import transitions
@@ -261,6 +262,7 @@ class GuestFinishing(Finishing):
         if is_handling or self.work.has_open_work():
             self._cancel_work(limit_s)
         self._finish()
+        cancel_calls(cell)
         if is_handling:
             cancel_task(cell)
 

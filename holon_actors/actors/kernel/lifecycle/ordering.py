@@ -25,10 +25,12 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.actors.kernel.cells.calls import get_running_calls
 from holon_actors.actors.kernel.cells.cell_base import CellBase
 from holon_actors.actors.kernel.cells.flags import BUSY, WAITING
 from holon_actors.actors.kernel.cells.rare_fields import Phase
 from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.running import running_cell
 
 if TYPE_CHECKING:
@@ -75,7 +77,7 @@ class OrderedRestart:
             order.notify_observers()
             if may_pause or cell._state is not State.RUNNING:
                 cell._flags |= WAITING
-            may_pause = may_pause and not cell._flags & BUSY
+            may_pause = may_pause and not cell._flags & BUSY and not get_running_calls(cell)
 
     def _owns(self, cell: Cell) -> bool:
         return cell._order.restart is self and cell._state is not State.STOPPED
@@ -198,11 +200,21 @@ def next_change(cell: Cell) -> asyncio.Future[None]:
     return changed
 
 
+def drains_children(cell: Cell) -> bool:
+    """Return whether an actor stops for `shutdown(drain=True)`, which its children must outlast."""
+    rare = cell._rare
+    if rare is None or cell._reason != STOPPED:
+        return False
+    return rare.lifecycle.drains_tree and rare.lifecycle.phase is Phase.ACTIVE
+
+
 def _may_start(cell: Cell) -> bool:
     """Return False for an actor that stops, or that an ancestor is about to stop."""
     for ancestor in _with_ancestors(cell):
         if ancestor._flags & BUSY and ancestor._current is not None:
             return True  # This ancestor finishes its handler first, which may need the actor.
+        if get_running_calls(ancestor) or (ancestor is not cell and drains_children(ancestor)):
+            return True
         if ancestor._reason or ancestor._lifecycle.stops_children:
             return False
     return True
@@ -270,12 +282,11 @@ def is_in_vain(cell: Cell, target: Cell) -> bool:
     return _restarts_with(cell, target) and target._state is not State.RUNNING
 
 
-def continue_awaited(cell: Cell) -> None:
-    """Let the actor that `cell` awaits handle messages, if it is paused for the same restart.
+def continue_awaited(cell: Cell, target: Cell | None) -> None:
+    """Let `target`, which `cell` awaits, handle messages, if it is paused for the same restart.
 
     That actor is healthy, and stops only after `cell`, so it can still reply.
     """
-    target = cell._awaited
     if target is not None and _restarts_with(cell, target) and target._state is State.RUNNING:
         _continue(target)
 

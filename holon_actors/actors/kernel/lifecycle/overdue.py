@@ -17,9 +17,15 @@ from typing import TYPE_CHECKING
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.calls import get_running_calls
 from holon_actors.actors.kernel.cells.flags import BUSY
 from holon_actors.actors.kernel.cells.state import State
-from holon_actors.actors.kernel.lifecycle.ordering import continue_awaited, waits_in_vain
+from holon_actors.actors.kernel.lifecycle.ordering import (
+    continue_awaited,
+    drains_children,
+    is_in_vain,
+    waits_in_vain,
+)
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import (
     GRACE_S,
     abandon_task,
@@ -42,10 +48,14 @@ def limit_if_ending(cell: Cell) -> None:
     """Limit the time of the current handler or hook, if a stop or a restart waits for it."""
     if cell.is_ending and cell._flags & BUSY:
         start_limit(cell)
-        continue_awaited(cell)
+        continue_awaited(cell, cell._awaited)
         cell._reject_vain_requests()
         if waits_in_vain(cell):
             cancel_task(cell)
+        for call in list(get_running_calls(cell)):
+            continue_awaited(cell, call.awaited)
+            if call.awaited is not None and is_in_vain(cell, call.awaited):
+                call.cancel()
 
 
 def enforce_limit(cell: Cell) -> None:
@@ -88,8 +98,8 @@ def _overdue(cell: Cell) -> None:
     lifecycle = cell._lifecycle
     seconds = shutdown_s(cell)
     was_cancelled = _is_cancelled_by_limit(cell)
-    if lifecycle.stops_children and cell._limit.shutdown_s is None:
-        return  # The children have their own limits.
+    if lifecycle.stops_children and (cell._limit.shutdown_s is None or drains_children(cell)):
+        return  # The children have their own limits, or the timeout of the shutdown.
     if seconds == math.inf and not was_cancelled:
         return
     log = cell.system._log

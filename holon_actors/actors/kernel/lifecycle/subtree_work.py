@@ -22,6 +22,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holon_actors.actors.kernel.cells.calls import get_stepping_call
 from holon_actors.actors.kernel.cells.proxy_cell import ProxyCell
 from holon_actors.actors.kernel.inspection.backlog import unread_items, walk
 from holon_actors.actors.kernel.lifecycle import transitions
@@ -150,7 +151,7 @@ class SubtreeWork:
     def _cause_of_running_code(self) -> Cause | None:
         """Return the cause of the calling code, or None if that is not known as an actor's."""
         cell = running_cell(self._root.system)
-        if cell is not None:
+        if cell is not None and get_stepping_call(cell) is None:
             gate = self._gates.get(id(cell))
             return BACKGROUND if gate is None else gate.cause
         cause = current_cause.get()

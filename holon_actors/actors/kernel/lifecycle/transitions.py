@@ -9,6 +9,9 @@ a step is kept in `cell._reason` (a stop) or `LifecycleState.steps`, with CONTRO
 `advance` carries it out when the cell is free. A stop replaces all other steps. Only a kill or a
 time limit cancels the step that is running.
 
+The running calls of concurrent methods count as a part of the current message. So the first step of
+a stop or a restart is `end_calls`, within the time limit of that message.
+
 A restart first *retires* the old instance: `_retire`, `_call_restarting`, `_leave` and `_retired`
 follow each other. Then `_start_instance` builds the new one.
 
@@ -24,12 +27,17 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.actors.kernel.cells.calls import Calls, cancel_calls
 from holon_actors.actors.kernel.cells.flags import BUSY, CONTROL, WAITING
 from holon_actors.actors.kernel.cells.rare_fields import Phase
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.events import ActorFailed, ActorRestarted
 from holon_actors.actors.kernel.lifecycle.hooks import build, run_hook, run_step
-from holon_actors.actors.kernel.lifecycle.ordering import OrderedRestart, leave_order
+from holon_actors.actors.kernel.lifecycle.ordering import (
+    OrderedRestart,
+    drains_children,
+    leave_order,
+)
 from holon_actors.actors.kernel.lifecycle.overdue import (
     enforce_limit,
     limit_if_ending,
@@ -44,6 +52,7 @@ from holon_actors.actors.kernel.lifecycle.shutdown_limit import (
     reset_limit,
 )
 from holon_actors.actors.kernel.lifecycle.termination import finish, leave_instance, release_callers
+from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reasons import FAILED, KILLED, STOPPED
 from holon_actors.actors.kernel.signals import ChildFailed
 from holon_actors.actors.kernel.supervision import (
@@ -114,6 +123,8 @@ def due(cell: Cell, step: Callable[[], None] | None = None) -> None:
 def advance(cell: Cell) -> None:
     """Take the steps that are due, until one has to wait. A requested stop replaces them."""
     rare = cell._rare
+    if rare is not None and rare.calls is not None and not cell._flags & BUSY:
+        _settle_calls(cell, rare.calls)
     while (
         cell._reason is None
         and rare is not None
@@ -124,12 +135,47 @@ def advance(cell: Cell) -> None:
         step = steps[0]
         rare.lifecycle.steps = steps[1:]
         step()
+        if rare.calls is not None and not cell._flags & BUSY:
+            _settle_calls(cell, rare.calls)
     if cell._flags & BUSY:
         has_steps = rare is not None and rare.lifecycle.steps != ()
         if cell._reason is not None or has_steps:
             cell._flags |= CONTROL
     elif cell._reason is not None and cell.is_alive:
         _start_stop(cell)
+
+
+def _settle_calls(cell: Cell, calls: Calls) -> None:
+    """Act on the failures of concurrent calls, and wait for the others if the instance ends."""
+    while calls.failures and (cell._state is State.RUNNING or cell.is_ending):
+        cell._fail_for_call(calls.failures.popleft())
+    if calls.running and cell.is_ending and not calls.is_ending:
+        calls.is_ending = True
+        run_step(cell, end_calls(cell))
+        limit_if_ending(cell)
+
+
+async def end_calls(cell: Cell) -> None:
+    """Wait for the concurrent calls. A failure, a kill or the end of the time cancels them."""
+    calls = cell._uncommon().calls
+    if calls is None:
+        return
+    if cell._state is State.FAILED or cell._reason in (FAILED, KILLED) or cell._limit.is_overdue:
+        cancel_calls(cell)
+    while calls.running:
+        try:
+            await calls.wait_changed()
+        except asyncio.CancelledError:
+            # The wait goes on, so that `overdue` abandons a call that ignores this, like a handler.
+            for call in list(calls.running):
+                call.cancel_again()
+
+
+def _interrupt_wait_for_call(cell: Cell) -> None:
+    """Have a message that waits at the limit of its method give way to the step that is due."""
+    calls = cell._uncommon().calls
+    if calls is not None:
+        calls.notify()
 
 
 def discard(cell: Cell) -> None:
@@ -191,6 +237,23 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
             _escalate(cell, parent, error)
 
 
+def fail_after_handler(cell: Cell, error: BaseException, envelope: Envelope | None) -> None:
+    """Fail an actor that is not busy, for the earlier message in `envelope` or for none."""
+    cell._current = envelope  # A pool reads this to tell a failed message from a failed start.
+    try:
+        fail(cell, error, None if envelope is None else envelope[0])
+    finally:
+        cell._current = None
+
+
+def report_late_error(cell: Cell, error: BaseException, message: Any) -> None:
+    """Publish an error of an instance that ends anyway."""
+    is_stopping = cell._reason is not None
+    _report(cell, error, message, Directive.STOP if is_stopping else Directive.RESTART)
+    if is_stopping:
+        _note_error(cell, error)
+
+
 def _restart_failed(cell: Cell, error: BaseException, message: Any, delay_s: float) -> None:
     """Restart a failed actor after `delay_s`, with the siblings that its strategy includes."""
     parent = cell._parent
@@ -246,6 +309,9 @@ def _count(cell: Cell, parent: Cell, decision: FailureDecision) -> FailureDecisi
 def resume(cell: Cell) -> None:
     """Keep the instance and continue. Children that escalated their failure continue too."""
     cell._become(State.RUNNING)
+    calls = cell._uncommon().calls
+    if calls is not None and calls.failures:
+        due(cell)  # A further call has failed during the wait for this decision.
     escalated = cell._lifecycle.escalated_children
     cell._lifecycle.escalated_children = ()
     for child in escalated:
@@ -289,8 +355,8 @@ def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
     lifecycle = cell._lifecycle
     lifecycle.escalated = True
     lifecycle.error = error
-    if parent._parent is None:
-        stop(cell, FAILED)  # There is no supervisor above the top-level actors.
+    if parent._parent is None or drains_children(parent):
+        stop(cell, FAILED)  # Neither a guardian nor an actor that is stopping can fail.
         return
     if parent._lifecycle.phase is not Phase.ACTIVE:
         return  # The parent is restarting anyway.
@@ -298,6 +364,7 @@ def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
     parent._free_if_idle()
     if parent._flags & BUSY:
         due(parent, partial(_fail_for, parent, cell, error))
+        _interrupt_wait_for_call(parent)
         enforce_limit(parent)
         start_limit(parent)  # The parent's handler may be waiting for this child.
     else:
@@ -401,6 +468,7 @@ def _retire(cell: Cell) -> None:
         lifecycle.phase = Phase.RETIRING
         cell._flags |= WAITING
         due(cell, partial(_call_restarting, cell))
+        _interrupt_wait_for_call(cell)
         limit_if_ending(cell)
 
 
@@ -515,9 +583,33 @@ def request_stop(cell: Cell) -> None:
     if cell._reason is not None:
         return
     has_code_left = cell._flags & BUSY or cell._current is not None or cell._cls._has_stopped_hook
-    if has_code_left or cell._children:
+    has_calls = cell._rare is not None and cell._rare.calls is not None
+    if has_code_left or has_calls or cell._children:
         lift_limit(cell)
     stop(cell, STOPPED)
+
+
+async def drain_tree(cell: Cell) -> None:
+    """Stop an actor after its queued messages, and then its children in the same way."""
+    if cell._reason is None:
+        _start_drain(cell)
+    await until_gone(cell)
+
+
+def _start_drain(cell: Cell) -> None:
+    if _awaits_decision(cell):
+        stop(cell, FAILED)  # Its parent is stopping, and decides nothing any more.
+    elif cell._keeps_children():  # A pool drains all its workers at once.
+        for member in (cell, *cell.child_cells):
+            member._lifecycle.drains_tree |= member._reason is None
+        cell.stop(drain=True)
+    elif cell._idle and not cell._children and cell._rare is None:
+        # Waiting for a turn of each idle actor would use up the timeout of a large system.
+        request_stop(cell)
+        advance(cell)
+    else:
+        cell._lifecycle.drains_tree = True
+        cell.stop(drain=True)
 
 
 def stop_failed(cell: Cell, error: BaseException) -> None:
@@ -575,6 +667,8 @@ async def _stop(cell: Cell) -> None:
     """Stop the children, run the `stopped` hook, and end the actor whatever happens."""
     try:
         if cell._lifecycle.stops_children:
+            if drains_children(cell):
+                await _drain_children(cell)
             await stop_children(cell)
             limit_next_phase(cell)
         actor = cell._actor
@@ -593,6 +687,13 @@ async def _stop(cell: Cell) -> None:
             task.uncancel()
     finally:
         finish(cell)
+
+
+async def _drain_children(cell: Cell) -> None:
+    while cell._children:
+        for child in youngest_first(cell):
+            await drain_tree(child)
+    clear_limit(cell)  # The backlog of the children must not use up the time of the last hook.
 
 
 async def stop_children(cell: Cell) -> None:

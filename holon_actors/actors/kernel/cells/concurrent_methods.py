@@ -1,0 +1,162 @@
+"""Runs the methods with `@handler(concurrent=)`, each *call* in a task beside the actor's handler.
+
+The handler of such a message is `start_call`. It waits for a free place, takes over the reply, and
+returns once the method has run up to its first wait. The task is also listed as a *pipe*, like
+those of `Actor.pipe_to_self`, so that a move waits for it. `calls` keeps track of the calls.
+
+A *cell* is the kernel's object for one actor. An *envelope* is the mailbox entry `(message, sender,
+reply)`. A *step* of a call is the code between two of its waits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from contextvars import copy_context
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells import handling
+from holon_actors.actors.kernel.cells.calls import Call, CallFailure, Calls, ensure_calls
+from holon_actors.actors.kernel.cells.flags import CONTROL, EXITS
+from holon_actors.actors.kernel.cells.proxy_cell import HostedCell
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.reasons import KILLED
+from holon_actors.actors.kernel.running import (
+    TaskOrigin,
+    cause_of_new_pipe,
+    current_cause,
+    task_origin,
+)
+from holon_actors.util.loops.eager_tasks import cancelled_from_outside, steps_in
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.mailbox import Envelope
+    from holon_actors.actors.kernel.reply import DeferredReply
+
+
+async def start_call(
+    method: str, limit: int, invoke: Callable[..., Any], actor: Actor, message: Any, sender: Any
+) -> Call | None:
+    """Start a call as soon as fewer than `limit` calls of its method run, and return it.
+
+    Return None if the message has gone back into the mailbox instead.
+    """
+    cell = actor._cell
+    _, _, reply = actor._current(f"receive() with a message for {method}")
+    calls = ensure_calls(cell)
+    if calls.counts[method] >= limit and not await _wait_for_place(cell, calls, method, limit):
+        cell._put_back_current()
+        return None
+    if cell._replied:
+        reply = None  # The actor's own `receive` has answered already.
+    # For a tell, a `DeferredReply` would send the result to the sender.
+    deferred = None if reply is None else actor.defer_reply()
+    call = _LocalCall(cell, method, (message, sender, reply), deferred)
+    await call.start(partial(invoke, actor, message, sender))
+    cell._call_started(call)
+    return call
+
+
+async def _wait_for_place(cell: Cell, calls: Calls, method: str, limit: int) -> bool:
+    """Wait until a call may start. Return False if a failure, a restart or a move comes first."""
+    try:
+        while not (calls.failures or cell._lifecycle.steps):
+            if calls.counts[method] < limit:
+                return True
+            await calls.wait_changed()
+    except asyncio.CancelledError:
+        is_by_kernel = cell._reason == KILLED or cell._limit.cancelled is cell._task
+        # The mailbox of an actor in a process has given this message up already.
+        if not is_by_kernel or isinstance(cell, HostedCell):
+            raise
+    return False
+
+
+class _LocalCall(Call):
+    """A call whose code runs on this event loop."""
+
+    def __init__(
+        self, cell: Cell, method: str, envelope: Envelope, deferred: DeferredReply | None
+    ) -> None:
+        super().__init__(cell, method, envelope)
+        self._deferred = deferred
+        self._cause = cause_of_new_pipe(cell)
+
+    async def start(self, invoke: Callable[[], Awaitable[Any]]) -> None:
+        """Run the method up to its first wait."""
+        system = self.cell.system
+        begun: asyncio.Future[None] = system.loop.create_future()
+        self.task = system._handlers.start(self._run_to_end(invoke, begun), copy_context())
+        # Only a simulation waits here, as it starts no task at once. If a kill or a time limit
+        # cancels this wait, `end_calls` goes on to cancel the call.
+        with suppress(asyncio.CancelledError):
+            await begun
+
+    def _interrupt(self) -> None:
+        if self.task is not None:
+            self.task.cancel()
+
+    def run(self, step: Callable[..., Any], /, *args: Any) -> Any:
+        """Take one step, and keep what it awaits apart from what the actor's handler awaits."""
+        cell = self.cell
+        outer_call = self._calls.stepping
+        outer_awaited = cell._awaited
+        self._calls.stepping = self
+        cell._awaited = self.awaited
+        try:
+            return step(*args)
+        finally:
+            self.awaited = cell._awaited
+            cell._awaited = outer_awaited
+            self._calls.stepping = outer_call
+            if cell._flags & CONTROL:
+                cell._reschedule()  # `become` sets this flag, and relies on a turn to clear it.
+
+    async def _run_to_end(
+        self, invoke: Callable[[], Awaitable[Any]], begun: asyncio.Future[None]
+    ) -> None:
+        cell = self.cell
+        task = self.task = asyncio.current_task()
+        assert task is not None
+        if not begun.cancelled():
+            begun.set_result(None)
+        pipes = cell._uncommon().pipes
+        pipes[task] = self._cause
+        current_cause.set(self._cause)
+        task_origin.set(TaskOrigin(cell, None, is_call=True))
+        try:
+            await steps_in(self, self._answer(invoke))
+        except GeneratorExit:
+            raise  # The event loop is gone, so there is nothing left to notify.
+        except BaseException as error:  # The caller and the supervisor get it.
+            del pipes[task]
+            self._pass_on(error)
+            self.end(error)
+            if isinstance(error, EXITS):
+                raise
+        else:
+            del pipes[task]
+            self.end(None)
+
+    async def _answer(self, invoke: Callable[[], Awaitable[Any]]) -> None:
+        result = await self.cell._dispatcher.watch_call(self.cell, invoke())
+        if self._deferred is not None:
+            self._deferred.send(result)
+
+    def _pass_on(self, error: BaseException) -> None:
+        """Give an error to the caller. Unless it is an answer, the actor is going to fail too."""
+        cell = self.cell
+        message, _, reply = self.envelope
+        if isinstance(error, asyncio.CancelledError) and cancelled_from_outside():
+            reject(reply, cell.no_reply_error())
+            return
+        error = handling.wrap_error(cell, message, error)
+        if not handling.answer_with_error(cell, self.envelope, error):
+            self._calls.failures.append(CallFailure(error, self.envelope))
+            transitions.due(cell)
+            reject(reply, error)

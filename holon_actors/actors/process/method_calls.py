@@ -1,0 +1,106 @@
+"""Follows the calls of concurrent methods in an actor's process, from the system that spawned it.
+
+The process reports the start and the end of each call, and the actor's cell here lists it like a
+call of its own. So a stop waits for it before the last hook, and `holon ps`, traces and metrics
+show it. Names in capitals are kinds of items: see `_protocol.py`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+from holon_transports import Buffer, CodecError
+
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.calls import Call, CallFailure, ensure_calls
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.mailbox import Envelope, opened
+from holon_actors.actors.process import _protocol
+from holon_actors.actors.process.pickling import unpacked_error
+from holon_actors.actors.process.rpc import Handler, RpcConnection
+
+
+class _ProcessCall(Call):
+    """A call that the current message of `cell` has started in the actor's process."""
+
+    def __init__(self, cell: Cell, rpc: RpcConnection, number: int) -> None:
+        super().__init__(cell, "", opened(cell.current_item))
+        self._rpc = rpc
+        self._number = number
+
+    def _interrupt(self) -> None:
+        """Cancel the call, and end it here at once. The process waits for it before its last hook,
+        and is terminated if that takes too long.
+        """
+        self._rpc.send_item((_protocol.CANCEL_METHOD, self._number))
+        self._rpc.requests.pop(self._number, None)
+        reject(self.envelope[2], self.cell.no_reply_error())
+        self.end(asyncio.CancelledError())
+
+
+class MethodCalls:
+    """The calls of one process."""
+
+    def __init__(self, cell: Cell, rpc: RpcConnection) -> None:
+        self._cell = cell
+        self._rpc = rpc
+        self._by_number: dict[int, Call] = {}
+        self._failed: Envelope | None = None  # The message of the last FAILED_AT.
+        self.is_used = False  # Whether the process has started any call.
+        self.newest: Call | None = None  # The call of the current message, for its handler.
+        self.handlers: dict[int, Handler] = {
+            _protocol.METHOD_STARTED: self._on_started,
+            _protocol.METHOD_ENDED: self._on_ended,
+            _protocol.FAILED_AT: self._on_failed_at,
+            _protocol.FAILED_LATE: self._on_failed_late,
+        }
+
+    def take_failure(self, error: BaseException) -> bool:
+        """Act on a reported error if a call has raised it, and return whether one has."""
+        envelope = self._failed
+        if envelope is None:
+            return False
+        self._failed = None
+        if self._cell.is_ending:
+            transitions.report_late_error(self._cell, error, envelope[0])
+        else:
+            ensure_calls(self._cell).failures.append(CallFailure(error, envelope))
+            transitions.due(self._cell)
+        return True
+
+    def end_all(self, error: BaseException) -> None:
+        """End the calls, as their process has ended."""
+        for number in list(self._by_number):
+            self._end(number, error)
+
+    def _end(self, number: int, error: BaseException | None) -> None:
+        call = self._by_number.pop(number, None)
+        if call is not None and call.is_running:
+            call.end(error)
+
+    def _on_started(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        number = item[1]
+        self.is_used = True
+        if self._cell.current_item is not None:  # A kill may have cancelled the handler here.
+            self.newest = self._by_number[number] = _ProcessCall(self._cell, self._rpc, number)
+
+    def _on_ended(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        packed = self._rpc.value(item, buffers)
+        self._end(item[1], None if packed is None else unpacked_error(packed))
+
+    def _on_failed_at(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        try:
+            message = self._rpc.value(item, buffers)
+        except CodecError:
+            message = None
+        self._failed = (message, None, None)
+
+    def _on_failed_late(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        envelope = self._failed
+        self._failed = None
+        assert envelope is not None
+        error = unpacked_error(self._rpc.value(item, buffers))
+        transitions.report_late_error(self._cell, error, envelope[0])

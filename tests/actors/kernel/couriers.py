@@ -1,0 +1,59 @@
+"""Actors with the options of `@handler`, which report to the probe of a `Scene`.
+
+This module imports little, as each process of an actor loads it.
+"""
+
+import os
+
+from holon_actors import Actor, NotInHandler, handler, remotable
+
+
+@remotable
+class Clerk(Actor, raises=PermissionError, shutdown=1000):
+    """Delivers one parcel at a time. One whose name starts with "slow" waits at that gate."""
+
+    def __init__(self, probe):
+        self.probe = probe
+        self.begun = []
+
+    @handler(raises=KeyError)
+    async def deliver(self, parcel: str) -> str:
+        self.begun.append(parcel)
+        try:
+            if parcel.startswith("slow"):
+                await self.ask(self.probe, ("wait", parcel), float("inf"))
+        finally:
+            self.probe.tell(f"ended {parcel}")
+        if "unknown" in parcel:
+            raise KeyError(parcel)
+        if "bug" in parcel:
+            raise ZeroDivisionError(parcel)
+        if "last" in parcel:
+            self.stop()
+        if "crash" in parcel:
+            os._exit(1)
+        return parcel
+
+    @handler
+    def list_begun(self) -> list[str]:
+        return list(self.begun)
+
+    @handler
+    def open_safe(self) -> None:
+        raise PermissionError
+
+    def stopped(self):
+        self.probe.tell("last hook")
+
+
+@remotable
+class Courier(Clerk):
+    """Delivers two parcels at a time."""
+
+    @handler(concurrent=2)
+    async def deliver(self, parcel: str) -> str:
+        return await super().deliver(parcel)
+
+    @handler(concurrent=1, raises=NotInHandler)
+    async def misuse(self, verb: str, arguments: list[str]) -> None:
+        getattr(self, verb)(*arguments)
