@@ -79,7 +79,7 @@ async def _drain(world: World) -> None:
         job.action = "nothing"
         job.target.tell(job)
     report = await referee.system.shutdown(2 * RELEASE_AT_S, drain=True)
-    referee.require(not report.abandoned, f"the drain does not end: {report.abandoned}")
+    referee.require(not report.abandoned, f"stuck in a drain: {report.abandoned}")
     for job in backlog:
         referee.require(job.outcomes in (["handled"], ["mailbox-full"]), f"the drain loses {job}")
 
