@@ -110,7 +110,8 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         all_paths |= _list_paths(system)
         late_paths.update(await _drain(system, timeout_s))
         timeout_s = max(timeout_s - (system.clock() - started), _AFTER_DRAIN_S)
-    await system.cluster._depart(timeout_s)
+    if "cluster" in vars(system):  # Otherwise membership was never used, and is not even imported.
+        await system.cluster._depart(timeout_s)
 
     all_paths |= _list_paths(system)
     user = system._user

@@ -2,8 +2,8 @@
 
 `ActorSystem` puts the parts of the kernel together, and binds them to the event loop that runs at
 its first use. The tree has two roots, called *guardians*: `/user` for the program's actors, and
-`/system` for Holon's own. Links, actors in processes and remote children are set up on first use,
-so that a system without them does not import their code.
+`/system` for Holon's own. Links, membership, actors in processes and remote children are set up on
+first use, so that a system without them does not import their code.
 
 Any number of systems can live in one process, as there is no module-level state.
 
@@ -21,11 +21,11 @@ import math
 import os
 import random
 from collections.abc import Callable, Iterable, Iterator
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from holon_actors.actors._platform import Platform, platform_of
 from holon_actors.actors._shutdown import ShutdownReport, start_shutdown
-from holon_actors.actors.cluster.cluster import Cluster
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address, check_name
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, AskDeadlines, parse_timeout
@@ -59,6 +59,7 @@ from holon_actors.util.loops.loop_clock import is_simulated
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
+    from holon_actors.actors.cluster.cluster import Cluster
     from holon_actors.actors.placement.service import Placement
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.process.process_table import ProcessTable
@@ -156,7 +157,6 @@ class ActorSystem(SystemBase):
         self.max_actors = _positive("max_actors", max_actors)
         self.events = Events(self)
         self.groups = Groups(self)
-        self.cluster = Cluster(self)
         self.rng: random.Random
         self._given_rng = rng
         self._policy = supervision or OneForOne()
@@ -186,6 +186,15 @@ class ActorSystem(SystemBase):
         self._transfers_end_at: float | None = None
 
     # --- for users ---
+
+    @cached_property
+    def cluster(self) -> Cluster:
+        """The membership of this system in a cluster of nodes."""
+        from holon_actors.actors.cluster.cluster import Cluster  # noqa: PLC0415  # It is large.
+
+        # Two threads may get here at once, and must have the same object.
+        cluster: Cluster = vars(self).setdefault("cluster", Cluster(self))
+        return cluster
 
     def spawn(
         self,

@@ -16,7 +16,6 @@ from holon_actors.actors import (
     ActorSnapshot,
     Address,
     Mailbox,
-    Member,
     ShutdownReport,
     Strategy,
     SystemNotRunning,
@@ -201,7 +200,7 @@ class Cluster:
         self._system = system
 
     @property
-    def members(self) -> list[Member]:
+    def members(self) -> list[actors.Member]:
         """All members, sorted by name, including this node."""
         return self._loop.call(lambda: self._system.cluster.members)
 
@@ -220,7 +219,7 @@ class Cluster:
         """Leave the cluster, after notifying the other members. `timeout` is in seconds."""
         self._loop.run(self._system.cluster.leave(timeout))
 
-    def down(self, member: Member | str) -> None:
+    def down(self, member: actors.Member | str) -> None:
         """Declare a member down. `member` is a `Member`, its name or its address. Raises
         `UnknownMember`.
         """

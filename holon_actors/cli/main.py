@@ -29,6 +29,8 @@ __all__ = ["cli", "main"]
 
 # The commands with `--log-format`.
 _SERVERS = ("serve", "node", "consume", "coordinator", "worker", "dashboard")
+# The commands that load no code of the user's.
+_INSPECTIONS = ("ls", "tree", "ps", "top", "trace", "dump", "tell", "ask", "stop", "attach")
 
 COMPLETION_VARIABLE = "_HOLON_COMPLETE"
 
@@ -213,4 +215,8 @@ def main() -> NoReturn:
             from holon_actors.cli.servers.serving import ExitLimit  # noqa: PLC0415 - for servers
 
             ExitLimit(settings).start(int(request.code or ExitCode.FAILED))
+        if sys.argv[1:] and sys.argv[1] in _INSPECTIONS:
+            # The exit then skips its slow collections. Other commands need those, to flush the
+            # files that the user's code has left open.
+            gc.freeze()
         raise

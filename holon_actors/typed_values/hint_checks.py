@@ -40,6 +40,7 @@ from typing import (
     Generic,
     NotRequired,
     Required,
+    cast,
     get_args,
     get_origin,
     is_typeddict,
@@ -47,6 +48,7 @@ from typing import (
 
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.arrays import with_arrays
+from holon_actors.typed_values.builtin_hints import find_builtin_schema
 from holon_actors.typed_values.hints import resolved_hints
 from holon_actors.typed_values.json_structs import keeps_undeclared_keys, struct_of
 from holon_actors.typed_values.pydantic_private import build_validator
@@ -503,6 +505,9 @@ def check_of(hint: Any, *, keep_undeclared: bool = False, by_name: bool = False)
     `TypedDict` keeps the keys that it does not declare. With `by_name`, fields have no aliases.
     The errors quote no secret of the value.
     """
+    schema = find_builtin_schema(hint)
+    if schema is not None:
+        return cast("Check", build_validator(schema).validate_python)
     adapter = adapter_of(hint, any_class=True)
     if adapter is None:
         return lambda value: value

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -26,6 +27,11 @@ from weakref import WeakSet
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
     from random import Random
+
+# Python never frees the hooks of forks, nor what they reach, such as a user's registered classes
+# and their globals. A file that is open there would never be flushed. But the exit empties each
+# module that is still alive, and this reference keeps all of Holon's alive.
+_PACKAGE = sys.modules["holon_actors"]
 
 _TERM = {signal.SIGTERM}
 _forking = threading.local()  # `mask`: the thread's signal mask, if it was changed for a fork

@@ -20,9 +20,26 @@ from holon_actors.util.lazy_name_table import HOMES
 _WITH_CLASSES = ("flows", "actors", "runtime", "serving", "mesh", "durable", "blocking")
 
 
-def on_first_use(package: str) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
-    """Return the `__getattr__` and `__dir__` of a package."""
-    return partial(load, package), partial(_list_names, package)
+def on_first_use(
+    package: str, *, with_submodules: bool = False
+) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
+    """Return the `__getattr__` and `__dir__` of a package.
+
+    `with_submodules` also imports a module that is used as an attribute of the package.
+    """
+    loader = _load_name_or_submodule if with_submodules else load
+    return partial(loader, package), partial(_list_names, package)
+
+
+def _load_name_or_submodule(package: str, name: str) -> object:
+    if name not in HOMES[package] and name.isidentifier() and not name.startswith("__"):
+        submodule = f"{package}.{name}"
+        try:
+            return import_module(submodule)
+        except ModuleNotFoundError as error:
+            if error.name != submodule:
+                raise
+    return load(package, name)
 
 
 def _list_names(package: str) -> list[str]:

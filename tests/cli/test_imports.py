@@ -103,3 +103,58 @@ def test_the_jobs_of_django_load_the_client_at_their_first_use(tmp_path: Path) -
     check_loads(code, {"django"}, 30)
     use = "from holon_actors import blocking\nassert isinstance(jobs, blocking.DurableEngine)"
     check_loads(code + use, CLIENT | {"django"}, 299)
+
+
+ONE_ACTOR = """
+from holon_actors import Actor, blocking
+class Echo(Actor):
+    def receive(self, message, sender):
+        return message
+with blocking.ActorSystem() as system:
+    assert system.spawn(Echo).ask(1, 30) == 1
+"""
+DOUBLE = """
+from holon_actors import flow
+@flow
+def double(number: int) -> int:
+    return 2 * number
+"""
+ONE_FLOW = f"""{DOUBLE}
+from holon_actors import blocking
+with blocking.Engine() as engine:
+    assert engine.execute(double, 1) == 2
+"""
+ONE_RUN = RUN.format(["run", "double.py", "--input", "1"])
+LATE_NAMES = """
+import typing
+from unittest import mock
+import holon_transports
+from holon_actors import ActorSystem, blocking
+
+assert holon_transports.errors.CodecError is holon_transports.CodecError
+assert not hasattr(holon_transports, "missing")
+system = ActorSystem()
+with mock.patch.object(system, "cluster") as fake:
+    assert system.cluster is fake
+assert system.cluster is system.cluster is not fake
+assert "member" in typing.get_type_hints(blocking.Cluster.down)
+"""
+
+
+@pytest.mark.parametrize(
+    ("code", "modules_max"),
+    [(ONE_ACTOR, 295), (ONE_FLOW, 445), (ONE_RUN, 535)],
+    ids=["actor", "flow", "run"],
+)
+def test_a_small_program_stays_within_its_budget_of_modules(code, modules_max, tmp_path) -> None:
+    (tmp_path / "double.py").write_text(DOUBLE)
+    program = f"{code}\nimport sys\nprint('', *sys.modules)"
+    output = subprocess.check_output([sys.executable, "-c", program], text=True, cwd=tmp_path)
+    modules = set(output.splitlines()[-1].split())
+    assert not modules & {"holon_actors.actors.cluster", "pydantic.type_adapter"}
+    if sys.version_info < (3, 12):  # The standard library of each version has other modules.
+        assert len(modules) <= modules_max
+
+
+def test_names_that_load_late_behave_like_any_other() -> None:
+    subprocess.run([sys.executable, "-c", LATE_NAMES], check=True)

@@ -18,10 +18,11 @@ HOMES: dict[str, dict[str, str]] = {
 
 def lazy_packages():
     """Yield the name and the source of each package that loads names on first use."""
-    for path in sorted((ROOT / "holon_actors").rglob("__init__.py")):
-        source = path.read_text()
-        if "holon_actors.util.lazy_names import" in source:
-            yield ".".join(path.parent.relative_to(ROOT).parts), source
+    for top in (ROOT / "holon_actors", ROOT / "transports" / "holon_transports"):
+        for path in sorted(top.rglob("__init__.py")):
+            source = path.read_text()
+            if "holon_actors.util.lazy_names import" in source:
+                yield ".".join(path.parent.relative_to(top.parent).parts), source
 
 
 def homes_in(source):

@@ -140,3 +140,39 @@ def test_the_hooks_of_forks_keep_no_file_of_a_program_open_at_its_exit(arguments
     (tmp_path / "greeter.py").write_text(LEAVES_AN_ARCHIVE_OPEN)
     subprocess.run([sys.executable, *arguments], cwd=tmp_path, check=True)
     assert gzip.decompress((tmp_path / "greetings.gz").read_bytes()) == b"hello you"
+
+
+ACTOR_LEAVES_A_FILE_OPEN = """
+from holon_actors import Actor, blocking, handler
+
+greetings = open("greetings.txt", "w")
+
+class Greeter(Actor):
+    @handler
+    def greet(self) -> None:
+        greetings.write("hello you")
+
+with blocking.ActorSystem() as system:
+    system.spawn(Greeter).ask(Greeter.greet(), 30)
+"""
+FLOW_LEAVES_A_FILE_OPEN = """
+from holon_actors import flow
+
+greetings = open("greetings.txt", "w")
+
+@flow
+def greet() -> None:
+    greetings.write("hello you")
+"""
+
+
+def test_a_script_with_registered_messages_flushes_the_file_that_it_leaves_open(tmp_path):
+    subprocess.run([sys.executable, "-c", ACTOR_LEAVES_A_FILE_OPEN], cwd=tmp_path, check=True)
+    assert (tmp_path / "greetings.txt").read_text() == "hello you"
+
+
+def test_holon_run_flushes_a_file_that_the_module_of_its_flow_leaves_open(tmp_path):
+    (tmp_path / "greeter.py").write_text(FLOW_LEAVES_A_FILE_OPEN)
+    holon = [sys.executable, "-c", "from holon_actors.cli.main import main; main()"]
+    subprocess.run([*holon, "run", "greeter.py"], cwd=tmp_path, check=True)
+    assert (tmp_path / "greetings.txt").read_text() == "hello you"

@@ -29,6 +29,7 @@ from pathlib import Path
 from typing import Final
 
 from holon_actors.interprocess.processes import import_path
+from holon_actors.util.forks import register_at_fork
 
 # A new client announces itself with the id of the process in which its system runs.
 CONNECT: Final = struct.Struct("<i")
@@ -213,6 +214,5 @@ def _forget_in_fork() -> None:
     _SHARED.former = []
 
 
-if hasattr(os, "register_at_fork"):  # Windows has no fork.
-    os.register_at_fork(after_in_child=_forget_in_fork)
+register_at_fork(after_in_child=_forget_in_fork)
 atexit.register(end_idle)

@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import pickle
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Callable
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors._shutdown import ShutdownReport
-from holon_actors.actors.cluster.cluster import Cluster
-from holon_actors.actors.cluster.events import Member
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.events import Events, Subscription
 from holon_actors.actors.kernel.groups import Groups
@@ -27,6 +26,9 @@ from holon_actors.actors.process.process_table import ProcessTable
 from holon_actors.actors.process_child.parent_calls import ParentCalls
 from holon_actors.actors.remote.peer import Peer
 from holon_actors.actors.system import ActorSystem
+
+if TYPE_CHECKING:
+    from holon_actors.actors.cluster.cluster import Cluster
 
 
 class ChildGroups(Groups):
@@ -58,32 +60,6 @@ class ChildGroups(Groups):
 
     def unsubscribe(self, name: str, ref: ActorRef[Any]) -> None:
         self._calling.call(f"{self._path}.unsubscribe", name, ref)
-
-
-class ChildCluster(Cluster):
-    """The cluster membership of the system."""
-
-    def __init__(self, system: CallingSystem) -> None:
-        super().__init__(system)
-        self._calling = system
-
-    @property
-    def members(self) -> list[Member]:
-        members: list[Member] = self._calling.call("cluster.members")
-        return members
-
-    @property
-    def groups(self) -> Groups:
-        return ChildGroups(self._calling, "cluster.groups")
-
-    async def join(self, endpoint: str | Sequence[str], timeout: float = 5.0) -> None:
-        await self._calling.call_async("cluster.join", endpoint, timeout)
-
-    async def leave(self, timeout: float = 5.0) -> None:
-        await self._calling.call_async("cluster.leave", timeout)
-
-    def down(self, member: Member | str) -> None:
-        self._calling.call("cluster.down", member)
 
 
 class ChildEvents(Events):
@@ -135,7 +111,12 @@ class CallingSystem(ActorSystem):
         super().__init__(name, attach=False)
         self.events = ChildEvents(self)
         self.groups = ChildGroups(self)
-        self.cluster = ChildCluster(self)
+
+    @cached_property
+    def cluster(self) -> Cluster:
+        from holon_actors.actors.process_child.child_cluster import ChildCluster  # noqa: PLC0415
+
+        return ChildCluster(self)
 
     def _calls(self) -> ParentCalls:
         raise NotImplementedError

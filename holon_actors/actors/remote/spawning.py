@@ -18,7 +18,6 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.lifecycle import spawning
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
-from holon_actors.actors.remote.remote_ref import RemoteRef
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import note_former_module, note_script, other_spellings
 
@@ -62,6 +61,8 @@ class SpawnOrder:
 
 async def spawn_on(node: Node, url: str, order: SpawnOrder, limit_s: float) -> ActorRef[Any]:
     """See `ActorSystem.spawn_remote`."""
+    from holon_actors.actors.remote.remote_ref import RemoteRef  # noqa: PLC0415  # It loads the links.
+
     spawning.check_class(order.cls)
     peer = RemoteRef(node, Address(named_peer(url), "/user", None, endpoint_text(url)))
     class_name = _remote_name(order.cls)

@@ -19,6 +19,7 @@ from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.signatures.shape import entry_of
+from holon_actors.typed_values.builtin_hints import find_builtin_schema
 from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
 from holon_actors.typed_values.json_structs import ANY, STRUCTS, struct_of
@@ -149,5 +150,10 @@ def _schema_of_parameters(parameters: Parameters, hints: Mapping[str, Any]) -> M
 
 
 def _schema_of(hint: Any) -> Mapping[str, Any]:
-    adapter = None if hint is Any or hint is object else adapter_of(hint, any_class=True)
+    if hint is Any or hint is object:
+        return ANY
+    schema = find_builtin_schema(hint)
+    if schema is not None:
+        return schema
+    adapter = adapter_of(hint, any_class=True)
     return ANY if adapter is None else adapter.core_schema

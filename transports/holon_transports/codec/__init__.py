@@ -25,13 +25,20 @@ The sub-packages implement them:
     _adapters           the adapters of each library
 """
 
-from holon_transports.codec._classes.scripts import in_same_file, script_name
-from holon_transports.codec.decoder import Decoder
-from holon_transports.codec.encoder import Encoder
-from holon_transports.codec.limits import Limits
-from holon_transports.codec.registry import register_message, wire_name
-from holon_transports.codec.run import MessageRun, RunKind
-from holon_transports.codec.values import dumps, has_classes, loads
+from typing import TYPE_CHECKING
+
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:  # After a change of these imports, run `make names`.
+    from holon_transports.codec._classes.scripts import in_same_file, script_name
+    from holon_transports.codec.decoder import Decoder
+    from holon_transports.codec.encoder import Encoder
+    from holon_transports.codec.limits import Limits
+    from holon_transports.codec.registry import register_message, wire_name
+    from holon_transports.codec.run import MessageRun, RunKind
+    from holon_transports.codec.values import dumps, has_classes, loads
+else:
+    __getattr__, __dir__ = on_first_use(__name__, with_submodules=True)
 
 __all__ = [
     "Decoder",
