@@ -575,7 +575,7 @@ class DurableEngine(ScheduleClient):
     async def _close(self, timeout_s: float | None) -> None:
         try:
             loop = asyncio.get_running_loop()
-            tasks = [task for task in tuple(self._background) if task.get_loop() is loop]
+            tasks = [task for task in self._background.copy() if task.get_loop() is loop]
             if tasks:
                 await asyncio.wait(tasks, timeout=timeout_s)
             if self._runner is not None:

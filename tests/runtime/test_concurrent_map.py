@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import itertools
 import os
 import sqlite3
@@ -192,7 +193,8 @@ async def test_an_abandoned_item_does_not_keep_the_results_of_the_others(until):
         execution = engine.submit(run.map(1), range(9))
         await until(is_held.is_set)
         execution.cancel()
-        await until(lambda: not results)
+        # Without the GIL, only a collection frees the objects of a thread that is blocked.
+        await until(lambda: gc.collect(0) >= 0 and not results)
         may_return.set()
 
 
