@@ -300,3 +300,16 @@ async def test_a_cluster_that_cannot_start_says_why(
     assert "coordinator failed to start" in errors
     assert url in errors
     assert (await in_process("cluster", "status"))[0] == 3
+
+
+def test_a_worker_of_a_store_flushes_the_open_file_of_its_module(tmp_path) -> None:
+    (tmp_path / "audited.py").write_text(
+        "from holon_actors import flow\n"
+        "audit = open(__file__ + '.log', 'w')\n"
+        "audit.write('loaded')\n"
+        "note = flow(lambda text: audit.write(text), name='note')\n"
+    )
+    worker = Started("worker", str(tmp_path / "audited.py"), "--store", str(tmp_path / "jobs.db"))
+    exit_code, errors = worker.end()
+    assert exit_code == 0, errors
+    assert (tmp_path / "audited.py.log").read_text() == "loaded"
