@@ -35,6 +35,7 @@ class Link:
     heard_by: Channel | None = None  # the channel of the last packet of a session that is up
     current: Conversation | None = None  # the conversation that messages use
     candidate: Conversation | None = None  # replaces `current` once its session is up
+    advertised: str = ""  # the endpoint in the peer's greeting, in the last session that was up
 
     @property
     def empty(self) -> bool:
@@ -81,15 +82,18 @@ class LinkTable:
     another of its endpoints is used.
     """
 
-    __slots__ = ("_links",)
+    __slots__ = ("_by_advertised", "_keys", "_links")
 
     def __init__(self) -> None:
         # Invariant: each link is filed under its key, and possibly under its peer's advertised
         # endpoint.
         self._links: dict[str, Link] = {}
+        # These two indexes keep the start and the end of a link from walking all others.
+        self._keys: dict[Link, set[str]] = {}  # the inverse of `_links`
+        self._by_advertised: dict[str, dict[Link, None]] = {}
 
     def __len__(self) -> int:
-        return len(set(self._links.values()))  # A link may be filed twice.
+        return len(self._keys)
 
     def get(self, endpoint: str) -> Link | None:
         """Return the link for messages to an endpoint, or None."""
@@ -115,18 +119,30 @@ class LinkTable:
         """File a link under its peer's advertised endpoint as well, unless another link is in use
         there.
         """
+        self._forget_advertised(link)
+        link.advertised = endpoint
+        self._by_advertised.setdefault(endpoint, {})[link] = None
         other = self._links.get(endpoint)
         if other is None or other.empty:
-            self._links[endpoint] = link
+            self._file(endpoint, link)
 
     def forget(self, link: Link) -> None:
         """Remove a link. Another link to the same peer replaces it at the advertised endpoint."""
-        for key in [key for key, other in self._links.items() if other is link]:
+        for key in self._keys.pop(link, ()):
             del self._links[key]
-        for other in list(self._links.values()):
-            peer = other.peer
-            if peer is not None and peer.endpoint == link.endpoint:
-                self._links.setdefault(peer.endpoint, other)
+        self._forget_advertised(link)
+        if link.endpoint in self._links:
+            return
+        for other in self._by_advertised.get(link.endpoint, ()):
+            if other.peer is not None:
+                self._file(link.endpoint, other)
+                return
+
+    def _forget_advertised(self, link: Link) -> None:
+        links = self._by_advertised.get(link.advertised, {})
+        links.pop(link, None)
+        if not links:
+            self._by_advertised.pop(link.advertised, None)
 
     def is_dialled(self, channel: Channel) -> bool:
         """Return whether this node has dialled a channel."""
@@ -135,10 +151,21 @@ class LinkTable:
     def clear(self) -> None:
         """Remove all links."""
         self._links.clear()
+        self._keys.clear()
+        self._by_advertised.clear()
 
     def _new(self, link: Link) -> Link:
-        self._links[link.key] = link
+        self._file(link.key, link)
         return link
+
+    def _file(self, key: str, link: Link) -> None:
+        replaced = self._links.get(key)
+        if replaced is not None:
+            self._keys[replaced].remove(key)
+            if not self._keys[replaced]:
+                del self._keys[replaced]
+        self._links[key] = link
+        self._keys.setdefault(link, set()).add(key)
 
 
 def _key(greeting: Greeting, own_endpoint: str) -> str:

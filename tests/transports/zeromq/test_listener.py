@@ -16,6 +16,7 @@ from holon_transports.zeromq import ZmqSettings, ZmqTransport
 from holon_transports.zeromq._identity import new_identity, next_identity
 
 from holon_actors import ActorSystem
+from tests.support.line_counts import LineCount
 from tests.support.waiting import until
 from tests.transports.conformance import Node, send_all, send_until
 
@@ -265,3 +266,25 @@ async def test_the_port_of_a_closed_transport_can_be_bound_at_once() -> None:
         async with ActorSystem("first", bind="tcp://127.0.0.1:0") as system:
             port = int(system.endpoint.rpartition(":")[2])
         create_server(("127.0.0.1", port)).close()
+
+
+async def test_a_connection_costs_the_same_beside_any_number_of_abandoned_ones(make, raw_dealer):
+    async def count_beside(abandoned):
+        server = make("server", connections_max=abandoned)
+        server.transport._timer.cancel()  # Housekeeping walks all channels, once in a while.
+        endpoint = server.transport.bind("tcp://127.0.0.1:0")
+        (listener,) = server.transport._listeners
+        for number in range(abandoned + 3):
+            with LineCount(type(listener).__module__) as count:
+                dealer = raw_dealer(endpoint, new_identity())
+                dealer.send(b"hello")
+                await server.wait_frames(number + 1)
+                dealer.close(linger=0)
+                await until(lambda: not listener._owners)
+        assert [channel for channel, _ in server.breaks] == [
+            channel for channel, _ in server.got[:3]
+        ]
+        assert len(listener._unconnected) == len(listener._channels) == abandoned
+        return count.lines
+
+    assert await count_beside(84) < await count_beside(4) + 80

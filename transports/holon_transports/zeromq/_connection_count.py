@@ -59,7 +59,7 @@ class ConnectionCount:
         descriptors of all connections that have delivered a message.
         """
         ended, self._ended = self._ended, set()
-        once_active = ended.intersection(active)
+        once_active = {descriptor for descriptor in ended if descriptor in active}
         never_active = len(ended) - len(once_active)
         # Each failed handshake explains one connection that ends without a message. That end comes
         # a moment after the failure, so some failures are kept for the next call.

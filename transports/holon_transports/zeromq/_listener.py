@@ -6,11 +6,15 @@ their file descriptors, which libzmq reports with frames and events.
 
 A *newcomer* is a connection that has no channel yet. At a limit, the listener rejects newcomers,
 and never ends a working connection for one.
+
+The start and the end of a connection must cost the same for any number of channels. Otherwise many
+peers that connect at once time out, dial again, and so keep the listener too slow for all of them.
 """
 
 from __future__ import annotations
 
 import math
+from collections import OrderedDict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
@@ -81,7 +85,6 @@ class AcceptedChannel:
     active: bool = True
     credential: str | None = None  # the user with its key, see `_zap`
     descriptor: int = 0  # that connection, which may have ended
-    connected: bool = True  # False once the end of that connection was logged
     pending: Frames | None = None  # the send that found no capacity
     refused: bool = False  # a later send was rejected, so the receiver waits for `drained`
 
@@ -135,6 +138,10 @@ class Listener:
         self._rejected_at: dict[int, float] = {}
         # The channel of each open connection that has delivered a frame, by descriptor.
         self._owners: dict[int, AcceptedChannel] = {}
+        # The same, but a connection stays here until its end has been logged.
+        self._unlogged: dict[int, AcceptedChannel] = {}
+        # The channels for which `is_connected` is false, in the order in which it became so.
+        self._unconnected: OrderedDict[AcceptedChannel, None] = OrderedDict()
         # True if the kernel reports when a connection last received a byte.
         self._measured = is_measured(endpoint)
         self._socket = _socket(transport_context, keys, measured=self._measured)
@@ -202,8 +209,8 @@ class Listener:
     def forget(self, channel: AcceptedChannel) -> None:
         """Remove a channel. If its peer sends again, it gets a new channel."""
         self._without_capacity.pop(channel, None)
-        if self.is_connected(channel):
-            del self._owners[channel.descriptor]
+        self._leave_connection(channel)
+        self._unconnected.pop(channel, None)
         if self._channels.get(channel.identity[CHANNEL_PART]) is channel:
             del self._channels[channel.identity[CHANNEL_PART]]
 
@@ -272,11 +279,9 @@ class Listener:
             self._end_replaced_connection(channel)
             channel.identity = identity
         descriptor = first.get(_SOURCE)
-        if identity == channel.identity:  # Frames of a replaced connection may still be unread.
-            channel.connected = True
-            channel.descriptor = descriptor
-            if self._owners.get(descriptor) is not channel:
-                self._claim(descriptor, channel)
+        is_newest = identity == channel.identity  # A replaced connection may have unread frames.
+        if is_newest and self._owners.get(descriptor) is not channel:
+            self._claim(descriptor, channel)
 
         if not first.more:
             body = content(first)
@@ -296,7 +301,7 @@ class Listener:
         """End a channel's connection, as its peer has made a new one. A proxy may keep it open."""
         self._monitor.catch_up()
         if self.is_connected(channel):
-            del self._owners[channel.descriptor]
+            self._disown(channel.descriptor)
             self._hang_up(channel.descriptor)
         elif self._connection_count.has_ended(channel.descriptor):
             self._log_ended()  # Later, nothing would show that the connection was this channel's.
@@ -307,10 +312,29 @@ class Listener:
         Frames and events are in different queues. So the connection of this frame may have ended
         already, and the end of an earlier connection with the same descriptor may still be unread.
         """
+        self._leave_connection(channel)
+        channel.descriptor = descriptor
+        self._unlogged.setdefault(descriptor, channel)
         self._monitor.catch_up()
         if is_open(descriptor, self.endpoint):
+            self._disown(descriptor)
             self._owners[descriptor] = channel
+            self._unlogged[descriptor] = channel
+            self._unconnected.pop(channel, None)
             self._rejected_at.pop(descriptor, None)
+
+    def _leave_connection(self, channel: AcceptedChannel) -> None:
+        """Remove what links a channel to its last connection."""
+        if self.is_connected(channel):
+            self._disown(channel.descriptor)
+        if self._unlogged.get(channel.descriptor) is channel:
+            del self._unlogged[channel.descriptor]
+
+    def _disown(self, descriptor: int) -> None:
+        """Note that the channel which had this connection, if any, is now without one."""
+        owner = self._owners.pop(descriptor, None)
+        if owner is not None:
+            self._unconnected[owner] = None
 
     def _reject(self, first: zmq.Frame) -> int:
         """Drop the message that starts with `first`, and end its connection."""
@@ -335,6 +359,7 @@ class Listener:
         now = self._transport_context.loop.time()
         channel = AcceptedChannel(self, identity, name, user, now, credential=credential)
         self._channels[identity[CHANNEL_PART]] = channel
+        self._unconnected[channel] = None
         return channel
 
     def _make_room(self, descriptor: int) -> str | None:
@@ -349,15 +374,13 @@ class Listener:
         connections_max = self._settings.connections_max
         if len(self._channels) < connections_max:
             return None
-        channels = self._channels.values()
-        unconnected = [channel for channel in channels if not self.is_connected(channel)]
-        if not unconnected:
+        if not self._unconnected:
             return (
                 f"too many connections (connections_max = {connections_max},"
                 " which follows links_max and the node's limit on open files)"
             )
-        longest_silent = min(unconnected, key=lambda channel: (channel.active, channel.active_at))
-        self._end(longest_silent, "there are too many other connections")
+        longest_unconnected = next(iter(self._unconnected))
+        self._end(longest_unconnected, "there are too many other connections")
         return None
 
     def _reject_at_limit(self, identity: bytes, first: zmq.Frame, limit: str) -> int:
@@ -396,7 +419,7 @@ class Listener:
             self._on_accepted(event.value)
         elif event.kind == zmq.EVENT_DISCONNECTED:
             self._connection_count.closed(event.value)
-            self._owners.pop(event.value, None)
+            self._disown(event.value)
         else:
             reason = refusal(event, with_keys=self._with_keys)
             if not reason:
@@ -410,9 +433,7 @@ class Listener:
         """Log the ended connections. libzmq gives no reason for the end of a connection after a
         successful handshake, so the log names the possible ones.
         """
-        channels = self._channels.values()
-        by_descriptor = {channel.descriptor: channel for channel in channels if channel.connected}
-        never_active, active = self._connection_count.ended(by_descriptor)
+        never_active, active = self._connection_count.ended(self._unlogged)
         broken_rules = (
             f"sent a frame larger than {self._settings.frame_bytes_max} bytes or a malformed one"
         )
@@ -422,8 +443,7 @@ class Listener:
                 f"a caller was disconnected before its first message: it {broken_rules}, or left",
             )
         for descriptor in sorted(active):
-            channel = by_descriptor[descriptor]
-            channel.connected = False
+            channel = self._unlogged.pop(descriptor)
             text = (
                 f"the connection of {channel.name} closed: it left, was silent, or {broken_rules}"
             )
