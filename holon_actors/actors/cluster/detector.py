@@ -20,25 +20,35 @@ from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.view import View
 from holon_actors.util.random_source import RandomSource
 
+# A new member waits for at most this many others before it gets a place in a round.
+_NEWCOMER_WAIT_MAX = 5
+
 
 class RoundRobin:
     """Returns members in rounds, each round in a new random order.
 
     Among n members, each is therefore probed at least once in 2n intervals. See SWIM (Das, Gupta,
     Motivala 2002), section 4.3.
+
+    A new member restarts a round that has long to go, or it could be dead and unprobed for all that
+    time. The paper inserts it instead, but then a round never ends while members come and go.
     """
 
     def __init__(self) -> None:
-        self._round: list[str] = []
+        self._round: list[str] = []  # The members that are still to come in this round.
+        self._included: set[str] = set()  # The members with which this round has started.
 
     def next(self, members: Collection[str], rng: RandomSource) -> str | None:
         """Return the next of `members`, or None if `members` is empty."""
+        if len(self._round) > _NEWCOMER_WAIT_MAX and not self._included.issuperset(members):
+            self._round.clear()
         while members:
             while self._round:
                 member = self._round.pop()
                 if member in members:
                     return member
             self._round = sorted(members)
+            self._included = set(members)
             rng.shuffle(self._round)
         return None
 

@@ -18,6 +18,24 @@ def test_everybody_is_probed_once_per_round(count: int, seed: int) -> None:
         assert sorted(order.next(members, rng) or "" for _ in members) == members
 
 
+def test_a_new_member_need_not_wait_for_the_end_of_a_long_round() -> None:
+    members = [str(number) for number in range(20)]
+    probed = []
+    for seed in range(20):  # Each member has an order of its own.
+        order = RoundRobin()
+        rng = Random(seed)
+        order.next(members, rng)
+        probed += [order.next([*members, "new"], rng) for _ in range(5)]
+    assert "new" in probed
+
+
+def test_rounds_end_although_members_come_and_go() -> None:
+    order = RoundRobin()
+    rng = Random(1)
+    probed = [order.next(["a", "b", "c", f"visitor-{number}"], rng) for number in range(40)]
+    assert min(map(probed.count, "abc")) >= 10
+
+
 def test_who_has_gone_is_not_probed() -> None:
     order, rng = RoundRobin(), Random(1)
     order.next(["a", "b", "c"], rng)
