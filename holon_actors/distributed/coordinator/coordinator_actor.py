@@ -271,6 +271,7 @@ class CoordinatorActor(Actor):
     def _on_end(self, ref: ActorRef[Any]) -> None:
         self._workers.pop(ref, None)
         self._clients.pop(ref, None)
+        is_worker = ref in self._sessions
         session = self._sessions.pop(ref, None)
         if self._runner is None:
             return
@@ -283,7 +284,8 @@ class CoordinatorActor(Actor):
                 has_stalled=session.has_stalled,
                 may_have_blocked=session.may_have_blocked,
             )
-        self._runner.lose_client(ref)
+        if not is_worker:  # The end of a client costs a search of all jobs.
+            self._runner.lose_client(ref)
 
     def _lead(self, epoch: int | None) -> None:
         """Start to lead in `epoch` with a new `JobRunner`, or step down if `epoch` is None."""

@@ -21,7 +21,7 @@ dropped.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import count, islice
 from math import ceil
@@ -637,7 +637,7 @@ class Scheduler:
             work.take_all()
             del self._waiting[work]
 
-        idle = [worker for worker in self.workers.values() if worker.is_idle()]
+        idle = _IdleWorkers(self.workers.values())
         recalled = []
         for worker in self.workers.values():
             oldest = next(iter(worker.assignments.values()), None)
@@ -667,21 +667,21 @@ class Scheduler:
         """Yield second assignments for tasks that take much longer than others of their job, if
         workers have nothing else to do.
         """
+        idle = _IdleWorkers(self.workers.values())
         for assignment in list(self.assignments.values()):
             job = assignment.job
             if not _may_copy(assignment) or now - assignment.started < self._max_wait_s(assignment):
                 continue
-            for worker in self._placement.work_of(job).workers.values():
-                if not worker.is_idle() or worker is assignment.worker:
-                    continue
-                assignment.is_copied = True
-                for span in assignment.left:
-                    if assignment.number not in self.assignments:
-                        break  # sending the first copy has failed the job
-                    copy = self._assign_to(job, worker, span, now)
-                    copy.is_copy = True
-                    yield copy
-                break
+            worker = idle.take(self._placement.work_of(job))
+            if worker is None or worker is assignment.worker:
+                continue
+            assignment.is_copied = True
+            for span in assignment.left:
+                if assignment.number not in self.assignments:
+                    break  # sending the first copy has failed the job
+                copy = self._assign_to(job, worker, span, now)
+                copy.is_copy = True
+                yield copy
 
     def _max_wait_s(self, assignment: Assignment) -> float:
         """Return how long an assignment may take before it is copied."""
@@ -693,6 +693,28 @@ class Scheduler:
         start, stop = assignment.span
         usual_s = 2 * max(pace_s * (stop - start), assignment.job.fixed_s)
         return max(settings.straggler_min, settings.straggler_factor * usual_s)
+
+
+class _IdleWorkers:
+    """Hands out each idle worker once in a tick. It walks the workers of each `FlowWork` only once,
+    as a search for each running task would grow with the square of the cluster.
+    """
+
+    def __init__(self, workers: Iterable[WorkerLoad]) -> None:
+        self.left = {worker for worker in workers if worker.is_idle()}
+        self._unseen: dict[FlowWork, Iterator[WorkerLoad]] = {}
+
+    def take(self, work: FlowWork) -> WorkerLoad | None:
+        """Return an idle worker that can run the jobs of `work`, or None."""
+        if not self.left:
+            return None
+        if work not in self._unseen:
+            self._unseen[work] = iter(tuple(work.workers.values()))
+        for worker in self._unseen[work]:
+            if worker in self.left:
+                self.left.remove(worker)
+                return worker
+        return None
 
 
 def _is_all_done(assignment: Assignment) -> bool:
@@ -730,20 +752,17 @@ def _surplus(worker: WorkerLoad) -> list[Assignment]:
     return [assignment for assignment in behind if not assignment.is_recalled]
 
 
-def _for_idle(worker: WorkerLoad, idle: list[WorkerLoad], now: float) -> list[Assignment]:
+def _for_idle(worker: WorkerLoad, idle: _IdleWorkers, now: float) -> list[Assignment]:
     """Return assignments that idle workers could start, and remove those from `idle`. An assignment
     with a slot may still wait, for the `max_concurrency` of its flow or for another coordinator's
     tasks.
     """
-    if not idle:
+    if not idle.left:
         return []
     assignments = []
     for assignment in reversed(worker.assignments.values()):
         if assignment.is_recalled or now - assignment.started < QUICK_S:
             continue
-        able = (candidate for candidate in idle if candidate.name in assignment.job.work.workers)
-        idle_worker = next(able, None)
-        if idle_worker is not None:
-            idle.remove(idle_worker)
+        if idle.take(assignment.job.work) is not None:
             assignments.append(assignment)
     return assignments
