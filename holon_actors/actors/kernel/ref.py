@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
 
 from holon_actors.actors.errors import ActorNotFound
-from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.address import Address, hash_of_actor
 from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 
@@ -213,11 +213,10 @@ class ActorRef(Generic[M_contra]):
         return isinstance(other, WrappedRef) and self == other.ref
 
     def __hash__(self) -> int:
-        # A cell hashes its uid alone, and an equal reference must have the same hash.
         address = self.address
         if address.uid is None:
             return hash(address)
-        return hash(address.uid)
+        return hash_of_actor(address.uid, address.endpoint)
 
     def __repr__(self) -> str:
         return f"<ActorRef {self.address}>"
