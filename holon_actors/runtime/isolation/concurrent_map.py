@@ -304,10 +304,11 @@ class ProcessMap(_ConcurrentMap):
     offload: Offload
 
     async def _work(self, queue: _ItemQueue, runner: _Runner) -> AttemptOutcome:
+        loop = asyncio.get_running_loop()
         while not queue.retire_if_idle(runner):
             item = queue.take(runner)
             if item is not None:
-                outcome = await asyncio.create_task(self.offload(item.value), context=item.context)
+                outcome = await loop.create_task(self.offload(item.value), context=item.context)
                 self._settle(queue, runner, outcome)
         return True, None
 
