@@ -1,6 +1,6 @@
 """The part of the table that is about CPU-bound work on the cores of one machine."""
 
-from benchmarks.units import MICROSECONDS, THOUSANDS_PER_S
+from benchmarks.units import MICROSECONDS, PER_S, THOUSANDS_PER_S
 from benchmarks.work import FREE_THREADED, OURS, Entrant, Relative, Work
 
 _WORK_US = 2_000_000  # The CPU time of all items of one measurement.
@@ -34,7 +34,24 @@ def _work(kind: str, title: str, item_us: int, factor: float) -> Work:
     )
 
 
+_POOLS = {
+    OURS: "first-free",
+    "ProcessPoolExecutor": "process-pool",
+    "holon, round-robin": "round-robin",
+}
+_MIXED_POOL = Work(
+    name="pool-mixed",
+    title="pool of processes, 5 to 500 ms",
+    unit=PER_S,
+    entrants=tuple(
+        Entrant(system=system, worker="all_cores", size=40, options=("mixed", way))
+        for system, way in _POOLS.items()
+    ),
+    targets=(Relative(factor=0.95, peers=("ProcessPoolExecutor",)),),
+)
+
 CORE_WORKS = (
+    _MIXED_POOL,
     _work("map-process", "map in processes", 1_000, factor=0.7),
     _work("map-process", "map in processes", 10_000, factor=0.95),
     _work("map-cpu", "parent's CPU for a map's item", 1_000, factor=0.83),

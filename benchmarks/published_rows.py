@@ -21,6 +21,11 @@ TABLES = {
         Row("thread-tell-1ms", "Free-threaded: thread actors, 1 ms a tell", ("Pykka",)),
         Row("map-process-1ms", "Processes: a map, 1 ms an item", ("ProcessPoolExecutor",)),
         Row("map-process-10ms", "Processes: a map, 10 ms an item", ("ProcessPoolExecutor",)),
+        Row(
+            "pool-mixed",
+            "Processes: a first-free pool, 5 to 500 ms an item",
+            ("ProcessPoolExecutor", "holon, round-robin"),
+        ),
         Row("map-cpu-1ms", "Processes: the parent's CPU time for an item", ("holon, single",)),
     ),
     "actors": (

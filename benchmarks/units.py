@@ -31,6 +31,7 @@ class Unit:
 
 MILLIONS_PER_S = Unit(name="M/s", scale=1e6, better="more")
 THOUSANDS_PER_S = Unit(name="k/s", scale=1e3, better="more")
+PER_S = Unit(name="items/s", scale=1, better="more")
 KIB = Unit(name="KiB", scale=1024, better="less")
 SECONDS = Unit(name="s", scale=1, better="less")
 VIRTUAL_SECONDS = Unit(name="virtual s/s", scale=1, better="more")

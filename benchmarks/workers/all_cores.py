@@ -1,6 +1,6 @@
 """CPU-bound items on two workers: a `map` beside the executors, and thread actors beside Pykka.
 
-The first option is the CPU time of an item in microseconds, and the second says who runs it.
+The first option is an item's CPU time in microseconds, or "mixed". The second says who runs it.
 """
 
 import asyncio
@@ -8,6 +8,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
+from random import Random
 from time import perf_counter, process_time, thread_time
 from typing import Any
 
@@ -88,6 +89,17 @@ def _on_holon_actors(items: Items, clock: Clock) -> float:
         return _time(partial(_tell_in_turn, actors), items, clock)
 
 
+def _ask_all(pool: Any, items: Items) -> None:
+    asks = [pool.ask_future(item, timeout=60) for item in items]
+    assert [ask.result() for ask in asks] == items
+
+
+def _on_holon_pool(routing: str, items: Items, clock: Clock) -> float:
+    with blocking.ActorSystem("bench") as system:
+        pool = system.spawn_pool(HolonComputer, size=WORKERS, routing=routing, dispatcher="process")
+        return _time(partial(_ask_all, pool), items, clock)
+
+
 def _on_pykka(items: Items, clock: Clock) -> float:
     actors = [PykkaComputer.start() for _ in range(WORKERS)]
     try:
@@ -103,6 +115,8 @@ WAYS: dict[str, Callable[[Items, Clock], float]] = {
     "process-pool": partial(_on_executor, ProcessPoolExecutor),
     "thread-pool": partial(_on_executor, ThreadPoolExecutor),
     "actors": _on_holon_actors,
+    "first-free": partial(_on_holon_pool, "first-free"),
+    "round-robin": partial(_on_holon_pool, "round-robin"),
     "pykka": _on_pykka,
 }
 
@@ -110,7 +124,11 @@ WAYS: dict[str, Callable[[Items, Clock], float]] = {
 def measure_items(count: int) -> float:
     """Return items per second. With the option `cpu`, return this process's CPU time for one."""
     item_us, way, *flags = options()
-    items = [int(item_us) / 1e6] * count
+    if item_us == "mixed":
+        rng = Random(0)
+        items = [0.005 * 100 ** rng.random() for _ in range(count)]
+    else:
+        items = [int(item_us) / 1e6] * count
     if "cpu" in flags:
         return WAYS[way](items, process_time) / count
     return count / WAYS[way](items, perf_counter)
