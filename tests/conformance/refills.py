@@ -136,10 +136,13 @@ async def remote_child(refill, dispatcher):
         return await ask_all(app.spawn(Producer, *refill.arguments, dispatcher=on_host))
 
 
-async def remote_pool(refill, dispatcher):
+async def remote_pool(routing, refill, dispatcher):
     async with ActorSystem("app", **NODE) as app, ActorSystem("host", **NODE) as host:
-        pool = host.spawn_pool(Producer, *refill.arguments, size=1, dispatcher=dispatcher)
-        return await ask_all(app.ref(pool.address))
+        pool = host.spawn_pool(
+            Producer, *refill.arguments, size=1, routing=routing, dispatcher=dispatcher
+        )
+        replies = await ask_all(app.ref(pool.address))
+        return [only for (only,) in replies] if routing == "broadcast" else replies
 
 
 # --- servers ---

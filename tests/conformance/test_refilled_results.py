@@ -23,7 +23,7 @@ class Exemption(Enum):
 
     SAME_PROCESS = "A result within one process"
     OVERLAP = "Overlapping calls"
-    POOL = "The reply of a pool"
+    BROADCAST = "The replies to a pool's broadcast"
 
 
 class Way(NamedTuple):
@@ -50,7 +50,11 @@ WAYS = {
     "asker in a process": Way(refills.asker_in_process, HOLDS),
     "actor on another node": Way(refills.remote_actor, HOLDS),
     "remote child": Way(refills.remote_child, HOLDS),
-    "pool on another node": Way(refills.remote_pool, unless_in_process(Exemption.POOL)),
+    "pool on another node": Way(partial(refills.remote_pool, "round-robin"), HOLDS),
+    "pool with one queue": Way(partial(refills.remote_pool, "first-free"), HOLDS),
+    "broadcast": Way(
+        partial(refills.remote_pool, "broadcast"), unless_in_process(Exemption.BROADCAST)
+    ),
     "mesh calls": Way(partial(refills.calls, refills.mesh), OVERLAPPING),
     "HTTP calls": Way(partial(refills.calls, refills.http), OVERLAPPING),
     "gRPC calls": Way(partial(refills.calls, refills.grpc), OVERLAPPING),
@@ -95,7 +99,7 @@ def addresses(request, way):
 async def test_a_refilled_result_arrives_as_the_manual_says(way, place, kind, addresses):
     exemption = way.places[place]
     # Timing decides what these two deliver without a copy, so the manual's advice is tested.
-    needs_copy = exemption in (Exemption.OVERLAP, Exemption.POOL)
+    needs_copy = exemption in (Exemption.OVERLAP, Exemption.BROADCAST)
     results = await way.run(Refill(kind, needs_copy), place, *addresses)
     if exemption is Exemption.SAME_PROCESS:
         assert np.array_equal(results, np.full_like(EXPECTED, NUMBERS[-1]))

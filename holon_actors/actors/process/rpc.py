@@ -33,6 +33,7 @@ from holon_actors.actors.kernel.asks.thread_asks import limit_ask
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.kernel.lifecycle.ordering import is_in_vain, note_request
+from holon_actors.actors.kernel.pools import PoolCell
 from holon_actors.actors.kernel.reasons import CODEC, KILLED, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.running import is_of_holon
@@ -423,7 +424,9 @@ class RpcConnection:
             if sender is not ref and self._is_in_vain(ref):
                 raise ref._restarted_error()
             note_request(ref, self.served_cell or sender)
-        # A pool, or an actor in another process, has an `ask` of its own.
+        if type(ref) is PoolCell:
+            ref = ref.choose_recipient(message)
+        # A broadcast, or an actor in another process, has an `ask` of its own.
         if not isinstance(ref, Cell) or type(ref).ask is not Cell.ask:
             return await ref.ask(message, limit_s, sender=sender)
         ref._check_ask(message, sender)

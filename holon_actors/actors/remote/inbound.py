@@ -27,6 +27,7 @@ from holon_actors.actors.errors import InvalidAddress, MailboxFull
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.events import LateAnswer
+from holon_actors.actors.kernel.pools import PoolCell
 from holon_actors.actors.kernel.reasons import CODEC
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes
@@ -381,7 +382,9 @@ def _deliver(
 ) -> None:
     """Deliver an ask: run an idle actor at once, else put the ask into the mailbox."""
     cell = ref if type(ref) is Cell else _now(ref)
-    # A pool, or an actor in another process, has an `ask` of its own, which must be awaited.
+    if type(cell) is PoolCell:
+        cell = cell.choose_recipient(message)
+    # A broadcast, or an actor in another process, has an `ask` of its own, which must be awaited.
     if not isinstance(cell, Cell) or type(cell).ask is not Cell.ask:
         limit = math.inf if limit_s is None else limit_s
         asking = cell.ask(message, limit, sender=sender)
