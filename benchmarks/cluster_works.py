@@ -17,6 +17,8 @@ ONE_WORKER = "holon, 1 worker"
 JOBS = "holon, one job each"
 RAY = "Ray"
 DASK = "Dask"
+DASK_DEFAULT = "Dask, default"
+DASK_DIRECT = "Dask, direct"
 POOL = "ProcessPoolExecutor"
 CHEAPEST_PEERS = {RAY: "ray_actors", "Dramatiq": "dramatiq_tasks"}
 ALL_PEERS = {**CHEAPEST_PEERS, DASK: "dask_tasks", "Celery": "celery_tasks"}
@@ -61,12 +63,18 @@ def _cpu(name: str, title: str, factor: float, size: int, peers: dict[str, str])
 
 
 def _large(name: str, title: str, factor: float, workers: dict[str, str], rival: str) -> Work:
-    """The CPU time of all processes for one call with an array of 100 MB."""
+    """The CPU time of all processes for one call with an array of 100 MB. Both setups of Dask run
+    beside `workers`.
+    """
     return Work(
         name=name,
         title=title,
         unit=MILLISECONDS,
-        entrants=tuple(_entrant(system, worker, 5) for system, worker in workers.items()),
+        entrants=(
+            *(_entrant(system, worker, 5) for system, worker in workers.items()),
+            _entrant(DASK_DEFAULT, "dask_tasks", 5),
+            _entrant(DASK_DIRECT, "dask_tasks", 5, "direct"),
+        ),
         targets=(Relative(factor=factor, peers=(rival,)),),
     )
 
@@ -122,15 +130,15 @@ CLUSTER_WORKS = (
         "cpu-large-echo",
         "engine: CPU time for 100 MB in and out",
         1.7,
-        {OURS: "holon_engine", POOL: "executors", DASK: "dask_tasks", RAY: "ray_actors"},
+        {OURS: "holon_engine", POOL: "executors", RAY: "ray_actors"},
         rival=POOL,
     ),
     _large(
         "cpu-large-sum",
         "cluster: CPU time for a sum of 100 MB",
         0.45,
-        {OURS: "holon_cluster", DASK: "dask_tasks", RAY: "ray_actors"},
-        rival=DASK,
+        {OURS: "holon_cluster", RAY: "ray_actors"},
+        rival=DASK_DEFAULT,
     ),
     _alone("cluster-batch-size", "cluster: batches beside CPU-bound flows", ITEMS, 100_000, 500),
     _alone("cluster-slow-items", "cluster: slow items in an ordered map", OF_IDEAL, 100, 0.98),

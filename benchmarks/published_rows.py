@@ -13,6 +13,8 @@ class Row(NamedTuple):
     is_headline: bool = False  # The README has this row too, with its first peer.
 
 
+_DASK = ("Dask, default", "Dask, direct")
+
 TABLES = {
     # This table is first, so that a run without free-threaded Python fails at once.
     "cores": (
@@ -44,9 +46,9 @@ TABLES = {
     ),
     "arrays": (
         Row(
-            "cpu-large-echo", "A worker process returns it", ("ProcessPoolExecutor", "Dask", "Ray")
+            "cpu-large-echo", "A worker process returns it", ("ProcessPoolExecutor", *_DASK, "Ray")
         ),
-        Row("cpu-large-sum", "Two workers sum it in slices", ("Dask", "Ray")),
+        Row("cpu-large-sum", "Two workers sum it in slices", (*_DASK, "Ray")),
     ),
     "http": (
         Row("http-order-async", "An async function", ("FastAPI", "Litestar")),

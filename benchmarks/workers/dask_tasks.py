@@ -12,7 +12,7 @@ import dask.bag
 from distributed import Client, LocalCluster
 
 from benchmarks.workers import _large_arrays as large
-from benchmarks.workers._serve import serve
+from benchmarks.workers._serve import options, serve
 from benchmarks.workers._tasks import JOBS_IN_FLIGHT, WORKERS, busy, rate, same, slices
 
 PARTITIONS = 4 * WORKERS  # few large partitions are no slower than chunks of 1,000
@@ -34,13 +34,19 @@ def _short_tasks(client: Client, items: range) -> list[int]:
     return list(client.gather(client.map(busy, items)))
 
 
+def _direct() -> bool | None:
+    """Return Dask's argument `direct`. With its default, data passes the scheduler."""
+    return True if "direct" in options() else None
+
+
 def _echo_array(client: Client, array: Any) -> float:
-    (scattered,) = client.scatter([array], hash=False, direct=True)
-    return large.total(client.gather(client.submit(large.echo, scattered, pure=False), direct=True))
+    (scattered,) = client.scatter([array], hash=False, direct=_direct())
+    echoed = client.submit(large.echo, scattered, pure=False)
+    return large.total(client.gather(echoed, direct=_direct()))
 
 
 def _sum_array(client: Client, array: Any) -> float:
-    scattered = client.scatter(large.cut(array), hash=False, direct=True)
+    scattered = client.scatter(large.cut(array), hash=False, direct=_direct())
     return float(sum(client.gather(client.map(large.total, scattered, pure=False))))
 
 
@@ -61,7 +67,7 @@ def measured(run: Callable[[Client, range], list[int]], count: int) -> float:
 
 
 def measure_array(add_up: Callable[[Client, Any], float], count: int) -> float:
-    """CPU time for an array of 100 MB, which is scattered straight to the workers."""
+    """CPU time for an array of 100 MB, which is scattered to the workers."""
     with _connect() as client:
         return large.measure(partial(add_up, client), count)
 
