@@ -37,12 +37,13 @@ from holon_actors.flows.stages import StageCancelled
 from holon_actors.runtime.execution import AttemptOutcome
 from holon_actors.runtime.isolation.offload_threads import CancelScope
 from holon_actors.runtime.isolation.offloading import Call, Offload, Offloader, run_in_scope
-from holon_actors.util.free_threading import IS_FREE_THREADED
+from holon_actors.util.free_threading import is_gil_enabled
 from holon_actors.util.loops.loop_clock import precise_clock
 from holon_actors.util.user_errors import attempt
 
 # A longer slice saves trips through the event loop, but with the GIL it delays the loop's timers.
-_SLICE_S = 0.005 if IS_FREE_THREADED else 0.001
+_SLICE_S = 0.001
+_SLICE_WITHOUT_GIL_S = 0.025
 # Reading these runs no code of the user's and never blocks, so the runners can do it.
 _PLAIN_SEQUENCES = (list, tuple, range)
 
@@ -321,8 +322,9 @@ class ThreadMap(_ConcurrentMap):
 
     async def _work(self, queue: _ItemQueue, runner: _Runner) -> AttemptOutcome:
         clock = precise_clock(asyncio.get_running_loop())
+        slice_s = _SLICE_S if is_gil_enabled() else _SLICE_WITHOUT_GIL_S
         while not self.offloader.is_closed and not queue.retire_if_idle(runner):
-            run_slice = partial(self._run_slice, queue, runner, clock, clock() + _SLICE_S)
+            run_slice = partial(self._run_slice, queue, runner, clock, clock() + slice_s)
             succeeded, error = await self.offloader.with_thread(run_slice)
             if not succeeded:
                 raise error
