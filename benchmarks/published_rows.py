@@ -32,7 +32,7 @@ TABLES = {
     ),
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",), is_headline=True),
-        Row("ask-actor", "Asks between async actors", ("xoscar",)),
+        Row("ask-actor", "Asks between async actors", ("xoscar",), is_headline=True),
         Row("thread-ask", "Asks of a thread actor", ("Pykka",), is_headline=True),
         Row("thread-ping-pong", "Ping-pong between thread actors", ("Pykka",)),
         Row("process-ask", "Asks of a process actor", ("xoscar",)),
@@ -40,7 +40,7 @@ TABLES = {
     ),
     "clusters": (
         Row("cluster-jobs-order", "Cluster jobs with an order", ("Ray",), is_headline=True),
-        Row("cluster-tasks", "Empty tasks, batched on both sides", ("Ray",)),
+        Row("cluster-tasks", "Empty tasks, batched on both sides", ("Ray",), is_headline=True),
         Row("raft-commit-1000", "Raft, 1,000 commands in flight", ("PySyncObj, no sync",)),
         Row("raft-commit", "Raft, median time of one command", ("PySyncObj, no sync",)),
     ),
@@ -66,7 +66,5 @@ TABLES = {
             is_headline=True,
         ),
     ),
-    "celery": (
-        Row("celery-drain", "Unchanged, empty Celery tasks", ("Celery",), is_headline=True),
-    ),
+    "celery": (Row("celery-drain", "Unchanged, empty Celery tasks", ("Celery",)),),
 }

@@ -5,6 +5,7 @@ folder of their own that has a copy of `examples`.
 - `$ COMMAND &` goes on beside the commands after it, and is ended after the last one. If it names
   an endpoint, the next command waits until it listens there.
 - `$ kill $!` and `$ kill -9 $!` end the last of those, and wait for it.
+- `$ kill $(jobs -p)` ends all of them, and waits. It fails if one has already failed by itself.
 - `$ cd` and `$ export` hold for the commands after them.
 - Output that is shown is compared. "..." stands for any text, spaces are all alike, and
   `<!-- numbers vary -->` above the block makes all numbers alike. A command without output below it
@@ -45,6 +46,7 @@ from tests.examples.pages import REPOSITORY, Block
 from tests.support.ports import free_ports
 
 CODE = "echo $?"
+KILL_ALL = "kill $(jobs -p)"
 _STARTS_S = 30.0
 _KILL = {"kill $!": signal.SIGTERM, "kill -9 $!": signal.SIGKILL}
 _PORT = re.compile(r"(?:(?<=127\.0\.0\.1:)|(?<=--port ))[1-9]\d*")
@@ -122,6 +124,8 @@ class Shell:
             self._beside[-1].send_signal(_KILL[line])
             self._beside[-1].wait()
             return 0, ""
+        if line == KILL_ALL:
+            return self._stop_background()
         if line.startswith(("cd ", "export ")):
             printed = subprocess.check_output(["/bin/sh", "-c", f"{line} && env -0"], text=True)
             os.environ.update(each.split("=", 1) for each in printed.split("\0") if each)
@@ -183,6 +187,17 @@ class Shell:
         self._waits_until = time.monotonic() + _STARTS_S
         for port in _PORT.findall(_JOINED.sub(r"\1", line)):
             self._wait_listening(process, int(port))
+
+    def _stop_background(self) -> tuple[int, str]:
+        codes = [process.poll() for process in self._beside]
+        for process in self._beside:
+            process.terminate()
+        for process in self._beside:
+            process.wait()
+        # A negative code is that of a signal, which the page has sent.
+        if any(code is not None and code > 0 for code in codes):
+            return 1, (self.folder / "beside.log").read_text()
+        return 0, ""
 
     def _wait_listening(self, process: subprocess.Popen[bytes], port: int) -> None:
         while time.monotonic() < self._waits_until and process.poll() is None:

@@ -13,7 +13,7 @@ import sys
 import pytest
 
 from tests.examples.pages import PAGES, REPOSITORY, blocks, page_name, printed_by, shown
-from tests.examples.shell import CODE, ran
+from tests.examples.shell import CODE, KILL_ALL, ran
 from tests.support.type_check import type_check
 
 pytestmark = pytest.mark.system
@@ -71,14 +71,26 @@ def test_an_output_is_what_the_program_prints(block):
 
 
 @pytest.mark.timeout(400)  # Hypothesis needs up to a minute to find and shrink a bug.
-@pytest.mark.matrix("README", "outage", "upgrading", "tour")
+@pytest.mark.matrix("outage", "upgrading")
 @pytest.mark.parametrize("page", [page_name(path) for path in PAGES])
 def test_the_commands_of_a_page_do_what_it_shows(page):
-    results = list(ran([block for block in BLOCKS if block.page == page]))
+    check_commands(page)
+
+
+@pytest.mark.timeout(400)
+def test_the_readme_and_then_the_tour_work_in_one_shell():
+    results = check_commands("README.md", "docs/tour.md")
+    assert results[-1].command.line == KILL_ALL
+
+
+def check_commands(*pages):
+    """Run the commands of these pages in one shell, check them, and return their results."""
+    results = list(ran([block for page in pages for block in BLOCKS if block.page == page]))
     for each, after in itertools.zip_longest(results, results[1:]):
         failure_shown = after is not None and after.command.line == CODE
         assert each.code == 0 or failure_shown, (each.command.line, each.printed)
         assert each.as_shown, f"{each.command.line} in {named(each.block)} prints {each.printed}"
+    return results
 
 
 @pytest.mark.full
