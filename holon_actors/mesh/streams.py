@@ -3,6 +3,9 @@
 The node sends no more items than there is space for here. As items are read, the router returns
 *credit* for as many more with `ReadOn`; the node's side is in `stream_sender.py`. Once an item has
 been read, the call is not retried elsewhere: the reader would get the first items twice.
+
+A stream may be the trial call to a node that has failed. It may also be endless, so its first item
+passes the trial. That does not apply once the router has seen a stream of the same flow finish.
 """
 
 from __future__ import annotations
