@@ -32,14 +32,14 @@ from holon_actors.compat.thespian._instance import (
 from holon_actors.compat.thespian._pickling import (
     Label,
     Sealed,
+    dump_label,
+    dumps,
     label_of,
-    packed,
-    packed_label,
+    load_label,
+    loads,
+    loads_in_actor,
     returns_as_poison,
     sealed,
-    unpacked,
-    unpacked_in_actor,
-    unpacked_label,
 )
 from holon_actors.compat.thespian._surroundings import Inheritance
 from holon_actors.compat.thespian.actor import Actor, seconds_of
@@ -68,12 +68,12 @@ class Envelope(NamedTuple):
     names: dict[str, ActorAddress] | None  # the global names, if they have changed
 
     def to_bytes(self) -> bytes:
-        return packed((self.sender.ref, packed_label(self.label), self.is_from_program, self.names))
+        return dumps((self.sender.ref, dump_label(self.label), self.is_from_program, self.names))
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Envelope:
-        sender, label, is_from_program, names = unpacked(data)
-        return cls(address_of(sender), unpacked_label(label), is_from_program, names)
+        sender, label, is_from_program, names = loads(data)
+        return cls(address_of(sender), load_label(label), is_from_program, names)
 
 
 class Recipe(NamedTuple):
@@ -109,10 +109,10 @@ def _load(recipe: Recipe, is_forked: bool) -> _Loaded:
     recipe.inheritance.adopt()
     if is_forked:
         _process_setup.reset_multiprocessing()
-    kind = actor_class(unpacked(recipe.kind))
+    kind = actor_class(loads(recipe.kind))
     if not issubclass(kind, Actor):
         raise InvalidActorSpecification(kind, "the main process cannot import this Holon actor")
-    return _Loaded(kind, unpacked(recipe.requirements), original_surroundings)
+    return _Loaded(kind, loads(recipe.requirements), original_surroundings)
 
 
 class Settings(NamedTuple):
@@ -130,7 +130,7 @@ class Worker(HolonActor):
 
     def __init__(self, loaded: _Loaded, packed_settings: bytes) -> None:
         ActorSystem._inside_actor = True
-        settings: Settings = unpacked(packed_settings)
+        settings: Settings = loads(packed_settings)
         self.global_name = settings.global_name
         self.hides_loop = settings.hides_loop
         self._inherited = settings.inherited
@@ -163,7 +163,7 @@ class Worker(HolonActor):
         original = sealed(envelope.label, message.content)
         exits = envelope.label.base is ActorExitRequest
         try:
-            value = unpacked_in_actor(message.content, is_from_program=envelope.is_from_program)
+            value = loads_in_actor(message.content, is_from_program=envelope.is_from_program)
         except Exception as unreadable:  # noqa: BLE001  # raised by the message's own code
             details = f"{type(unreadable).__name__}: {unreadable}"
             self._reject(original, envelope.sender, details, unreadable)
@@ -210,7 +210,7 @@ class Worker(HolonActor):
         effects.carry_out(self.tell, self.parent, (name, self._packed(arguments)))
 
     def _packed(self, value: Any) -> bytes:
-        return packed(value, self._inherited)
+        return dumps(value, self._inherited)
 
     def _sealed(self, message: Any) -> Sealed | None:
         """Seal a message again. Returns None if its handler has made that impossible."""
@@ -238,7 +238,7 @@ class Worker(HolonActor):
         return address_of(self.parent)
 
     def deliver(self, target: ActorRef[Any], message: Any) -> None:
-        label = packed_label(label_of(message))
+        label = dump_label(label_of(message))
         self._order("deliver_packed", address_of(target).ref, label, self._packed(message))
 
     def create(
@@ -266,7 +266,7 @@ class Worker(HolonActor):
         self._names.clear()  # The orders to create the children were never sent.
 
     def failed(self, message: Any, sender: ActorRef[Any], details: str, error: Exception) -> None:
-        returned = self._sealed(message) or sealed(label_of(message), packed(safe_repr(message)))
+        returned = self._sealed(message) or sealed(label_of(message), dumps(safe_repr(message)))
         self._reject(returned, sender, details, error)
 
     def wake(self, delay: timedelta | float, payload: Any) -> None:
