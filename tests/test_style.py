@@ -406,3 +406,15 @@ def test_the_id_of_a_thread_is_looked_up_late_as_gevent_may_replace_its_function
     bound_early = re.compile(r"from threading import .*get_ident|=threading\.get_ident(?!\()")
     found = {path.name for path in SOURCES if bound_early.search(path.read_text())}
     assert found == {"turns.py"}  # of the simulation
+
+
+@pytest.mark.slow
+def test_a_module_that_is_looked_up_by_its_name_exists() -> None:
+    # If such a module moved, the lookup would take it for one that the program does not use.
+    name = r'"(holon_[\w.]+)"'
+    lookup = re.compile(rf"sys\.modules(?:\.get\(|\[)\s*{name}|{name} (?:not )?in sys\.modules")
+    sources = "".join(path.read_text() for path in [*SOURCES, *TRANSPORTS])
+    names = {match[1] or match[2] for match in lookup.finditer(sources)}
+    assert "holon_actors.typed_values.files" in names
+    for module in names:
+        assert importlib.import_module(module).__name__ == module

@@ -178,7 +178,7 @@ async def replicated_cluster(world: World) -> tuple[Call, Any]:
 
 
 async def backend(world: World) -> tuple[Call, Any]:
-    with patch.object(coordinator_module, "cluster_at", lambda _: FakeCluster()):
+    with patch.object(coordinator_module, "_choose_backend", lambda _: FakeCluster()):
         coordinator = Coordinator(backend="dask://fake", system=world.system("c"))
     await world.enter(coordinator)
 

@@ -101,7 +101,7 @@ class Pool:
         self.cluster = PoolCluster()
 
     def coordinator(self, patch: pytest.MonkeyPatch) -> Coordinator:
-        patch.setattr(coordinator_module, "cluster_at", lambda _: self.cluster)
+        patch.setattr(coordinator_module, "_choose_backend", lambda _: self.cluster)
         return Coordinator(backend=self.cluster.url)
 
     def end(self) -> None:

@@ -101,7 +101,7 @@ class FakeCluster:
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeCluster:
     cluster = FakeCluster()
-    monkeypatch.setattr(coordinator_module, "cluster_at", lambda _: cluster)
+    monkeypatch.setattr(coordinator_module, "_choose_backend", lambda _: cluster)
     return cluster
 
 
