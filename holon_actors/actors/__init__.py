@@ -1,5 +1,11 @@
 """Actors: their references, mailboxes, supervision, timers, groups, pools and events, and the links
 and membership of their systems.
+
+Where to make a change:
+
+- How a remote child moves: `placement/moves.py`; on its host, `kernel/lifecycle/finishing.py`.
+- Links, retransmission and failure detection: `remote/session.py`; in a cluster also
+  `cluster/detector.py`.
 """
 
 from typing import TYPE_CHECKING

@@ -5,6 +5,10 @@ the commands share: exit codes, input, output and signal handling. This package 
 import what you need from the other packages.
 
 Rule: importing `holon_actors.cli.main` imports click and nothing heavier, so that `--help` is fast.
+
+Where to make a change:
+
+- How a spreadsheet is read: `input/tables.py` decides, and `formats/sheets.py` reads it.
 """
 
 __all__: list[str] = []

@@ -8,6 +8,10 @@ the same methods in another process. The subpackages:
     worker/        runs the tasks
     client/        execute, map and submit
     consensus/     Raft: one state that several members agree on
+
+Where to make a change:
+
+- What a stalled worker keeps: `worker/outages.py`; in the coordinator, `scheduling/absences.py`.
 """
 
 from __future__ import annotations

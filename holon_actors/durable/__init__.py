@@ -1,4 +1,15 @@
-"""Durable flows and entities: jobs and actors whose progress and state are in a store."""
+"""Durable flows and entities: jobs and actors whose progress and state are in a store.
+
+Where to make a change:
+
+- Who may see a job: `served.py`.
+- Which queued job runs next: `claiming/plan.py`; among those of a key, `rows/key_queues.py`.
+- Which flows a worker runs: `replay/registry.py`, with `replay/variants.py` and
+  `claiming/declarations.py`.
+- A write of a job's rows: `rows/job_rows.py` builds it; `host/journal.py` or `client/job_store.py`
+  sends it.
+- What `resume` repeats: `replay/failures.py` finds the causes, and `rows/resuming.py` resets them.
+"""
 
 from typing import TYPE_CHECKING
 

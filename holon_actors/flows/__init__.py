@@ -2,6 +2,12 @@
 
 The most common names are imported eagerly. All others are loaded on first use, so that importing
 this package stays fast.
+
+Where to make a change:
+
+- An input that can be read only once: `read_once/`.
+- How an input is bound: `inputs.py`; for `Args` and no input, `signatures/plain_input.py`.
+- What may start or finish after a cancellation: `calling/stopping.py` and `injection/closing.py`.
 """
 
 from typing import TYPE_CHECKING

@@ -6,6 +6,10 @@ that the node serves, and keeps them in a table (`service_table.py`). For each c
 (`balancing/`) picks a node, and `caller.py` sends the call and retries it where that is safe.
 
 Replicas of a node share its name. An *instance* is the name of one replica.
+
+Where to make a change:
+
+- Whether a call is retried: `attempts.py`; for a stream, `streams.py`.
 """
 
 from typing import TYPE_CHECKING

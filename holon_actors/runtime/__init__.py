@@ -2,6 +2,15 @@
 
 Names are loaded on first use, because each worker process imports this package and needs very
 little of it.
+
+Where to make a change:
+
+- Whether an error is invalid input, a rejection or a failure: `outcomes.py`, then
+  `holon_actors/serving/call.py`.
+- When a server rejects the calls that wait: `overload.py`.
+- Isolation and memory limits: `executor.py`; in the worker process, `processes/worker_main.py`.
+- When results and ORM rows are read: `result_reading.py`, `row_sessions.py` and
+  `holon_actors/typed_values/orm_rows.py`.
 """
 
 from typing import TYPE_CHECKING

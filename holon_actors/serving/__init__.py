@@ -1,4 +1,19 @@
-"""Serves flows by name: the core that HTTP, gRPC, the mesh, workers and consumers share."""
+"""Serves flows by name: the core that HTTP, gRPC, the mesh, workers and consumers share.
+
+The modules:
+
+- Start with `server`, which has the steps that every call takes. `call` has its input and output.
+- What is served: `catalog` has the flows, and `foreign_markers` rejects the parameters of other
+  frameworks.
+- Before a flow runs: `authentication` and `bearer_tokens` identify the caller, and `parameters`
+  matches the input. For clients, `request_models` decides which fields to send.
+- Idempotency keys: `idempotency`, and for a store `stored_answers` with `json_encoding`.
+- Other ways to run a call: `each` for a batch, and `jobs` for a durable flow.
+- Results: `delivery`, `large_results` and `response_adapters`.
+- Failures: `errors` and `entity_failures`.
+- Start and stop: `lifecycle`, with `shield` and `last_notice`.
+- Monitoring: `health`, `statistics` and `metrics`.
+"""
 
 from typing import TYPE_CHECKING
 

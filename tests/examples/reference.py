@@ -269,7 +269,8 @@ def _title(guide: str) -> str:
 
 def _introduction(package: Any) -> str:
     """Return the docstring of a package, without what is only for contributors and for pytest."""
-    notes = r"\s+(?:The subpackages:|PYTEST_DONT_REWRITE|Names are loaded on|The most common names)"
+    maps = "The subpackages:|The modules:|Where to make a change:"
+    notes = rf"\s+(?:{maps}|PYTEST_DONT_REWRITE|Names are loaded on|The most common names)"
     return re.split(notes, inspect.getdoc(package) or "")[0]
 
 

@@ -1,4 +1,4 @@
-"""ARCHITECTURE.md names what there is."""
+"""ARCHITECTURE.md and the maps of the packages name what there is."""
 
 from __future__ import annotations
 
@@ -23,3 +23,27 @@ def test_its_map_has_every_top_level_directory_and_package():
     packages += REPOSITORY.glob("holon_actors/durable/*/__init__.py")
     names = {*DIRECTORIES, ".ci", ".github", *(path.parent.name for path in packages)}
     assert names - set(re.findall(r"([\w.]+)/", tree)) == set()
+
+
+def package_maps(heading):
+    """Return the text below this heading in each package's docstring, by the package's path."""
+    maps = {}
+    for root in ("holon_actors", "transports"):
+        for path in (REPOSITORY / root).rglob("__init__.py"):
+            section = path.read_text().partition(f"\n{heading}\n")[2]
+            if section:
+                maps[path.parent] = section.partition('"""')[0]
+    assert maps
+    return maps
+
+
+def test_a_list_of_the_modules_of_a_package_is_complete():
+    for package, text in package_maps("The modules:").items():
+        modules = {path.stem for path in package.glob("*.py")} - {"__init__"}
+        assert modules - set(re.findall(r"`(\w+)`", text)) == set(), package
+
+
+def test_the_files_in_the_map_of_a_package_exist():
+    for package, text in package_maps("Where to make a change:").items():
+        for name in re.findall(r"`([\w/]+(?:\.py|/))`", text):
+            assert (package / name).exists() or (REPOSITORY / name).exists(), (package, name)

@@ -16,4 +16,8 @@ Terms that all modules here use:
   `mailbox.py`.
 - A *signal* is a message from the kernel, such as `Terminated`. See `signals.py`.
 - A *pipe* is the task that `Actor.pipe_to_self` starts.
+
+Where to make a change:
+
+- How a `@handler` method becomes a message: `handlers.py` and `handler_messages.py`.
 """

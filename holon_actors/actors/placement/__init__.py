@@ -9,4 +9,8 @@ drives a stay. On the host, `home_link` represents one home, and `host_side` ser
 `moves` takes an actor off its host, `rebalancing` does so for a new host, and `monitor` tells tools
 what an actor is doing. `service` ties the parts to a system. Nothing here is imported until a
 system spawns or hosts such an actor.
+
+Where to make a change:
+
+- Where a remote child runs: `hosts.py` finds the eligible hosts, and `decisions.py` chooses.
 """

@@ -1,1 +1,18 @@
-"""What the commands that run a server share: startup, graceful shutdown and reloading."""
+"""What the commands that run a server share: startup, graceful shutdown and reloading.
+
+The modules:
+
+- Start with `serving`, which runs a server until a signal. `interface` says what it needs of one.
+- What is served: `served_flows` searches the user's files, and `durable_file` collects what a
+  store's engine needs.
+- `holon serve` and `holon node`: `served_file` builds the servers, and `server_group` runs them as
+  one. `actor_host` accepts remote children.
+- `holon worker`: `store_worker` is for `--store`, `celery_worker` for `--celery`, and
+  `worker_restart` for `--max-tasks`. A host of entities listens on a `socket_file`.
+- `--processes`: `process_group` supervises each `served_process` over a `process_link`. `heartbeat`
+  and `process_watch` find a blocked one, and `process_metrics` adds up their metrics.
+- `--reload`: `reloading`.
+- `holon cluster up`: `local_cluster` starts the workers, `worker_supervisor` replaces them, and
+  `thread_limits` divides the cores among them.
+- The setup of a process: `logs`, `certificates`, `open_files`, `hangup` and `own_dashboard`.
+"""

@@ -5,6 +5,11 @@ job's row. It then *owns* the job until it finishes or releases it, or until its
 
 Start with `next_jobs.Poller`, which makes one read for each poll and passes the rows to the other
 parts. `fleet`, `plan` and `sharing` hold the pure decisions.
+
+Where to make a change:
+
+- The renewal of a lease: `own_lease.py`; while the event loop is late, `lease_keeper.py`.
+- The takeover of a dead engine's jobs: `waking.py`.
 """
 
 from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob

@@ -5,6 +5,11 @@ the `JobStore` of the running event loop, which ties the other modules together.
 
 A job's own row is its *head*, and its *records* are the rows of its steps, waits and children. Its
 *nonce* is a random value that tells it from an earlier or later job with the same id.
+
+Where to make a change:
+
+- A filter of jobs: `JobFilter` in `job_lists.py` applies it, and `checked_filter` in `new_jobs.py`
+  builds it.
 """
 
 from typing import TYPE_CHECKING

@@ -5,6 +5,10 @@ number that changes with every write. A write names one row as its *guard*, and 
 its further puts and deletes, only if that row still has the expected version.
 
 Start with `keys` (where rows are), `layouts` (what they hold) and `job_rows` (how a job changes).
+
+Where to make a change:
+
+- Whether a job has started: `life_cycle.py`.
 """
 
 from holon_actors.durable.rows import (

@@ -1,4 +1,9 @@
-"""The combinators: functions that build flows from flows."""
+"""The combinators: functions that build flows from flows.
+
+Where to make a change:
+
+- Retries: `failure.py`; those of an engine, `holon_actors/runtime/recovery.py`.
+"""
 
 from typing import TYPE_CHECKING
 

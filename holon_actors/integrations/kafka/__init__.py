@@ -1,4 +1,9 @@
-"""Run flows on the records of Kafka topics."""
+"""Run flows on the records of Kafka topics.
+
+Where to make a change:
+
+- How far a Kafka runner reads ahead: `budget.py` decides, and `poller.py` pauses.
+"""
 
 from holon_actors.integrations.consuming.consumer import ConsumerStuck
 from holon_actors.integrations.consuming.letters import DeadLetter, LetterNotFound, NotTheOldest

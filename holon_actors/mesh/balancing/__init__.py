@@ -3,6 +3,10 @@
 An *endpoint* is one server of a service. `Balancer` picks an endpoint for each call, and is told
 how the call ended. It keeps each endpoint as a *member* (`member.py`) of a *pool* (`pool.py`), and
 maps keys to members with a hash ring (`hash_ring.py`).
+
+Where to make a change:
+
+- Which node gets a call, and when a node is ejected: `balancer.py` and `breaker.py`.
 """
 
 from holon_actors.mesh.balancing.balancer import Balancer, Pick

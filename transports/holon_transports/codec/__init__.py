@@ -23,6 +23,10 @@ The sub-packages implement them:
     _objects            restores stored objects and the values of flows as they were
     _stored             the encoder and decoders of `stored`
     _adapters           the adapters of each library
+
+Where to make a change:
+
+- How a database's values are stored: `database_values.py` and `_objects/sqlmodel.py`.
 """
 
 from typing import TYPE_CHECKING

@@ -1,1 +1,36 @@
-"""Cells: the kernel's object for one actor, with its queue and state, for each way to run it."""
+"""Cells: the kernel's object for one actor, with its queue and state, for each way to run it.
+
+The modules:
+
+- Start with `cell`, which fills the mailbox. Its fields are in `cell_base` and `rare_fields`, and
+  its conditions in `state` and `flags`.
+- A message: `handling` calls the handler, which `behaviours` can replace.
+- `@handler(concurrent=)`: `concurrent_methods` runs such methods, and `calls` keeps track of them.
+- Code that runs elsewhere: `thread_cell`, `proxy_cell`, `forwarding_cell` and `guest_cell`.
+- Pools: `node_pool` and `queue_pool`, whose base classes are in
+  `holon_actors/actors/kernel/pools.py`.
+
+Each way to run an actor is a subclass of `Cell`, some of them in other packages:
+
+    Cell                          runs the actor on the event loop
+    ├─ ThreadCell                 runs it in a thread
+    ├─ PoolCell                   passes each message to workers
+    │  └─ BufferingPoolCell       keeps the messages that no worker has yet
+    │     ├─ QueuePoolCell        has one queue for all workers
+    │     └─ NodePoolCell         has workers that come and go with their hosts
+    │        └─ RemotePoolCell    finds those hosts
+    ├─ ProxyCell                  has the mailbox of an instance that runs elsewhere
+    │  ├─ ProcessCell             sends to a child process
+    │  └─ ForwardingCell          keeps many messages in flight
+    │     └─ RemoteCell           sends them to another node
+    ├─ HostedCell                 runs the instance of a proxy, one message at a time
+    │  └─ ChildCell               is the other end of a ProcessCell
+    ├─ ParentCell                 stands for the actor's parent in that child process
+    ├─ GuestCell                  is the other end of a RemoteCell
+    ├─ TracedCell                 handles messages that may belong to a trace
+    └─ SimCell                    runs the actor in a simulation
+       └─ SimThreadCell           simulates a thread
+
+`RemoteQueuePoolCell`, `TracedThreadCell` and `TracedProcessCell` each combine two of these. Tracing
+swaps the `__class__` of a living cell, so a traced class must add no field.
+"""

@@ -1,1 +1,13 @@
-"""How an actor is spawned, started, restarted and stopped, in which order and within what time."""
+"""How an actor is spawned, started, restarted and stopped, in which order and within what time.
+
+The modules:
+
+- Start with `transitions`, which takes an actor from one state to the next. `hooks` runs the user's
+  code for it.
+- The start: `spawning` creates the cell, and `construction` waits for a constructor on a thread.
+- The order of starts and restarts among siblings: `ordering`.
+- The time limit of a stop or restart: `shutdown_limit` decides it, and `overdue` enforces it.
+- What ends with an instance: `termination`.
+- A move to another host: `finishing` waits until `subtree_work` finds no more work, with a `gate`
+  at each mailbox.
+"""
