@@ -65,6 +65,7 @@ extra:
     ordering.md: how-to/ordering.md
     tenants.md: how-to/tenants.md
     compensation.md: how-to/compensation.md
+    how-to/upgrade-raft.md: raft-operation.md
 
 # A page without a label is listed under its title.
 nav:
@@ -137,7 +138,6 @@ nav:
           - how-to/monitor.md
           - how-to/sentry.md
           - how-to/change-raft-members.md
-          - how-to/upgrade-raft.md
           - how-to/recover-raft.md
           - how-to/back-up.md
           - how-to/postgres.md

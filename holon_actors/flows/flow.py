@@ -265,6 +265,20 @@ class Flow(fluent.Fluent, Generic[In, Out]):
     def with_meta(self, **changes: Any) -> Self:
         """Return the same flow with other metadata, such as `name=` or `isolation=`.
 
+        `render_alone = render.with_meta(isolation="process")` is a *variant*. In a store, its jobs
+        can have the name `render_alone` or `render`:
+
+        - A repeated submit with the same id finds the job under either name. A stand-in in a test
+          can have either name too.
+        - `suspend(render_alone)` holds the variant's jobs under both names. A filter by flow
+          selects only one name.
+        - If a flow and its variants have `key_concurrency`, their jobs of one key start in order
+          and share that limit. A job that waits, for example because it is suspended, holds up the
+          later ones. To keep a variant apart, give it a `name=`.
+        - A job that awaits its variant's result lets the variant start in its place. A wait for an
+          event does not.
+        - `key_rate` and `if_queued` apply to each name separately.
+
         Raises:
             ConfigError: an option is unknown, or its value is invalid.
         """

@@ -174,8 +174,7 @@ def test_commands_that_end_by_themselves_take_nothing_from_the_environment() -> 
 def test_the_deployment_in_the_manual_starts_nodes(
     values: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    page = (DOCS / "mesh.md").read_text()
-    text = page.partition("```yaml\n")[2].partition("```")[0]
+    text = (DOCS / "deploy/kubernetes/mesh.yaml").read_text()
     service, deployment = yaml.safe_load_all(text)
     pod = deployment["spec"]["template"]["spec"]
     (container,) = pod["containers"]

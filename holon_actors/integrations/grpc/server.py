@@ -2,6 +2,11 @@
 
 This module has the settings and the life cycle, and can be imported without grpcio. The handlers
 are in `methods`.
+
+A stop has two limits. gRPC cancels the calls that arrive in the instant of its GOAWAY, a few of
+them only when the server stops. So a busy server first rejects calls with `Code.DRAINING` for 50
+ms. gRPC also does not report a request that is still arriving, or when a response has been sent. So
+both get only the last second.
 """
 
 from __future__ import annotations
