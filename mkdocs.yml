@@ -66,6 +66,7 @@ extra:
     tenants.md: how-to/tenants.md
     compensation.md: how-to/compensation.md
     how-to/upgrade-raft.md: raft-operation.md
+    upgrading-older.md: repository/CHANGELOG.md
 
 # A page without a label is listed under its title.
 nav:
@@ -195,7 +196,7 @@ nav:
           - Dashboard: dashboard.md
           - Performance: performance.md
           - Upgrading: upgrading.md
-          - Upgrading from older releases: upgrading-older.md
+          - Changelog: repository/CHANGELOG.md
           - Storage formats: storage-formats.md
       - Command line: command-line.md
   - Reference:
