@@ -6,6 +6,7 @@ import asyncio
 import re
 from contextlib import AbstractAsyncContextManager, nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import click
@@ -41,9 +42,9 @@ def values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
 
             asyncio.run(enter())
 
-        def started(name: str, **more: Any) -> AbstractAsyncContextManager[None]:
+        def started(name: str, **more: Any) -> AbstractAsyncContextManager[Any]:
             found.update(more, name=name)
-            return nullcontext()
+            return nullcontext(SimpleNamespace(_fatal=None))
 
         monkeypatch.setattr(served_file.mesh, "MeshNode", started)
         monkeypatch.setattr(served_file, "serve", serve)
