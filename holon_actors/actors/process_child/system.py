@@ -219,7 +219,8 @@ class ChildSystem(CallingSystem):
     def dead_letter(
         self, message: Any, sender: ActorRef[Any] | None, recipient: ActorRef[Any], reason: str
     ) -> None:
-        self._counts["dead_letters"] += 1
+        with self._counts_lock:
+            self._counts["dead_letters"] += 1
         self.connection.dead_letter(message, sender, recipient, reason)
 
     def _publish_failure(self, failed: ActorFailed) -> None:
