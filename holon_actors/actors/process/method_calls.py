@@ -67,7 +67,9 @@ class MethodCalls:
         if self._cell.is_ending:
             transitions.report_late_error(self._cell, error, envelope[0])
         else:
-            ensure_calls(self._cell).failures.append(CallFailure(error, envelope))
+            calls = ensure_calls(self._cell)
+            calls.failures.append(CallFailure(error, envelope))
+            calls.notify()
             transitions.due(self._cell)
         return True
 

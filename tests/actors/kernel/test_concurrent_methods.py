@@ -115,6 +115,19 @@ async def test_the_last_hook_runs_after_a_call_has_used_up_the_time_of_a_stop(pl
     assert await scene.take_notes() == ["ended slow", "last hook"]
 
 
+@on_this_node
+async def test_the_time_of_a_draining_stop_starts_after_the_calls(place, scene):
+    courier = scene.spawn("courier", place, Courier)
+    asks = deliver(courier, "slow")
+    await courier.ask(Courier.list_begun())
+    courier.stop(drain=True)
+    for _ in range(2):
+        await scene.skip(LONG_S)
+    scene.open("slow")
+    assert await asks == ["slow"]
+    assert await courier.wait_stopped() == "stopped"
+
+
 @anywhere
 async def test_a_kill_ends_the_running_and_the_waiting_calls(place, scene):
     courier = scene.spawn("courier", place, Courier)

@@ -41,7 +41,7 @@ from holon_actors.actors.kernel.asks.thread_asks import (
     post_ask,
     wait_for_reply,
 )
-from holon_actors.actors.kernel.cells.calls import Call, CallFailure
+from holon_actors.actors.kernel.cells.calls import Call, CallFailure, get_running_calls
 from holon_actors.actors.kernel.cells.cell_base import (
     CellBase,
     ensure_queue,
@@ -408,7 +408,11 @@ class Cell(CellBase):
     def _reach(self, marker: tuple[Any, ...]) -> None:
         """Carry out the signal in a marker, now that the messages before it have been handled."""
         signal, sender = marker[:2]
-        if isinstance(signal, Drained):
+        if isinstance(signal, Drained) and get_running_calls(self):
+            # The calls belong to the earlier messages, so the time of the stop must not start yet.
+            ensure_queue(self).extendleft((marker,))
+            transitions.pause_for_calls(self)
+        elif isinstance(signal, Drained):
             transitions.request_stop(self)
         else:
             self._signal_now(signal, sender)

@@ -27,7 +27,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel.cells.calls import Calls, cancel_calls
+from holon_actors.actors.kernel.cells.calls import Calls, cancel_calls, ensure_calls
 from holon_actors.actors.kernel.cells.flags import BUSY, CONTROL, WAITING
 from holon_actors.actors.kernel.cells.rare_fields import Phase
 from holon_actors.actors.kernel.cells.state import State
@@ -171,8 +171,23 @@ async def end_calls(cell: Cell) -> None:
                 call.cancel_again()
 
 
+def pause_for_calls(cell: Cell) -> None:
+    """Take no further message until the running calls have ended, or another step is due."""
+
+    async def wait() -> None:
+        calls = ensure_calls(cell)
+        while calls.running and not (calls.failures or cell._lifecycle.steps or cell._reason):
+            await calls.wait_changed()
+
+    def start_waiting() -> None:
+        if cell._state is State.RUNNING and cell._is_active:
+            run_step(cell, wait())
+
+    due(cell, start_waiting)
+
+
 def _interrupt_wait_for_call(cell: Cell) -> None:
-    """Have a message that waits at the limit of its method give way to the step that is due."""
+    """Have a message or a drain that waits for a call give way to the step that is due."""
     calls = cell._uncommon().calls
     if calls is not None:
         calls.notify()
