@@ -6,6 +6,7 @@ import asyncio
 import random
 import time
 from socket import create_server
+from unittest.mock import patch
 
 import pytest
 import zmq
@@ -288,3 +289,18 @@ async def test_a_connection_costs_the_same_beside_any_number_of_abandoned_ones(m
         return count.lines
 
     assert await count_beside(84) < await count_beside(4) + 80
+
+
+async def test_one_wake_up_reads_a_message_of_each_of_many_peers(make, raw_dealer):
+    server = make("server")
+    endpoint = server.transport.bind("tcp://127.0.0.1:0")
+    for _ in range(50):
+        raw_dealer(endpoint, new_identity()).send(b"hello")
+    await server.wait_frames(50)
+    driver = server.transport._listeners[0]._driver
+    with (
+        patch.object(driver, "_events", return_value=zmq.POLLIN),  # The messages never run out.
+        patch.object(driver, "_take", return_value=44) as take,
+    ):
+        driver._wake()
+    assert 50 <= take.call_count <= 100

@@ -41,6 +41,9 @@ _POLLOUT = int(zmq.POLLOUT)
 _COPIED_BYTES_MAX = 16 * 1024
 
 _TAKEN_PER_WAKE = 32
+# A socket with many peers takes this many for each. A late loop runs the timers of all their links
+# in every iteration. With a fixed limit it would read ever less, and so never catch up.
+_TAKEN_PER_PEER = 2
 # A much larger batch fills mailboxes before any actor runs: by then the data has left the
 # processor's caches, and the garbage collector traverses it again and again.
 _BYTES_PER_WAKE = 256 * 1024
@@ -122,6 +125,7 @@ class Driver:
         on_capacity: Callable[[], bool],
     ) -> None:
         self.wants_capacity = False
+        self._taken_max = _TAKEN_PER_WAKE
         self._loop = loop
         self._context = context
         self._socket = socket
@@ -142,6 +146,10 @@ class Driver:
             self._closed = True
             self._stop_watching()
             self._socket.close(linger=int(linger_s * 1000))
+
+    def note_peer_count(self, count: int) -> None:
+        """Adapt the limit of one wake-up to the number of the socket's connections."""
+        self._taken_max = max(_TAKEN_PER_WAKE, _TAKEN_PER_PEER * count)
 
     def sent(self) -> None:
         """Check for work after a send, connect or disconnect, which may have reset the
@@ -181,7 +189,7 @@ class Driver:
         bytes_left = _BYTES_PER_WAKE
         capacity_is_useless = False
         events = self._events(_EVENTS) if self.wants_capacity else _POLLIN
-        for _ in range(_TAKEN_PER_WAKE):
+        for _ in range(self._taken_max):
             if self.wants_capacity and not capacity_is_useless and events & _POLLOUT:
                 capacity_is_useless = not self._on_capacity()
             elif events & _POLLIN:

@@ -417,9 +417,11 @@ class Listener:
     def _on_event(self, event: SocketEvent) -> None:
         if event.kind == zmq.EVENT_ACCEPTED:
             self._on_accepted(event.value)
+            self._driver.note_peer_count(len(self._connection_count))
         elif event.kind == zmq.EVENT_DISCONNECTED:
             self._connection_count.closed(event.value)
             self._disown(event.value)
+            self._driver.note_peer_count(len(self._connection_count))
         else:
             reason = refusal(event, with_keys=self._with_keys)
             if not reason:
