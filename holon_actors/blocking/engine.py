@@ -228,7 +228,8 @@ class Engine(EndedByBlock):
         finally:
             if self._stats is not None:
                 self._loop.close()
-        assert self._stats is not None
+        if self._stats is None:  # The exit has stopped the loop's thread.
+            return self._engine.stats()
         return self._stats
 
     def _end(self, *, failed: bool) -> None:

@@ -185,7 +185,8 @@ class ActorSystem(EndedByBlock):
 
         self._loop.run_unless_closed(shut_down())
         self._loop.close()
-        assert self._report is not None
+        if self._report is None:  # The exit has stopped the loop's thread.
+            return ShutdownReport(stopped=(), abandoned=())
         return self._report
 
     def _end(self, *, failed: bool) -> None:

@@ -176,3 +176,38 @@ def test_holon_run_flushes_a_file_that_the_module_of_its_flow_leaves_open(tmp_pa
     holon = [sys.executable, "-c", "from holon_actors.cli.main import main; main()"]
     subprocess.run([*holon, "run", "greeter.py"], cwd=tmp_path, check=True)
     assert (tmp_path / "greetings.txt").read_text() == "hello you"
+
+
+CLEANS_UP_AT_THE_EXIT = """
+from holon_actors import blocking, flow
+from holon_actors.actors import SystemNotRunning
+
+@flow
+def double(number: int) -> int:
+    return 2 * number
+
+class Service:
+    def __init__(self):
+        self.system = blocking.ActorSystem()
+        self.engine = blocking.Engine()
+        self.client = blocking.DurableEngine("jobs.db")
+
+    def __del__(self):
+        for call in (self.engine.stats, self.client.count):
+            try:
+                call()
+            except SystemNotRunning:
+                print("rejected")
+        self.engine.shutdown()
+        self.system.shutdown()
+        print("done")
+
+service = Service()
+"""
+
+
+def test_a_finalizer_that_uses_the_blocking_api_does_not_hang_the_exit(tmp_path):
+    program = tmp_path / "service.py"
+    program.write_text(CLEANS_UP_AT_THE_EXIT)
+    output = subprocess.check_output([sys.executable, program], cwd=tmp_path, text=True, timeout=60)
+    assert output.split() == ["rejected", "rejected", "done"]
