@@ -13,11 +13,14 @@ from typing import TYPE_CHECKING
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
-    from holon_actors.actors.cluster import (
-        Cluster,
+    from holon_actors.actors.cluster.cluster import Cluster
+    from holon_actors.actors.cluster.errors import (
         ClusterError,
         ClusterUnreachable,
         InvalidGossip,
+        UnknownMember,
+    )
+    from holon_actors.actors.cluster.events import (
         Member,
         MemberDown,
         MemberEvent,
@@ -26,7 +29,6 @@ if TYPE_CHECKING:
         MemberRecovered,
         MemberSuspected,
         SelfDown,
-        UnknownMember,
     )
     from holon_actors.actors.errors import (
         ActorError,

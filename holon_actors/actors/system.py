@@ -529,7 +529,9 @@ class ActorSystem(SystemBase):
     def _remote(self) -> Node:
         """The links to other nodes. Made at the first use."""
         if self._node is None:
-            # Imported here, as most systems never leave their process.
+            # Imported here, as most systems never leave their process. A peer's error keeps its
+            # type only if its class is loaded, and a system that does not listen has no membership.
+            import holon_actors.actors.cluster.errors  # noqa: F401, PLC0415
             from holon_actors.actors.remote.node import Node  # noqa: PLC0415
 
             self._node = Node(self, self.links, self.incarnation)

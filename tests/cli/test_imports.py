@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from holon_actors.actors import UnknownMember
+from holon_actors.actors.remote.error_codec import describe
 from holon_actors.cli.command_list import COMMANDS
 from holon_actors.durable import DurableEngine
 
@@ -158,3 +160,15 @@ def test_a_small_program_stays_within_its_budget_of_modules(code, modules_max, t
 
 def test_names_that_load_late_behave_like_any_other() -> None:
     subprocess.run([sys.executable, "-c", LATE_NAMES], check=True)
+
+
+def test_an_error_of_membership_keeps_its_type_in_a_process_without_membership() -> None:
+    sent = describe(UnknownMember("east", ()))
+    program = f"""
+from holon_actors import blocking
+from holon_actors.actors.remote.error_codec import rebuild
+with blocking.ActorSystem() as client:
+    client.ref("holon://east@127.0.0.1:1/user/clerk")
+assert type(rebuild({sent!r})).__name__ == "UnknownMember"
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)

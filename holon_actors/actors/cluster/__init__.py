@@ -10,23 +10,30 @@ The library has two failure detectors:
 A local health score (Lifeguard) tracks how far the node can trust its own probes.
 """
 
-from holon_actors.actors.cluster.cluster import Cluster
-from holon_actors.actors.cluster.errors import (
-    ClusterError,
-    ClusterUnreachable,
-    InvalidGossip,
-    UnknownMember,
-)
-from holon_actors.actors.cluster.events import (
-    Member,
-    MemberDown,
-    MemberEvent,
-    MemberJoined,
-    MemberLeft,
-    MemberRecovered,
-    MemberSuspected,
-    SelfDown,
-)
+from typing import TYPE_CHECKING
+
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:  # After a change of these imports, run `make names`.
+    from holon_actors.actors.cluster.cluster import Cluster
+    from holon_actors.actors.cluster.errors import (
+        ClusterError,
+        ClusterUnreachable,
+        InvalidGossip,
+        UnknownMember,
+    )
+    from holon_actors.actors.cluster.events import (
+        Member,
+        MemberDown,
+        MemberEvent,
+        MemberJoined,
+        MemberLeft,
+        MemberRecovered,
+        MemberSuspected,
+        SelfDown,
+    )
+else:
+    __getattr__, __dir__ = on_first_use(__name__, with_submodules=True)
 
 __all__ = [
     "Cluster",
