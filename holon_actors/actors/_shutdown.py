@@ -105,7 +105,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         left_s = timeout_s - (system.clock() - started)
         timeout_s = max(left_s, min(timeout_s, _AFTER_GUESTS_S))
     all_paths: dict[str, None] = {}
-    if system._is_draining:
+    if system._drains_user_tree:
         started = system.clock()
         all_paths |= _list_paths(system)
         late_paths.update(await _drain(system, timeout_s))
@@ -165,7 +165,7 @@ async def _drain(system: ActorSystem, timeout_s: float) -> list[str]:
             transitions.kill(cell)
         return [cell.local_path for cell in late_cells]
     finally:
-        system._is_draining = False
+        system._drains_user_tree = False
     return []
 
 

@@ -175,9 +175,8 @@ class ActorSystem(SystemBase):
         self._nobody: ActorRef[Any]
         # Set once the shutdown has started.
         self._shutdown: asyncio.Future[ShutdownReport] | None = None
-        self._is_draining = (
-            False  # True until `shutdown(drain=True)` has stopped the user's actors.
-        )
+        # True until `shutdown(drain=True)` has stopped the user's actors.
+        self._drains_user_tree = False
         # Set by clients that only ask. Their shutdown has no messages left to deliver, and so does
         # not wait for acknowledgements.
         self._only_asks = False
@@ -440,7 +439,7 @@ class ActorSystem(SystemBase):
                 timeout = parse_timeout(timeout, "shutdown")
             # None means no limit. A hint with None would make mypy reject existing overrides.
             timeout_s = math.inf if timeout is None else timeout  # type: ignore[redundant-expr]
-            self._is_draining = drain
+            self._drains_user_tree = drain
             self._shutdown = start_shutdown(self, timeout_s)
         return await quiet_shield(self._shutdown)
 

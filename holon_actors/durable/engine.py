@@ -284,7 +284,7 @@ class DurableEngine(ScheduleClient):
         system = self._given_system
         if system is None and self._state in _STARTED and self._runner is not None:
             system = self.system
-        has_links = system is not None and (system._is_draining or not system._shutdown)
+        has_links = system is not None and (system._drains_user_tree or not system._shutdown)
         if has_links and os.getpid() == self._pid:
             return system
         shared = shared_system.get()

@@ -133,3 +133,15 @@ def test_the_blocking_api_drains_too():
         tell_all(system.spawn(Collector, seen, dispatcher="thread"), range(500))
         system.shutdown(60, drain=True)
     assert seen == list(range(500))
+
+
+@virtual
+async def test_a_subclass_keeps_its_own_flag_for_draining():
+    class Server(ActorSystem):
+        async def shutdown(self, timeout=10.0):
+            self._is_draining = True
+            return await super().shutdown(timeout)
+
+    async with Server() as server:
+        server.spawn(Actor)
+    assert server._is_draining

@@ -49,7 +49,7 @@ def shutdown_s(cell: Cell) -> float:
     # The default limit does not apply during the shutdown of the system, or to Holon's own actors.
     # Both have timeouts of their own. It still applies to a restart that would hold up a drain.
     system = cell.system
-    holds_up_drain = system._is_draining and not cell._limit.is_lifted
+    holds_up_drain = system._drains_user_tree and not cell._limit.is_lifted
     is_exempt = (system._shutdown is not None and not holds_up_drain) or cell._is_internal()
     return math.inf if is_exempt else DEFAULT_S
 

@@ -235,7 +235,7 @@ class Pipeline:
         self._start_soon()
         try:
             while batch.waited_for:
-                if self._system._shutdown is not None and not self._system._is_draining:
+                if self._system._shutdown is not None and not self._system._drains_user_tree:
                     raise NoLeader(self._sender.group, 0.0, "the local actor system is shut down")
                 await self._attempt(batch)
         except Exception as error:  # noqa: BLE001  # the callers get the error
