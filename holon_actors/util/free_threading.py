@@ -24,6 +24,8 @@ def start_without_context(start: Callable[[], T]) -> T:
     On free-threaded Python a new thread gets a copy of its starter's context. A thread that
     outlives a call would thus keep that call's input and result alive.
     """
+    if sys.is_finalizing():  # Python 3.11 would wait forever, where later versions raise this.
+        raise RuntimeError("can't create new thread at interpreter shutdown")
     if getattr(sys.flags, "thread_inherit_context", False):
         return Context().run(start)
     # Sentry patches `Thread.start` to pass its tags on, and finds none in an empty context.

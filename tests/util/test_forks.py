@@ -181,6 +181,7 @@ def test_holon_run_flushes_a_file_that_the_module_of_its_flow_leaves_open(tmp_pa
 CLEANS_UP_AT_THE_EXIT = """
 from holon_actors import blocking, flow
 from holon_actors.actors import SystemNotRunning
+from holon_actors.compat import thespian
 
 @flow
 def double(number: int) -> int:
@@ -190,6 +191,7 @@ class Service:
     def __init__(self):
         self.system = blocking.ActorSystem()
         self.engine = blocking.Engine()
+        self.thespian = thespian.ActorSystem()
         self.client = blocking.DurableEngine("jobs.db")
 
     def __del__(self):
@@ -200,6 +202,7 @@ class Service:
                 print("rejected")
         self.engine.shutdown()
         self.system.shutdown()
+        self.thespian.shutdown()
         print("done")
 
 service = Service()
