@@ -89,6 +89,11 @@ async def test_the_mailbox_bounds_the_whole_pool_and_a_new_worker_takes_from_it(
     await scene.noted("ended d")
 
 
+async def test_a_burst_fills_the_free_workers_before_a_bounded_queue_rejects_it(scene):
+    pool = spawn_pool(scene, 3, mailbox=Bounded(1))
+    assert list(map(type, await deliver(pool, *"abcde"))) == [str] * 4 + [MailboxFull]
+
+
 async def test_priorities_hold_for_the_whole_pool(scene):
     pool = spawn_pool(scene, 2, mailbox=Priority(lambda message: message.parcel))
     await deliver(pool, *"dbca")

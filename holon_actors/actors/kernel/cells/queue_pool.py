@@ -44,8 +44,10 @@ class QueuePoolCell(BufferingPoolCell):
     def _post(self, envelope: Envelope) -> None:
         if self._is_closed:
             self._give_up(envelope, self, STOPPED, self._nobody_left())
-        else:
-            Cell._post(self, self._pooled(envelope))
+            return
+        if self._free and self.depth == self.capacity and self._dispatcher.on_loop:
+            self._hand_out()  # A burst must not be rejected while workers are free.
+        Cell._post(self, self._pooled(envelope))
 
     def _pooled(self, envelope: Envelope) -> Any:
         tracer = self.system._tracer
@@ -92,12 +94,15 @@ class QueuePoolCell(BufferingPoolCell):
 
     # --- turns ---
 
-    def gated_turn(self) -> None:
+    def _hand_out(self) -> None:
         while self._flags == ELSEWHERE and self._queue and self._free:
             worker = next(iter(self._free))
             del self._free[worker]
             if worker in self._members and _is_free(worker):
                 self._hand_next(worker)
+
+    def gated_turn(self) -> None:
+        self._hand_out()
         self._after_messages()
         if self._may_drain_workers:
             super().stop(drain=True)
