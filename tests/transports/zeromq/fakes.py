@@ -87,6 +87,9 @@ class Loop:
     def remove_reader(self, fd: int) -> None:
         self.reader = None
 
+    def time(self) -> float:
+        return 0.0
+
     def call_soon(self, callback: Callable[[], None], context: Any) -> None:
         self.due.append(callback)
 

@@ -291,16 +291,23 @@ async def test_a_connection_costs_the_same_beside_any_number_of_abandoned_ones(m
     assert await count_beside(84) < await count_beside(4) + 80
 
 
-async def test_one_wake_up_reads_a_message_of_each_of_many_peers(make, raw_dealer):
+@pytest.mark.parametrize(("iteration_s", "batch"), [(0.001, 32), (0.125, 62), (10.0, 100)])
+async def test_only_a_late_loop_reads_more_from_many_peers(make, raw_dealer, iteration_s, batch):
     server = make("server")
     endpoint = server.transport.bind("tcp://127.0.0.1:0")
     for _ in range(50):
         raw_dealer(endpoint, new_identity()).send(b"hello")
     await server.wait_frames(50)
     driver = server.transport._listeners[0]._driver
+    driver._wake()  # This leaves no backlog.
     with (
+        patch.object(driver, "_loop") as loop,
         patch.object(driver, "_events", return_value=zmq.POLLIN),  # The messages never run out.
         patch.object(driver, "_take", return_value=44) as take,
     ):
+        loop.time.return_value = 0.0
         driver._wake()
-    assert 50 <= take.call_count <= 100
+        assert take.call_count == 32
+        loop.time.return_value = iteration_s
+        driver._wake()
+    assert take.call_count == 32 + batch

@@ -41,9 +41,9 @@ _POLLOUT = int(zmq.POLLOUT)
 _COPIED_BYTES_MAX = 16 * 1024
 
 _TAKEN_PER_WAKE = 32
-# A socket with many peers takes this many for each. A late loop runs the timers of all their links
-# in every iteration. With a fixed limit it would read ever less, and so never catch up.
+# A socket with many peers takes this many for each, if its backlog has waited for `_LATE_S`.
 _TAKEN_PER_PEER = 2
+_LATE_S = 0.2
 # A much larger batch fills mailboxes before any actor runs: by then the data has left the
 # processor's caches, and the garbage collector traverses it again and again.
 _BYTES_PER_WAKE = 256 * 1024
@@ -125,7 +125,8 @@ class Driver:
         on_capacity: Callable[[], bool],
     ) -> None:
         self.wants_capacity = False
-        self._taken_max = _TAKEN_PER_WAKE
+        self._peer_count = 0
+        self._paused_at: float | None = None  # when the last wake-up ended, if it left work
         self._loop = loop
         self._context = context
         self._socket = socket
@@ -149,7 +150,7 @@ class Driver:
 
     def note_peer_count(self, count: int) -> None:
         """Adapt the limit of one wake-up to the number of the socket's connections."""
-        self._taken_max = max(_TAKEN_PER_WAKE, _TAKEN_PER_PEER * count)
+        self._peer_count = count
 
     def sent(self) -> None:
         """Check for work after a send, connect or disconnect, which may have reset the
@@ -181,15 +182,28 @@ class Driver:
             finished = self._work()
         finally:
             self._busy = False
+            self._paused_at = None if finished else self._loop.time()
             if not finished and not self._closed:
                 self.wake_later()
+
+    def _choose_backlog_limit(self, paused_at: float) -> int:
+        """Return how many messages to take of those that the last wake-up has left.
+
+        A late loop runs the timers of all links in every iteration. With a fixed limit it would
+        read ever less, and so never catch up. A quick loop keeps the small limit, so that actors
+        run before a burst overflows their bounded mailboxes.
+        """
+        lateness = min(1.0, (self._loop.time() - paused_at) / _LATE_S)
+        return max(_TAKEN_PER_WAKE, int(lateness * _TAKEN_PER_PEER * self._peer_count))
 
     def _work(self) -> bool:
         """Receive and send up to the limits of one wake-up. Returns whether no work is left."""
         bytes_left = _BYTES_PER_WAKE
         capacity_is_useless = False
         events = self._events(_EVENTS) if self.wants_capacity else _POLLIN
-        for _ in range(self._taken_max):
+        paused_at = self._paused_at
+        taken_max = _TAKEN_PER_WAKE if paused_at is None else self._choose_backlog_limit(paused_at)
+        for _ in range(taken_max):
             if self.wants_capacity and not capacity_is_useless and events & _POLLOUT:
                 capacity_is_useless = not self._on_capacity()
             elif events & _POLLIN:
