@@ -27,8 +27,8 @@ _NEWCOMER_WAIT_MAX = 5
 class RoundRobin:
     """Returns members in rounds, each round in a new random order.
 
-    Among n members, each is therefore probed at least once in 2n intervals. See SWIM (Das, Gupta,
-    Motivala 2002), section 4.3.
+    While nobody joins, each of n members is therefore probed at least once in 2n intervals. See
+    SWIM (Das, Gupta, Motivala 2002), section 4.3.
 
     A new member restarts a round that has long to go, or it could be dead and unprobed for all that
     time. The paper inserts it instead, but then a round never ends while members come and go.
