@@ -34,7 +34,7 @@ _BOUNDED_TABLES = (
     # The addresses that a link has seen, and the peers that have left.
     *("CompressionTable.", "DecompressionTable.", "Inbound._", "IncomingSends._targets"),
     *("Outbound._numbers", "Listener._channels", "Node._alarms", "LinkLog._down"),
-    "EndedRef.",
+    *("Listener._unconnected", "EndedRef."),
     # The codec's idle encoders.
     *("holon_transports.codec.stored._idle_encoders", "StoredEncoder.", "Extensions."),
     # Recent events, restarts, threads and calls.
@@ -92,7 +92,18 @@ async def _assert_freed(count_new: Callable[[], Mapping[str, int]]) -> None:
         pause_s = min(2 * pause_s, 1.0)
 
 
+def _purge_cancelled_timers() -> None:
+    """Have asyncio drop its cancelled timers, whose contexts may refer to systems that have ended.
+
+    It does so in its next iteration, if they are most of over 100 timers.
+    """
+    loop = asyncio.get_running_loop()
+    for _ in range(200):
+        loop.call_later(3600, print).cancel()
+
+
 def _count_after_collection(before: Counter[str]) -> Counter[str]:
+    _purge_cancelled_timers()
     gc.collect()
     traced_bytes, _ = tracemalloc.get_traced_memory()
     growth = _take_census() - before
