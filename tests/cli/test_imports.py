@@ -145,7 +145,7 @@ assert "member" in typing.get_type_hints(blocking.Cluster.down)
 
 @pytest.mark.parametrize(
     ("code", "modules_max"),
-    [(ONE_ACTOR, 295), (ONE_FLOW, 445), (ONE_RUN, 535)],
+    [(ONE_ACTOR, 115), (ONE_FLOW, 245), (ONE_RUN, 300)],
     ids=["actor", "flow", "run"],
 )
 def test_a_small_program_stays_within_its_budget_of_modules(code, modules_max, tmp_path) -> None:
@@ -154,8 +154,8 @@ def test_a_small_program_stays_within_its_budget_of_modules(code, modules_max, t
     output = subprocess.check_output([sys.executable, "-c", program], text=True, cwd=tmp_path)
     modules = set(output.splitlines()[-1].split())
     assert not modules & {"holon_actors.actors.cluster", "pydantic.type_adapter"}
-    if sys.version_info < (3, 12):  # The standard library of each version has other modules.
-        assert len(modules) <= modules_max
+    # The number of other modules depends on the versions of Python and of the dependencies.
+    assert sum(name.startswith("holon_") for name in modules) <= modules_max
 
 
 def test_names_that_load_late_behave_like_any_other() -> None:
