@@ -3,7 +3,9 @@
 This module imports little, as each process of an actor loads it.
 """
 
+import asyncio
 import os
+import signal
 
 from holon_actors import Actor, NotInHandler, handler, remotable
 
@@ -57,3 +59,18 @@ class Courier(Clerk):
     @handler(concurrent=1, raises=NotInHandler)
     async def misuse(self, verb: str, arguments: list[str]) -> None:
         getattr(self, verb)(*arguments)
+
+
+class SignalledClerk(Clerk):
+    """Can stop between two messages when its process gets SIGUSR1."""
+
+    @handler(concurrent=1)
+    async def stop_on_signal(self) -> None:
+        signalled = asyncio.Event()
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, signalled.set)
+        await signalled.wait()
+        self.stop()
+
+    @handler
+    def get_pid(self) -> int:
+        return os.getpid()

@@ -1,7 +1,9 @@
 """`routing="first-free"`: a pool whose workers share one queue."""
 
 import asyncio
+import signal
 
+import psutil
 import pytest
 
 from holon_actors import (
@@ -14,7 +16,7 @@ from holon_actors import (
     Priority,
 )
 from holon_actors.actors import metrics
-from tests.actors.kernel.couriers import Clerk, Courier
+from tests.actors.kernel.couriers import Clerk, Courier, SignalledClerk
 from tests.actors.kernel.scene import LONG_S, in_places, start_ask
 from tests.actors.kernel.test_concurrent_methods import deliver
 from tests.actors.kit import Echo, Heard, Scripted, iterations
@@ -37,6 +39,19 @@ async def test_no_message_waits_for_a_worker_that_is_slow_stopping_or_backing_of
     assert (type(error), replies) == (ZeroDivisionError, ["last", *"abcdefghij"])
     scene.open("slow")
     assert await slow == ["slow"]
+
+
+@pytest.mark.system
+async def test_an_ask_goes_to_another_worker_if_a_process_has_stopped_and_exited_unnoticed(scene):
+    pool = spawn_pool(scene, 1, SignalledClerk, dispatcher="process")
+    pool.tell(SignalledClerk.stop_on_signal())
+    process = psutil.Process(await pool.ask(SignalledClerk.get_pid(), 30))
+    await iterations()
+    process.send_signal(signal.SIGUSR1)
+    process.wait(30)  # The blocked loop learns of the stop and the exit at once.
+    asking = deliver(pool, "a")
+    pool.resize(2)
+    assert await asking == ["a"]
 
 
 async def test_the_worker_that_has_been_free_longest_gets_the_next_message(scene):
