@@ -329,6 +329,9 @@ class ParentCell(_ForwardingCell):
     def address(self) -> Address:
         return self.system._parent_address
 
+    # This cell equals the references to the real parent, so its own uid must not make the hash.
+    __hash__ = ActorRef.__hash__
+
     def _add_watcher(self, watcher: Cell) -> None:
         self.process_ref._add_watcher(watcher)
 

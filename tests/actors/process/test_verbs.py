@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holon_actors import Actor, ActorSystem, DeadLetter, Terminated
-from tests.actors.kit import Collector, Heard, iterate_until, on_process
+from tests.actors.kit import Collector, Heard, Scripted, iterate_until, on_process
 from tests.actors.process.kit import Add, Counter, Tell
 
 
@@ -96,3 +96,17 @@ async def test_a_thread_asks_it_in_order_with_its_tells(system: ActorSystem) -> 
         return [total.result(30) for total in sums]
 
     assert await asyncio.to_thread(use) == list(range(1, 11))
+
+
+class Heir(Actor):
+    def receive(self, message: Any, sender: Any) -> Any:
+        known = {sender, message}
+        return self.parent in known, self.ref in known
+
+
+async def test_its_parent_and_its_own_reference_are_found_in_sets(system: ActorSystem) -> None:
+    async def ask_child(me, message, sender):
+        child = me.spawn(Heir, dispatcher="process")
+        return await me.ask(child, child)
+
+    assert await system.spawn(Scripted, ask_child).ask(None) == (True, True)
