@@ -326,3 +326,25 @@ def test_a_leader_that_has_drained_runs_its_own_calls_and_defers_the_others():
         assert await other_call == 1
 
     run(scenario)
+
+
+@pytest.mark.parametrize("has_drained_before", [False, True])
+def test_steady_calls_from_the_system_of_the_leader_do_not_prolong_its_drain(has_drained_before):
+    async def scenario(cluster):
+        name = cluster.leader
+        async with CoordinatorClient(URLS, system=cluster.sim.node(name)) as client:
+
+            async def call_steadily():
+                return [await client.execute(charge, {"order": order}) for order in range(20)]
+
+            calling = asyncio.create_task(call_steadily())
+            if has_drained_before:
+                await cluster.coordinators[name].drain()
+            await eventually(lambda: len(starts) == 3)
+            cut_off, took_s = await cluster.stop(name, timeout=5)
+            assert cut_off == 0
+            assert took_s < 1
+            assert await calling == list(range(20))
+            assert set(starts.values()) == {1}
+
+    run(scenario)
