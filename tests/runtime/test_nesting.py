@@ -256,7 +256,7 @@ async def test_a_child_that_its_parent_shields_survives_the_parents_end() -> Non
 
 async def test_a_thread_past_its_timeout_that_gives_more_work_frees_its_slot() -> None:
     entered, let_go, clock = threading.Event(), threading.Event(), LoopClock()
-    outcomes: list[object] = []
+    has_timed_out = threading.Event()
 
     async with Engine(max_concurrency=1) as engine:
 
@@ -266,8 +266,8 @@ async def test_a_thread_past_its_timeout_that_gives_more_work_frees_its_slot() -
             let_go.wait(30)
             try:
                 engine.submit_threadsafe(echo, value).result(30)
-            except ExecutionTimeout as error:
-                outcomes.append(error)
+            except ExecutionTimeout:  # Its time is up, and so is that of the work that it starts.
+                has_timed_out.set()
 
         execution = engine.submit(outlives, 1, timeout=HOUR_S)
         assert await asyncio.to_thread(entered.wait, 30)
@@ -276,7 +276,7 @@ async def test_a_thread_past_its_timeout_that_gives_more_work_frees_its_slot() -
             await execution
         let_go.set()
         assert await engine.execute(echo, 2, timeout=30) == 2
-    assert len(outcomes) == 1  # its time was up, so the time of what it starts is up as well
+        assert await asyncio.to_thread(has_timed_out.wait, 30)
 
 
 async def test_a_cancelled_flow_may_clean_up_with_more_work_for_its_engine() -> None:
