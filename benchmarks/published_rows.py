@@ -66,5 +66,7 @@ TABLES = {
             is_headline=True,
         ),
     ),
-    "celery": (Row("celery-drain", "Unchanged, empty Celery tasks", ("Celery",)),),
+    "celery": (
+        Row("celery-drain", "Unchanged, empty Celery tasks", ("Celery",), is_headline=True),
+    ),
 }
