@@ -33,7 +33,7 @@ TABLES = {
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",), is_headline=True),
         Row("ask-actor", "Asks between async actors", ("xoscar",), is_headline=True),
-        Row("thread-ask", "Asks of a thread actor", ("Pykka",), is_headline=True),
+        Row("thread-ask", "Asks of a thread actor", ("Pykka",)),
         Row("thread-ping-pong", "Ping-pong between thread actors", ("Pykka",)),
         Row("process-ask", "Asks of a process actor", ("xoscar",)),
         Row("remote-ask-order", "Remote asks with an order", ("xoscar",)),
