@@ -9,14 +9,16 @@ timeout for reaching a system.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any
 
+from holon_actors.actors.errors import ActorNotFound
 from holon_actors.actors.remote.endpoints import named_peer
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.cli.attach.connection import client_name, linked, security_of
-from holon_actors.cli.attach.errors import NodeNotAnswering
+from holon_actors.cli.attach.errors import NodeNotAnswering, NodeNotReached
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.errors import FlowFailed
 from holon_actors.errors import HolonError
@@ -31,17 +33,17 @@ from holon_actors.serving import Code, OutcomeUnknown
 _ACTOR = f"/user/{ACTOR_NAME}"
 # Seconds for a request and its response to travel, added to the timeout that the call gets.
 _TRANSIT_S = 1.0
+_RETRY_S = 0.05  # the pause between two requests to a node that is starting
 
 
 async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
     """Return the result of a flow. Raises `FlowFailed` with the flow's own error, and the errors of
     the mesh.
     """
-    async with linked(endpoint, _ACTOR, access) as node:
-        try:
-            answered: Answered = await node.ask(call, access.timeout_s + _TRANSIT_S)
-        except TimeoutError:
-            raise NodeNotAnswering(endpoint, call.flow, access.timeout_s, "") from None
+    try:
+        answered: Answered = await _ask_node(endpoint, call, access, access.timeout_s + _TRANSIT_S)
+    except TimeoutError:
+        raise NodeNotAnswering(endpoint, call.flow, access.timeout_s, "") from None
     if answered.code == Code.OK.value:
         return answered.value
     if answered.code == Code.TIMED_OUT.value:
@@ -93,9 +95,30 @@ async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGen
 
 async def describe(endpoint: str, access: Access, *, schemas: bool = False) -> dict[str, Any]:
     """Return what a node knows of its mesh. `schemas` adds the schemas of its own flows."""
-    async with linked(endpoint, _ACTOR, access) as node:
-        try:
-            description: dict[str, Any] = await node.ask(Describe(schemas), access.timeout_s)
-        except TimeoutError:
-            raise NodeNotAnswering(endpoint, "Describe", access.timeout_s, "") from None
+    request = Describe(schemas)
+    try:
+        description: dict[str, Any] = await _ask_node(endpoint, request, access, access.timeout_s)
+    except TimeoutError:
+        raise NodeNotAnswering(endpoint, "Describe", access.timeout_s, "") from None
     return description
+
+
+async def _ask_node(endpoint: str, request: Any, access: Access, response_s: float) -> Any:
+    """Return a node's response. Raises `NodeNotReached`, and TimeoutError after `response_s`.
+
+    A node listens while it opens its resources, and spawns its actor only afterwards. A request
+    that finds no actor has not run, so it is repeated within the time that connecting may take.
+    """
+    clock = asyncio.get_running_loop().time
+    gives_up_at = clock() + access.timeout_s
+    async with linked(endpoint, _ACTOR, access) as node:
+        while True:
+            try:
+                return await node.ask(request, response_s)
+            except NodeNotReached as error:
+                if not isinstance(error.__cause__, ActorNotFound):
+                    raise
+                if clock() >= gives_up_at:
+                    reason = "the system has no mesh node, or its node is still starting"
+                    raise NodeNotReached(error.node, reason) from error.__cause__
+            await asyncio.sleep(_RETRY_S)
