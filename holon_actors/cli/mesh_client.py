@@ -107,7 +107,7 @@ async def _ask_node(endpoint: str, request: Any, access: Access, response_s: flo
     """Return a node's response. Raises `NodeNotReached`, and TimeoutError after `response_s`.
 
     A node listens while it opens its resources, and spawns its actor only afterwards. A request
-    that finds no actor has not run, so it is repeated within the time that connecting may take.
+    that finds no actor has not run, so it is repeated until the timeout of `access`.
     """
     clock = asyncio.get_running_loop().time
     gives_up_at = clock() + access.timeout_s
