@@ -40,7 +40,7 @@ class LastingParts:
         self.calls: PendingCalls[MemberCall] = PendingCalls()
         self.apply_queue = ApplyQueue(applier, self.calls, member_state.make_reply)
         self.peer_transport = PeerTransport(member_state, actor.system, actor, log, blobs)
-        self.writer = LogWriter(member_state.log, blobs, actor._hand)
+        self.writer = LogWriter(member_state.log, blobs, self._hand_to_actor)
         self.snapshots = Snapshotting(applier, member_state.log.snapshots, self._pipe, actor.tell)
         # A result whose delivery made the last instance of the actor fail. The next instance
         # handles it.
@@ -52,6 +52,9 @@ class LastingParts:
         self.snapshots.close()
         for task in tuple(self._tasks):
             task.cancel()
+
+    def _hand_to_actor(self, result: object) -> None:
+        self._actor.hand((result, None, None))
 
     def _pipe(self, work: Awaitable[object]) -> None:
         """Run `work` and send its result to the actor. Unlike with `pipe_to_self`, the work
