@@ -122,7 +122,7 @@ ALIASES = {
     "Growth": ("util.backoff", "How the delay grows from one retry to the next."),
     "Overflow": ("actors.kernel.mailbox", "What a full mailbox does with another message."),
     "RestartType": ("actors.kernel.supervisor", "When a `Supervisor` restarts a `Child`."),
-    "Routing": ("actors.kernel.routing", "How a pool chooses the member for a message."),
+    "Routing": ("actors.kernel.pools.routing", "How a pool chooses the member for a message."),
     "Listener": ("actors.kernel.events", "A function or an actor that receives events."),
     "StrategyName": ("mesh.balancing.pool", "How calls are spread over instances."),
     "FormatName": ("integrations.consuming.settings", "How the messages of a broker are encoded."),

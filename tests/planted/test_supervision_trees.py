@@ -2,12 +2,13 @@
 
 from dataclasses import replace
 
-from holon_actors.actors.kernel import pools, supervisor
+from holon_actors.actors.kernel import supervisor
 from holon_actors.actors.kernel.cells import handling
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.cells.queue_pool import QueuePoolCell
 from holon_actors.actors.kernel.lifecycle import ordering, overdue, termination, transitions
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import abandon_task
+from holon_actors.actors.kernel.pools import pool_cell
+from holon_actors.actors.kernel.pools.queue_pool import QueuePoolCell
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, judge
 from holon_actors.testing import UnhandledErrors
@@ -89,7 +90,7 @@ def test_a_message_that_is_handled_again_after_its_failure_is_found(monkeypatch)
 
 
 def test_a_resize_that_stops_a_busy_worker_is_found(monkeypatch):
-    monkeypatch.setattr(pools.PoolWorker, "is_idle", lambda worker, now: True)
+    monkeypatch.setattr(pool_cell.PoolWorker, "is_idle", lambda worker, now: True)
     parts = {"actions": ["sleep"], "disturbances": ["tell", "tell", "tell", "resize"]}
     assert_reported("the pool has lost", tree=only_a_pool, **parts)
 
@@ -98,7 +99,7 @@ def test_a_worker_that_stops_at_its_restart_limit_is_found(monkeypatch):
     def stop_at_the_limit(pool, child, decision):
         return FailureDecision(Directive.STOP) if decision.is_over_limit else decision
 
-    monkeypatch.setattr(pools.PoolCell, "_review", stop_at_the_limit)
+    monkeypatch.setattr(pool_cell.PoolCell, "_review", stop_at_the_limit)
     parts = {"actions": ["sleep", "slow failure"], "disturbances": ["tell"]}
     assert_reported("the pool has lost", tree=only_a_pool, **parts)
 

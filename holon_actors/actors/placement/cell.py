@@ -37,9 +37,9 @@ from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
-    from holon_actors.actors.kernel.cells.node_pool import NodePoolCell
     from holon_actors.actors.kernel.inspection.backlog import Activity
     from holon_actors.actors.kernel.mailbox import Mailbox
+    from holon_actors.actors.kernel.pools.node_pool import NodePoolCell
     from holon_actors.actors.kernel.supervision import Strategy
     from holon_actors.actors.placement.host_link import HostLink
     from holon_actors.actors.placement.spec import Remote

@@ -8,8 +8,8 @@ from collections import deque
 import pytest
 
 from holon_actors import Bounded, Priority, Unbounded
-from holon_actors.actors.kernel.cells.node_pool import level, merge, take_pooled
 from holon_actors.actors.kernel.mailbox import is_pooled, make_queue, put_marker
+from holon_actors.actors.kernel.pools.node_pool import level, merge, take_pooled
 from holon_actors.actors.kernel.signals import Drained
 
 MAILBOXES = [Unbounded(), Bounded(1000), Priority(lambda message: 0)]

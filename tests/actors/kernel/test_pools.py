@@ -21,7 +21,7 @@ from holon_actors import (
     NameTaken,
     OneForOne,
 )
-from holon_actors.actors.kernel.pools import PoolCell
+from holon_actors.actors.kernel.pools.pool_cell import PoolCell
 from tests.actors.kit import Boom, Echo, Heard, Ping, ended, iterate_until, iterations
 
 

@@ -11,8 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import ConfigError
-from holon_actors.actors.kernel import routing
-from holon_actors.actors.kernel.routing import HashRing, make_router
+from holon_actors.actors.kernel.pools import routing
+from holon_actors.actors.kernel.pools.routing import HashRing, make_router
 
 NAMES = st.lists(st.text("abcdef0123", min_size=1, max_size=6), min_size=2, max_size=8, unique=True)
 

@@ -7,8 +7,7 @@ The modules:
 - A message: `handling` calls the handler, which `behaviours` can replace.
 - `@handler(concurrent=)`: `concurrent_methods` runs such methods, and `calls` keeps track of them.
 - Code that runs elsewhere: `thread_cell`, `proxy_cell`, `forwarding_cell` and `guest_cell`.
-- Pools: `node_pool` and `queue_pool`, whose base classes are in
-  `holon_actors/actors/kernel/pools.py`.
+- Pools: see `holon_actors/actors/kernel/pools/`.
 
 Each way to run an actor is a subclass of `Cell`, some of them in other packages:
 

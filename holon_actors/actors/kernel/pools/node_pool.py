@@ -49,7 +49,12 @@ from holon_actors.actors.kernel.mailbox import (
     is_marker,
     is_pooled,
 )
-from holon_actors.actors.kernel.pools import IDLE_CHECK_S, BufferingPoolCell, PerNode, PoolWorker
+from holon_actors.actors.kernel.pools.pool_cell import (
+    IDLE_CHECK_S,
+    BufferingPoolCell,
+    PerNode,
+    PoolWorker,
+)
 from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained

@@ -21,7 +21,7 @@ from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.lifecycle.spawning import Options
 from holon_actors.actors.kernel.mailbox import Envelope, extract, is_pooled, opened
-from holon_actors.actors.kernel.pools import BufferingPoolCell, PoolWorker
+from holon_actors.actors.kernel.pools.pool_cell import BufferingPoolCell, PoolWorker
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 

@@ -13,8 +13,8 @@ as long as it has messages:
 The *members* are the workers that have not been removed and are not stopping. A member is *unable*
 while it keeps failing to start, and gets no messages then, unless all members are unable.
 
-Messages do move in two other kinds of pool: `cells.node_pool` for `size=PerNode(n)`, and
-`cells.queue_pool` for `routing="first-free"`.
+Messages do move in two other kinds of pool: `pools.node_pool` for `size=PerNode(n)`, and
+`pools.queue_pool` for `routing="first-free"`.
 
 A *cell* is the kernel's object for one actor, and is also its reference. A failure *escalates* when
 the worker passes it on, so that the pool itself fails.
@@ -44,9 +44,9 @@ from holon_actors.actors.kernel.lifecycle import hooks, spawning, transitions
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import DEFAULT_S
 from holon_actors.actors.kernel.lifecycle.spawning import Options
 from holon_actors.actors.kernel.mailbox import Envelope, Mailbox, opened
+from holon_actors.actors.kernel.pools.routing import make_router
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.kernel.routing import make_router
 from holon_actors.actors.kernel.signals import Signal
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, Strategy
 from holon_actors.errors import ConfigError
@@ -653,7 +653,7 @@ def spawn_pool(
         kind = dispatcher._pool_kind(system, cls, (list(args), kwargs), has_one_queue=has_one_queue)
     elif has_one_queue:
         # Imported here, as that module needs this one.
-        from holon_actors.actors.kernel.cells.queue_pool import QueuePoolCell  # noqa: PLC0415
+        from holon_actors.actors.kernel.pools.queue_pool import QueuePoolCell  # noqa: PLC0415
 
         kind = QueuePoolCell
     route = make_router(routing, key, system.rng)
