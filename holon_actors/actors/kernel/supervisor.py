@@ -182,6 +182,7 @@ class Supervisor(Actor):
         if spec.shutdown is not None:
             set_shutdown(child, spec.shutdown, is_default=spec._has_default_shutdown)
         set_position(child, index)
+        child._note_ordered_start()
         if spec.restart == "temporary":
             transitions.make_temporary(child)
         self._running[child] = (child, index)
