@@ -140,6 +140,18 @@ class TaskOrigin:
         return self._item is not None or self._number == cell._processed
 
 
+class _HookOrigin(TaskOrigin):
+    """The origin of a pipe that descends from the constructor or the first hook.
+
+    Such a pipe belongs to no message. It may serve all handlers, as the owner of a connection does.
+    """
+
+    __slots__ = ()
+
+    def owns_current_message(self, cell: Cell) -> bool:
+        return True
+
+
 task_origin: ContextVar[TaskOrigin | None] = ContextVar("holon_task_origin", default=None)
 
 
@@ -156,15 +168,10 @@ def is_other_message_current(cell: Cell) -> bool:
 
 
 def find_origin_of_new_pipe(cell: Cell) -> TaskOrigin | None:
-    """Return the origin of a pipe that the running code starts.
-
-    A pipe from a hook has none. It may serve all handlers, as one that owns a connection does.
-    """
+    """Return the origin of a pipe that the running code starts. A pipe passes its own origin on."""
     outer_origin = get_task_origin(cell)
     if outer_origin is not None:
         return outer_origin
-    cause = current_cause.get()
-    is_in_first_pipe = cause is not None and cause.is_from_start and cause.cell_id == id(cell)
-    if cell._current is None or is_in_first_pipe:
-        return None
-    return TaskOrigin(cell, cell._current)
+    if cell._current is not None:
+        return TaskOrigin(cell, cell._current)
+    return None if has_started(cell) else _HookOrigin(cell, None)
