@@ -57,7 +57,7 @@ class Platform(Protocol):
         """Return the dispatcher for the actors of `system`."""
         ...
 
-    def tasks(self, system: ActorSystem, context: Context) -> HandlerTasks:
+    def tasks(self, system: ActorSystem) -> HandlerTasks:
         """Return the object that starts the tasks of handlers that wait."""
         ...
 
@@ -98,8 +98,8 @@ class RealPlatform:
     ) -> Dispatcher:
         return Dispatcher(system.loop, context, system.slow_handler, report_slow, LoopWatchdog(log))
 
-    def tasks(self, system: ActorSystem, context: Context) -> HandlerTasks:
-        return TaskStarter(system.loop, context)
+    def tasks(self, system: ActorSystem) -> HandlerTasks:
+        return TaskStarter(system.loop)
 
     def deadlines(self, system: ActorSystem) -> AskDeadlines:
         return AskDeadlines(system.loop)

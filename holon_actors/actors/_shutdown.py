@@ -131,7 +131,6 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         linger_s = 0.0 if system._only_asks else _ACKNOWLEDGE_S
         await system._node.close(linger_s, transfers_end_at)
     await _tasks_ended(system)
-    await system._handlers.close()
     system._asks.cancel()
     system._dispatcher.close()
     system.events._close()

@@ -323,7 +323,9 @@ class Submitter:
             if grant.isolation == "inline":
                 _run_inline(state, execution)
             else:
-                task = self._system._handlers.start(_run_on_loop(state, execution, grant))
+                system = self._system
+                work = _run_on_loop(state, execution, grant)
+                task = system._handlers.start(work, system._context.copy())
         finally:
             ended = clock()
             if task is None:
@@ -379,7 +381,6 @@ async def _run_on_loop(state: EngineState, execution: Execution[Any], grant: Any
     # The flow runs in `execution.context`, but the task has a context of its own. If the flow
     # awaits a nested execution, asyncio calls `Execution.add_done_callback` in the task's context,
     # and that method looks for the parent in `current_execution`.
-    before = current_execution.get()
     current_execution.set(execution)
     interrupt = None
     outcome: AttemptOutcome
@@ -388,7 +389,6 @@ async def _run_on_loop(state: EngineState, execution: Execution[Any], grant: Any
     except KeyboardInterrupt as error:  # a Ctrl-C, as `drive` returns all other errors
         interrupt = error
         outcome = False, error
-    current_execution.set(before)  # the task may be used again
     if execution.grant is grant:  # else its executor has crashed
         state.settle(execution, *outcome)
     if interrupt is not None:

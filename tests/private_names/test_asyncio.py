@@ -11,6 +11,7 @@ import pytest
 
 from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.util.loops import asyncio_private as private
+from holon_actors.util.loops.eager_tasks import SteppedTasks
 
 THIS_ASYNCIO = f"asyncio of Python {platform.python_version()}"
 TIMER_MEMBERS = ("_cancelled", "_scheduled")
@@ -79,6 +80,33 @@ async def test_the_current_task_can_be_left_and_entered() -> None:
     between = asyncio.current_task()
     private.enter_task(loop, task)
     assert (between, asyncio.current_task()) == (None, task)
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="later Pythons have eager tasks")
+async def test_the_table_of_current_tasks_is_the_one_that_asyncio_reads() -> None:
+    loop = asyncio.get_running_loop()
+    task = private.CURRENT_TASKS.pop(loop)
+    between = asyncio.current_task()
+    private.CURRENT_TASKS[loop] = task
+    assert (between, asyncio.current_task()) == (None, task)
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="later Pythons have eager tasks")
+@pytest.mark.parametrize("task_class", [asyncio.tasks._CTask, asyncio.tasks._PyTask])
+async def test_a_new_task_can_be_initialized_again_for_another_loop(monkeypatch, task_class):
+    monkeypatch.setattr(asyncio, "Task", task_class)  # nest_asyncio switches to the second class.
+    loop = asyncio.get_running_loop()
+    steps = []
+
+    async def work() -> None:
+        steps.append(asyncio.current_task())
+        await asyncio.sleep(0)
+        steps.append(asyncio.current_task())
+
+    task = SteppedTasks(loop).start(work(), copy_context())
+    assert (steps, task.get_loop(), type(task)) == ([task], loop, task_class)
+    await task
+    assert steps == [task, task]
 
 
 async def test_a_task_shows_what_it_awaits_and_whether_its_error_was_retrieved() -> None:

@@ -98,8 +98,8 @@ class SimPlatform:
         system.events.subscribe(self.recorded_events, self.record_event)
         return SimDispatcher(self._loop, context, self.recorder)
 
-    def tasks(self, system: ActorSystem, context: Context) -> SimHandlerTasks:
-        return SimHandlerTasks(self._loop, context)
+    def tasks(self, system: ActorSystem) -> SimHandlerTasks:
+        return SimHandlerTasks(self._loop)
 
     def deadlines(self, system: ActorSystem) -> AskDeadlines:
         life = system._context.get(NODE)

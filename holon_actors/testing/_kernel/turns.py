@@ -146,18 +146,11 @@ class SimHandlerTasks:
     The kernel's own ways to start a task immediately differ between versions of Python.
     """
 
-    __slots__ = ("_context", "_loop")
+    __slots__ = ("_loop",)
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._context = context
 
-    def start(
-        self, work: Coroutine[Any, Any, None], context: Context | None = None
-    ) -> asyncio.Task[None]:
+    def start(self, work: Coroutine[Any, Any, None], context: Context) -> asyncio.Task[None]:
         """Return a new task that runs `work`."""
-        context = self._context.copy() if context is None else context
         return self._loop.create_task(StartsFirst(work), context=context)
-
-    async def close(self) -> None:
-        """Do nothing, as no tasks are kept."""
