@@ -9,7 +9,7 @@ The actor is returned as its *cell*, the kernel's object for it.
 A move must also know which work a message belongs to, even if another task or thread sends it. The
 context variable `current_cause` reaches those. A *pipe*, a task of `Actor.pipe_to_self`, always
 sets it. A handler gets it only while its actor prepares to move, so other messages cost nothing.
-`lifecycle/subtree_work.py` explains the *rounds* of a move.
+`remote_children/subtree_work.py` explains the *rounds* of a move.
 """
 
 from __future__ import annotations

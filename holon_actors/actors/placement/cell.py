@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.actor import Actor
-from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.cells.proxy_cell import proxy_named
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.handlers import check_fits_thread
@@ -27,6 +26,7 @@ from holon_actors.actors.kernel.lifecycle.shutdown_limit import shutdown_s
 from holon_actors.actors.kernel.mailbox import is_pooled
 from holon_actors.actors.kernel.reasons import KILLED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.remote_children.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.running import is_of_holon
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 from holon_actors.actors.placement import wire

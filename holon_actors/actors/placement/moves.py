@@ -2,7 +2,7 @@
 
 A move is a restart that is no failure, after which the actor chooses a host again. Before that
 restart, the instance *finishes*: it takes no new message, and its subtree completes the work that
-it has begun (see `kernel/lifecycle/finishing.py`).
+it has begun (see `kernel/remote_children/finishing.py`).
 
 The siblings that restart with it finish too. The remote ones among these *members* all stop taking
 messages at once, because new work might outlast the move. A member continues while a later one may
@@ -23,10 +23,10 @@ from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from holon_actors.actors.kernel.inspection.backlog import unread_items
-from holon_actors.actors.kernel.lifecycle.finishing import Finishing
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import declared_s, shutdown_s
-from holon_actors.actors.kernel.lifecycle.subtree_work import may_await_others
 from holon_actors.actors.kernel.mailbox import enveloped
+from holon_actors.actors.kernel.remote_children.finishing import Finishing
+from holon_actors.actors.kernel.remote_children.subtree_work import may_await_others
 from holon_actors.actors.remote.proxies import AskerProxy
 
 if TYPE_CHECKING:

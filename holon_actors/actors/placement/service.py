@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any
 from holon_transports import Buffer, CodecError
 
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.cells.guest_cell import GuestCell
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.pools.node_pool import NodePoolCell
 from holon_actors.actors.kernel.pools.queue_pool import QueuePoolCell
+from holon_actors.actors.kernel.remote_children.guest_cell import GuestCell
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.cell import Pin, RemoteCell, check_remote
 from holon_actors.actors.placement.decisions import Loads

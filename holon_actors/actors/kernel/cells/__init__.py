@@ -6,7 +6,8 @@ The modules:
   its conditions in `state` and `flags`.
 - A message: `handling` calls the handler, which `behaviours` can replace.
 - `@handler(concurrent=)`: `concurrent_methods` runs such methods, and `calls` keeps track of them.
-- Code that runs elsewhere: `thread_cell`, `proxy_cell`, `forwarding_cell` and `guest_cell`.
+- Code that runs elsewhere: `thread_cell` and `proxy_cell`. For other nodes, see
+  `holon_actors/actors/kernel/remote_children/`.
 - Pools: see `holon_actors/actors/kernel/pools/`.
 
 Each way to run an actor is a subclass of `Cell`, some of them in other packages:

@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.calls import Calls
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.events import Subscription
-    from holon_actors.actors.kernel.lifecycle.gate import Gate
     from holon_actors.actors.kernel.lifecycle.ordering import OrderedRestart
+    from holon_actors.actors.kernel.remote_children.gate import Gate
     from holon_actors.actors.kernel.reply import DeferredReply
     from holon_actors.actors.kernel.running import Cause
     from holon_actors.actors.kernel.supervision import Strategy

@@ -8,6 +8,4 @@ The modules:
 - The order of starts and restarts among siblings: `ordering`.
 - The time limit of a stop or restart: `shutdown_limit` decides it, and `overdue` enforces it.
 - What ends with an instance: `termination`.
-- A move to another host: `finishing` waits until `subtree_work` finds no more work, with a `gate`
-  at each mailbox.
 """

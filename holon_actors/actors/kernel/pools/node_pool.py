@@ -37,7 +37,6 @@ from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.asks.thread_asks import AskFuture, gathered
 from holon_actors.actors.kernel.cells.cell import Cell, admit_senders, wait_for_space
 from holon_actors.actors.kernel.cells.cell_base import ensure_queue
-from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.mailbox import (
@@ -57,6 +56,7 @@ from holon_actors.actors.kernel.pools.pool_cell import (
 )
 from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.remote_children.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.signals import Drained
 from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.errors import ConfigError

@@ -17,13 +17,13 @@ from typing import Any
 from holon_actors.actors.kernel.cells.cell import Cell, wait_for_space
 from holon_actors.actors.kernel.cells.cell_base import ensure_queue
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
-from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.lifecycle.spawning import Options
 from holon_actors.actors.kernel.mailbox import Envelope, extract, is_pooled, opened
 from holon_actors.actors.kernel.pools.pool_cell import BufferingPoolCell, PoolWorker
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.remote_children.forwarding_cell import ForwardingCell
 
 
 class QueuePoolCell(BufferingPoolCell):

@@ -35,7 +35,7 @@ from holon_actors.actors.kernel.signals import Drained
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
-    from holon_actors.actors.kernel.lifecycle.subtree_work import SubtreeWork
+    from holon_actors.actors.kernel.remote_children.subtree_work import SubtreeWork
 
 BACKGROUND = Cause(0, round=math.inf)
 

@@ -26,9 +26,9 @@ from holon_actors.actors.kernel.cells.calls import get_stepping_call
 from holon_actors.actors.kernel.cells.proxy_cell import ProxyCell
 from holon_actors.actors.kernel.inspection.backlog import unread_items, walk
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.gate import BACKGROUND, Gate
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import declared_s
 from holon_actors.actors.kernel.mailbox import enveloped, is_own_message, is_timer_message
+from holon_actors.actors.kernel.remote_children.gate import BACKGROUND, Gate
 from holon_actors.actors.kernel.running import Cause, current_cause, running_cell
 from holon_actors.actors.kernel.signals import ChildFailed, PipeFailed, ReceiveTimeout
 

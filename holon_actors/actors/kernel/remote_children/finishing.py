@@ -26,13 +26,13 @@ from holon_actors.actors.kernel.cells.calls import cancel_calls
 from holon_actors.actors.kernel.cells.flags import WAITING
 from holon_actors.actors.kernel.inspection.backlog import walk
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.gate import split_tells
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import cancel_task, note_cancelled_work
-from holon_actors.actors.kernel.lifecycle.subtree_work import MEANWHILE, OpenWork, SubtreeWork
+from holon_actors.actors.kernel.remote_children.gate import split_tells
+from holon_actors.actors.kernel.remote_children.subtree_work import MEANWHILE, OpenWork, SubtreeWork
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
-    from holon_actors.actors.kernel.cells.guest_cell import GuestCell
+    from holon_actors.actors.kernel.remote_children.guest_cell import GuestCell
 
 _CHECK_S = 0.02
 # The times without progress after which held messages are released.

@@ -33,7 +33,6 @@ from holon_actors.actors.kernel.cells.rare_fields import Phase
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.finishing import GuestFinishing
 from holon_actors.actors.kernel.lifecycle.overdue import start_limit
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_shutdown, set_timer
 from holon_actors.actors.kernel.mailbox import (
@@ -47,6 +46,7 @@ from holon_actors.actors.kernel.mailbox import (
 )
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.remote_children.finishing import GuestFinishing
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 
 _popleft = deque.popleft
