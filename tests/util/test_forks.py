@@ -179,7 +179,7 @@ def test_holon_run_flushes_a_file_that_the_module_of_its_flow_leaves_open(tmp_pa
 
 
 CLEANS_UP_AT_THE_EXIT = """
-from holon_actors import blocking, flow
+from holon_actors import Actor, blocking, flow
 from holon_actors.actors import SystemNotRunning
 from holon_actors.compat import thespian
 
@@ -190,12 +190,20 @@ def double(number: int) -> int:
 class Service:
     def __init__(self):
         self.system = blocking.ActorSystem()
+        self.actor = self.system.spawn(Actor)
         self.engine = blocking.Engine()
         self.thespian = thespian.ActorSystem()
         self.client = blocking.DurableEngine("jobs.db")
 
     def __del__(self):
-        for call in (self.engine.stats, self.client.count):
+        for call in (
+            self.engine.stats,
+            self.client.count,
+            lambda: self.engine.future(double, 1).result(),
+            lambda: self.actor.ask_future("hello").result(),
+            lambda: self.system.spawn(Actor),
+            lambda: self.system.spawn_pool(Actor, size=2),
+        ):
             try:
                 call()
             except SystemNotRunning:
@@ -213,4 +221,4 @@ def test_a_finalizer_that_uses_the_blocking_api_does_not_hang_the_exit(tmp_path)
     program = tmp_path / "service.py"
     program.write_text(CLEANS_UP_AT_THE_EXIT)
     output = subprocess.check_output([sys.executable, program], cwd=tmp_path, text=True, timeout=60)
-    assert output.split() == ["rejected", "rejected", "done"]
+    assert output.split() == ["rejected"] * 6 + ["done"]

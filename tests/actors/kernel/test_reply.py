@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from holon_actors import (
+    Actor,
     ActorStopped,
     ActorSystem,
     AlreadyReplied,
@@ -272,3 +273,30 @@ async def test_a_pipe_does_not_keep_the_message_that_has_started_it(system) -> N
     del upload
     await iterations()
     assert watched() is None
+
+
+class Reconnecting(Actor):
+    """Its pipe replies for one handler, and then starts its own successor."""
+
+    def started(self) -> None:
+        self.requests = asyncio.Queue()
+        self.pipe_to_self(self.serve_one())
+
+    async def serve_one(self) -> None:
+        word, answered = await self.requests.get()
+        try:
+            self.reply(word.upper())
+        finally:
+            self.pipe_to_self(self.serve_one())
+            answered.set()
+
+    async def receive(self, message: Any, sender: Any) -> None:
+        if isinstance(message, str):
+            answered = asyncio.Event()
+            self.requests.put_nowait((message, answered))
+            await answered.wait()
+
+
+async def test_every_pipe_that_descends_from_a_hook_can_reply(system) -> None:
+    ref = system.spawn(Reconnecting)
+    assert [await ref.ask(word) for word in "abcde"] == list("ABCDE")

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from holon_actors import ActorRestarted, ActorSystem
+from holon_actors import Actor, ActorRestarted, ActorSystem, Child, Supervisor
 from holon_actors.actors.admin import Inspect
 from holon_actors.actors.process import ProcessDied
 from tests.actors.kit import PATIENT, Heard, iterate_until, iterations
@@ -29,6 +29,7 @@ from tests.actors.process.kit import (
     Pid,
     Placed,
 )
+from tests.support.waiting import until
 
 
 async def test_it_has_the_environment_and_folder_that_the_system_has_now(
@@ -186,3 +187,36 @@ async def test_a_process_has_the_values_of_its_spawn_and_the_variables_that_are_
         ["first", str(tmp_path / "last")],
         ["second", str(tmp_path / "last")],
     ]
+
+
+class Preparing(Actor):
+    def started(self) -> None:
+        os.environ["HOLON_TEST_WORD"] = "prepared"
+
+
+async def word_of_last_child(system: ActorSystem) -> str:
+    await until(lambda: system.lookup("/user/tree/last") is not None)
+    word, _ = await system.lookup("/user/tree/last").ask("surroundings")
+    return word
+
+
+@pytest.mark.parametrize("dispatcher", ["loop", "thread"])
+async def test_a_supervised_process_sees_what_an_earlier_sibling_has_prepared(
+    system: ActorSystem, monkeypatch: pytest.MonkeyPatch, dispatcher: str
+) -> None:
+    monkeypatch.setenv("HOLON_TEST_WORD", "of the spawn")
+    first = Child(Preparing, dispatcher=dispatcher)
+    last = Child(Looking, name="last", dispatcher="process")
+    system.spawn(Supervisor, name="tree", children=[first, last])
+    assert await word_of_last_child(system) == "prepared"
+
+
+async def test_a_supervised_process_behind_other_processes_has_the_values_of_the_spawn(
+    system: ActorSystem, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOLON_TEST_WORD", "of the spawn")
+    children = [Child(Looking, name=name, dispatcher="process") for name in ("first", "last")]
+    system.spawn(Supervisor, name="tree", children=children)
+    await iterate_until(lambda: system.lookup("/user/tree/last") is not None)
+    monkeypatch.setenv("HOLON_TEST_WORD", "for the next supervisor")
+    assert await word_of_last_child(system) == "of the spawn"

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 import numpy as np
 import pytest
+from pydantic import BaseModel
 
 from holon_actors import Actor, ActorRef, ActorSystem, Remote, remotable
 from holon_actors.util.values.item_copies import is_read_only, snapshot
@@ -104,3 +107,38 @@ MATRIX = np.asfortranarray(np.arange(12).reshape(3, 4))
 @pytest.mark.parametrize("array", [MATRIX, MATRIX.T, MATRIX[:2], np.broadcast_to([1, 2], (3, 2))])
 def test_the_copy_of_a_reply_is_in_fortran_order_only_if_the_original_is(array: Any) -> None:
     assert np.isfortran(snapshot(array, is_reply=True)) == np.isfortran(array)
+
+
+@dataclass
+class Match:
+    scores: list[int]
+
+
+class MatchModel(BaseModel):
+    scores: list[int]
+    _source: Any = None
+
+
+@pytest.mark.parametrize("cls", [Match, MatchModel])
+@pytest.mark.parametrize("source", [np.zeros(10), Match([]), [1]], ids=["array", "struct", "list"])
+def test_a_reply_shares_the_attributes_that_are_not_sent(cls: Any, source: Any) -> None:
+    reply = cls(scores=[1])
+    reply._source = source
+    copied = snapshot(reply, is_reply=True)
+    reply.scores.append(2)
+    assert copied.scores == [1]
+    assert copied._source is source
+
+
+@pytest.mark.parametrize("descriptor", [property, cached_property])
+def test_a_reply_copies_the_attributes_that_a_computed_field_may_read(descriptor: Any) -> None:
+    class LazyMatch(Match):
+        def __init__(self, source: list[int]) -> None:
+            self._source = source
+
+        scores = descriptor(lambda self: list(self._source))
+
+    source = [1]
+    copied = snapshot(LazyMatch(source), is_reply=True)
+    source.append(2)
+    assert copied.scores == [1]
