@@ -11,12 +11,13 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack
 from itertools import count, cycle, islice
 from tempfile import NamedTemporaryFile
+from types import SimpleNamespace
 
 import psutil
 import pytest
 
 from holon_actors.flows import flow
-from holon_actors.runtime import Engine, ResourceLimits, resources
+from holon_actors.runtime import Engine, ResourceLimits, _usage, resources
 from holon_actors.runtime._usage import ProcessTree
 
 pytestmark = pytest.mark.system
@@ -111,3 +112,21 @@ def test_each_block_of_shared_memory_counts_once(block_count: int) -> None:
             reader.stdout.readline()
         after = ProcessTree(count(0.0).__next__).sample().memory_bytes
     assert round((after - before) / size) == block_count
+
+
+def test_a_slow_count_of_shared_memory_takes_a_small_share_of_the_time(monkeypatch) -> None:
+    reads = []
+
+    def read_pss(pid: int, *_: object) -> int:
+        reads.append(pid)
+        return 50
+
+    monkeypatch.setattr(_usage, "_read_size", read_pss)
+    # Each read takes 10 ms, so a count of two processes is repeated after 2 s.
+    monkeypatch.setattr(_usage, "time", SimpleNamespace(thread_time=lambda: 0.01 * len(reads)))
+    tree = ProcessTree(count(0.0).__next__)
+    assert tree._count_shmem({1: 60, 2: 60}, now=0.0) == 100
+    assert tree._count_shmem({1: 60, 2: 500}, now=1.0) == 500
+    assert tree._count_shmem({1: 10, 2: 20}, now=1.5) == 30
+    assert reads == [1, 2]
+    assert tree._count_shmem({1: 60, 2: 60, 3: 60}, now=2.5) == 150
