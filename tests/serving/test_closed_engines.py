@@ -105,6 +105,16 @@ async def test_a_program_may_restart_its_own_durable_engine(tmp_path):
         assert await statuses_of_probes(server) == [200, 200]
 
 
+async def test_a_program_may_restart_a_durable_engine_that_the_server_has_started(tmp_path):
+    durable = DurableEngine(tmp_path / "jobs.db", [order])
+    async with HttpServer(flows=[double, order], port=0, store=durable) as server:
+        await durable.shutdown()
+        assert await statuses_of_probes(server) == [200, 503]
+        async with durable:
+            assert await statuses_of_probes(server) == [200, 200]
+            assert await durable.execute(order, 2) == 4
+
+
 async def test_grpc_reports_that_it_does_not_serve():
     engine = Engine()
     async with SERVERS["grpc"](engine) as server, grpc.aio.insecure_channel(server.address) as link:
