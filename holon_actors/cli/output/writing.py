@@ -7,13 +7,14 @@ process or a child prints to stderr.
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 import shutil
 import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, TextIO
 
 import click
 
@@ -27,6 +28,10 @@ Format = Literal["auto", "json", "table"]
 
 STDOUT_FD = 1
 STDERR_FD = 2
+
+# The streams that user code has put in place of stdout or stderr. A freed stream closes the buffer
+# or descriptor that it wraps, which the command still needs. So they are kept until the exit.
+_user_streams: list[TextIO] = []
 
 
 def render(
@@ -133,10 +138,45 @@ def _mode_for(path: Path) -> int:
 
 @contextlib.contextmanager
 def data_only_stdout() -> Iterator[None]:
-    """Send everything that is printed to stdout to stderr instead, while the block runs."""
+    """Send everything that is printed to stdout to stderr instead, while the block runs.
+
+    The block may replace stdout, as `sys.stdout = TextIOWrapper(sys.stdout.buffer, "utf-8")` does.
+    That lasts until the end of the block.
+    """
     sys.stdout.flush()
-    with contextlib.redirect_stdout(sys.stderr), _redirected_descriptor():
-        yield
+    stderr = sys.stderr
+    stand_in = _StdoutStandIn(stderr) if type(stderr) is io.TextIOWrapper else stderr
+    with contextlib.redirect_stdout(stand_in), _redirected_descriptor():
+        try:
+            yield
+        finally:
+            if sys.stdout is not stand_in:
+                _keep_user_stream(sys.stdout)
+            if sys.stderr is not stderr:
+                _keep_user_stream(sys.stderr)
+
+
+class _StdoutStandIn(io.TextIOWrapper):
+    """Writes to the buffer of stderr. User code may close, detach or reconfigure it, and stderr
+    stays as it is.
+    """
+
+    mode = "w"
+
+    def __init__(self, stderr: io.TextIOWrapper) -> None:
+        super().__init__(
+            stderr.buffer, stderr.encoding, stderr.errors, line_buffering=True, write_through=True
+        )
+
+    def close(self) -> None:
+        with contextlib.suppress(OSError, ValueError):  # It is detached, or stderr is closed.
+            self.flush()
+
+
+def _keep_user_stream(stream: TextIO) -> None:
+    _user_streams.append(stream)
+    with contextlib.suppress(AttributeError, OSError, ValueError):  # It may be None, or closed.
+        stream.flush()
 
 
 @contextlib.contextmanager
