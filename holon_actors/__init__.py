@@ -9,7 +9,7 @@ PYTEST_DONT_REWRITE: a program may import this package before it starts pytest.
 
 from typing import TYPE_CHECKING
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_transports import (

@@ -29,7 +29,7 @@ __all__ = [
 
 ROOT = Path(__file__).parents[2]
 # The release that every test of a mixed fleet runs beside this version. Each release moves it.
-PREVIOUS = "cc7616cf8389"  # 0.8.0
+PREVIOUS = "586fee39536f"  # 0.9.0
 # Older releases only write data for this version to read.
 WITHOUT_ARGS = "983f458f7255"  # 0.3.0
 WITH_ARGS = "369581eec087"  # 0.4.0
