@@ -3,7 +3,8 @@ and membership of their systems.
 
 Where to make a change:
 
-- How a remote child moves: `placement/moves.py`; on its host, `kernel/remote_children/finishing.py`.
+- How a remote child moves: `placement/moves.py`; on its host,
+  `kernel/remote_children/finishing.py`.
 - Links, retransmission and failure detection: `remote/session.py`; in a cluster also
   `cluster/detector.py`.
 """

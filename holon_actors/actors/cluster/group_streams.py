@@ -22,7 +22,7 @@ from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
-from holon_actors.actors.kernel.watchers import Watcher
+from holon_actors.actors.kernel.watchers import WatcherBase
 from holon_actors.actors.remote.flow_control import has_capacity, tell_always
 from holon_actors.actors.remote.packets import GROUPS
 from holon_actors.actors.remote.remote_ref import RemoteRef
@@ -179,7 +179,7 @@ class GroupStreams:
             self._receiver_lost(address)
 
 
-class _Agents(Watcher):
+class _Agents(WatcherBase):
     """Watched agents of other nodes by address. Calls `on_end` when a watch ends."""
 
     __slots__ = ("_on_end", "refs")
@@ -192,13 +192,13 @@ class _Agents(Watcher):
         if address not in self.refs:
             self.refs[address] = agent
             # This object has the methods that the kernel calls on a watching actor.
-            agent._add_watcher(self)  # type: ignore[arg-type]
+            agent._add_watcher(self)
 
     def end(self, address: str) -> None:
-        self.refs.pop(address)._remove_watcher(self)  # type: ignore[arg-type]
+        self.refs.pop(address)._remove_watcher(self)
         self._on_end(address)
 
-    def _signal(self, signal: Signal, sender: Any = None) -> None:
+    def _signal(self, signal: Signal, sender: object = None) -> None:
         if isinstance(signal, Terminated):
             address = signal.ref.address.endpoint or ""
             if self.refs.get(address) == signal.ref:

@@ -19,7 +19,7 @@ from holon_actors.actors.kernel.lifecycle.ordering import succeed
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.signals import Signal
 from holon_actors.actors.kernel.supervision import Backoff, Directive, OneForOne, Strategy, judge
-from holon_actors.actors.kernel.watchers import Watcher
+from holon_actors.actors.kernel.watchers import WatcherBase
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
@@ -37,7 +37,7 @@ LIMITED_RESTARTS = OneForOne(max_restarts=20, window=300.0, backoff=_BACKOFF)
 NEVER_RESTART = OneForOne(decide=lambda _: Directive.STOP)
 
 
-class Component(Watcher):
+class Component(WatcherBase):
     """Spawns `cls(*args)`, and keeps it running. Raises the errors of `ActorSystem.spawn`.
 
     `strategy` decides about the actor's failures, and `supervision` about those of its children. If
@@ -114,7 +114,7 @@ class Component(Watcher):
         system = self._system
         return system._spawn_below(system._user, self._cls, self._args, {}, self._options)
 
-    def _signal(self, signal: Signal, sender: Any = None) -> None:
+    def _signal(self, signal: Signal, sender: object = None) -> None:
         """Handle the `Terminated` of the actor."""
         error = self._cell._failure if self._cell._reason == FAILED else None
         if error is None:
@@ -151,5 +151,5 @@ class Component(Watcher):
             return
         succeed(successor, self._cell)  # It takes the old actor's place in the order of stops.
         self._cell = successor
-        successor._add_watcher(self)  # type: ignore[arg-type]  # A `Watcher` acts as a cell.
+        successor._add_watcher(self)
         self._on_replace()

@@ -23,7 +23,7 @@ from inspect import (
 )
 from numbers import Integral
 from types import FunctionType
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
 from holon_actors.actors.kernel.handler_messages import converted, message_class_for
 from holon_actors.actors.kernel.message import Request, register_message, wire_name
@@ -38,6 +38,14 @@ Result_co = TypeVar("Result_co", covariant=True)  # For an async method, this is
 
 Function = Callable[..., Any]
 Errors = type[Exception] | tuple[type[Exception], ...]
+
+
+class EntityBase:
+    """What `@handler` knows of an `Entity`, which the kernel does not import."""
+
+    __slots__ = ()
+
+    _entity_name: ClassVar[str] = "Entity"  # The name under which the entity is stored.
 
 
 class HandlerMethod(Generic[P, Reply_co, Result_co]):
@@ -349,7 +357,7 @@ class _Installer:
         raises = tuple(error for method in methods for error in method.raises)
         concurrent = next((method.concurrent for method in methods if method.concurrent), None)
         where = f"@handler {self._cls.__name__}.{name}"
-        if (raises or concurrent) and hasattr(self._root, "_entity_name"):
+        if (raises or concurrent) and issubclass(self._root, EntityBase):
             raise ConfigError(f"{where}: raises= and concurrent= are for actors, not for entities")
         call = _caller_of(function, self._resources_of(function))
         if concurrent is not None:
@@ -385,7 +393,7 @@ class _Installer:
 
         reply_hint = signature_of(method.__func__).return_annotation
         message_class = message_class_for(owner, name, fields, reply_hint, self._root)
-        if issubclass(owner, self._root) and hasattr(self._root, "_entity_name"):
+        if issubclass(owner, self._root) and issubclass(owner, EntityBase):
             # All classes with one stored name are versions of one entity, wherever they are.
             stored_name = vars(owner)["_entity_name"]
             message_class.__wire_origin__ = (stored_name, name)  # type: ignore[attr-defined]

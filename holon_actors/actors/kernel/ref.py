@@ -9,7 +9,7 @@ dictionaries, and are pickled by address.
 from __future__ import annotations
 
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, Protocol, TypeVar, overload
 
 from holon_actors.actors.errors import ActorNotFound
 from holon_actors.actors.kernel.address import Address, hash_of_actor
@@ -17,12 +17,22 @@ from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.signals import Signal
     from holon_actors.actors.system import ActorSystem
 
 
 M_contra = TypeVar("M_contra", contravariant=True)
 R = TypeVar("R")
+
+
+class Watcher(Protocol):
+    """What is notified of the end of an actor: another actor's cell, or a `WatcherBase`."""
+
+    @property
+    def has_stopped(self) -> bool: ...
+    def note_watch(self, ref: ActorRef[Any]) -> None: ...
+    def forget_watch(self, ref: ActorRef[Any]) -> None: ...
+    def _signal(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None: ...
 
 
 class ActorRef(Generic[M_contra]):
@@ -193,11 +203,11 @@ class ActorRef(Generic[M_contra]):
         """True while the actor accepts messages."""
         raise NotImplementedError
 
-    def _add_watcher(self, watcher: Cell) -> None:
+    def _add_watcher(self, watcher: Watcher) -> None:
         """Send `watcher` a `Terminated` when this actor ends."""
         raise NotImplementedError
 
-    def _remove_watcher(self, watcher: Cell) -> None:
+    def _remove_watcher(self, watcher: Watcher) -> None:
         """Undo `_add_watcher`."""
         raise NotImplementedError
 
@@ -288,14 +298,14 @@ class DeadRef(ActorRef[Any]):
     def is_alive(self) -> bool:
         return False
 
-    def _add_watcher(self, watcher: Cell) -> None:
+    def _add_watcher(self, watcher: Watcher) -> None:
         # Imported here, as signals need this module.
         from holon_actors.actors.kernel.signals import Terminated  # noqa: PLC0415
 
         watcher.note_watch(self)
         watcher._signal(Terminated(self, NOT_FOUND), self)
 
-    def _remove_watcher(self, watcher: Cell) -> None:
+    def _remove_watcher(self, watcher: Watcher) -> None:
         watcher.forget_watch(self)
 
 

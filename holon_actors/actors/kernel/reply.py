@@ -4,7 +4,7 @@ Normally the handler's result is the reply. `Actor.defer_reply` takes the reply 
 `DeferredReply`, so the actor can handle other messages meanwhile. The actor's *cell*, the kernel's
 object for it, keeps each open handle, in order to fail its ask if the actor stops or restarts
 first. An *envelope* is the mailbox entry `(message, sender, reply)`, where `reply` is the future of
-an ask, or None. If the asker is in another process, `reply` has the attribute `is_remote`.
+an ask, or None.
 """
 
 from __future__ import annotations
@@ -18,6 +18,12 @@ from holon_actors.util.values.item_copies import snapshot
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.mailbox import Envelope
+
+
+class RemoteAsker:
+    """Base of what stands in for the future of an ask whose caller is in another process."""
+
+    __slots__ = ()
 
 
 class DeferredReply:
@@ -45,7 +51,7 @@ class DeferredReply:
         self._use()
         system = self._cell.system
         # A thread may change the value before the event loop has encoded it for another process.
-        if hasattr(self._envelope[2], "is_remote") and not system._dispatcher.on_loop:
+        if isinstance(self._envelope[2], RemoteAsker) and not system._dispatcher.on_loop:
             value = snapshot(value, is_reply=True)
         system._on_loop(self._answer, value, None)
 

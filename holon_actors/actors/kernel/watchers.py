@@ -1,9 +1,4 @@
-"""Lets code that is not an actor watch an actor, and be told when it ends.
-
-The kernel expects each watcher to be a *cell*, its object for an actor, but calls only four of a
-cell's members on it. `Watcher` has those four, so that its subclasses can be passed to
-`ActorRef._add_watcher`.
-"""
+"""Lets code that is not an actor watch an actor, and be told when it ends."""
 
 from __future__ import annotations
 
@@ -19,8 +14,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.ref import ActorRef
 
 
-class Watcher:
-    """Base of watchers that are no actors. Subclasses override `_signal`."""
+class WatcherBase:
+    """Base of the `Watcher`s that are no actors. Subclasses override `_signal`."""
 
     __slots__ = ()
 
@@ -35,11 +30,11 @@ class Watcher:
     def forget_watch(self, ref: ActorRef[Any]) -> None:
         """Do nothing, as `note_watch` has stored nothing."""
 
-    def _signal(self, signal: Signal, sender: Any = None) -> None:
+    def _signal(self, signal: Signal, sender: object = None) -> None:
         raise NotImplementedError
 
 
-class EndWaiter(Watcher):
+class EndWaiter(WatcherBase):
     """Resolves a future with the reason when the watched actor has ended."""
 
     __slots__ = ("reason",)
@@ -47,7 +42,7 @@ class EndWaiter(Watcher):
     def __init__(self, reason: asyncio.Future[str]) -> None:
         self.reason = reason
 
-    def _signal(self, signal: Signal, sender: Any = None) -> None:
+    def _signal(self, signal: Signal, sender: object = None) -> None:
         if isinstance(signal, Terminated) and not self.reason.done():
             self.reason.set_result(signal.reason)
 
@@ -69,9 +64,9 @@ async def wait_stopped(ref: ActorRef[Any], timeout_s: float | None) -> str:
         crossing = asyncio.run_coroutine_threadsafe(wait_stopped(ref, timeout_s), loop)
         return await asyncio.wrap_future(crossing)
     waiter = EndWaiter(loop.create_future())
-    ref._add_watcher(waiter)  # type: ignore[arg-type]  # A `Watcher` acts as a cell.
+    ref._add_watcher(waiter)
     try:
         async with asyncio.timeout(timeout_s):
             return await waiter.reason
     finally:
-        ref._remove_watcher(waiter)  # type: ignore[arg-type]
+        ref._remove_watcher(waiter)

@@ -18,12 +18,11 @@ from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.kernel.reasons import NOT_FOUND
-from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.ref import ActorRef, Watcher
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.process import _protocol
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.process.rpc import RpcConnection
     from holon_actors.actors.system import ActorSystem
 
@@ -115,7 +114,7 @@ class ProcessRef(ActorRef[Any]):
     def is_alive(self) -> bool:
         return self._find_rpc() is not None
 
-    def _add_watcher(self, watcher: Cell) -> None:
+    def _add_watcher(self, watcher: Watcher) -> None:
         watcher.note_watch(self)
         rpc = self._find_rpc()
         if rpc is None:
@@ -123,7 +122,7 @@ class ProcessRef(ActorRef[Any]):
         else:
             rpc.watches.add(self, watcher)
 
-    def _remove_watcher(self, watcher: Cell) -> None:
+    def _remove_watcher(self, watcher: Watcher) -> None:
         watcher.forget_watch(self)
         rpc = self._find_rpc()
         if rpc is not None:

@@ -37,7 +37,7 @@ from holon_actors.actors.kernel.lifecycle import hooks
 from holon_actors.actors.kernel.mailbox import OwnSource, Unbounded
 from holon_actors.actors.kernel.pools import PerNode, PoolRef
 from holon_actors.actors.kernel.reasons import CODEC
-from holon_actors.actors.kernel.ref import ActorRef, DeadRef
+from holon_actors.actors.kernel.ref import ActorRef, DeadRef, Watcher
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process import _protocol
@@ -332,10 +332,10 @@ class ParentCell(_ForwardingCell):
     # This cell equals the references to the real parent, so its own uid must not make the hash.
     __hash__ = ActorRef.__hash__
 
-    def _add_watcher(self, watcher: Cell) -> None:
+    def _add_watcher(self, watcher: Watcher) -> None:
         self.process_ref._add_watcher(watcher)
 
-    def _remove_watcher(self, watcher: Cell) -> None:
+    def _remove_watcher(self, watcher: Watcher) -> None:
         self.process_ref._remove_watcher(watcher)
 
 

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.reasons import STOPPED
-from holon_actors.actors.kernel.ref import ActorRef, DeadRef
+from holon_actors.actors.kernel.ref import ActorRef, DeadRef, Watcher
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.remote import error_details
 from holon_actors.actors.remote.local import PathRef
@@ -52,7 +52,7 @@ class EndedRef(DeadRef):
         cause = None if details is None else error_details.restored(details)
         return ActorStopped(self.address, self._reason, cause)
 
-    def _add_watcher(self, watcher: Cell) -> None:
+    def _add_watcher(self, watcher: Watcher) -> None:
         watcher.note_watch(self)
         watcher._signal(Terminated(self, self._reason), self)
 

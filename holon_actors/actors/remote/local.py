@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.ref import ActorRef, DeadRef
+from holon_actors.actors.kernel.ref import ActorRef, DeadRef, Watcher
 from holon_actors.actors.kernel.signals import Signal, Terminated
-from holon_actors.actors.kernel.watchers import Watcher
+from holon_actors.actors.kernel.watchers import WatcherBase
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -66,20 +66,20 @@ class PathRef(ActorRef[Any]):
     def is_alive(self) -> bool:
         return self.now().is_alive
 
-    def _add_watcher(self, watcher: Cell) -> None:
+    def _add_watcher(self, watcher: Watcher) -> None:
         if not watcher.has_stopped:
             watcher.note_watch(self)
-            self.now()._add_watcher(_PathWatch(self, watcher))  # type: ignore[arg-type]
+            self.now()._add_watcher(_PathWatch(self, watcher))
 
-    def _remove_watcher(self, watcher: Cell) -> None:
+    def _remove_watcher(self, watcher: Watcher) -> None:
         watcher.forget_watch(self)
-        self.now()._remove_watcher(_PathWatch(self, watcher))  # type: ignore[arg-type]
+        self.now()._remove_watcher(_PathWatch(self, watcher))
 
     def _status(self) -> tuple[int, str]:
         return self.now()._status()
 
 
-class _PathWatch(Watcher):
+class _PathWatch(WatcherBase):
     """Reports the end of an actor with the reference by path that `watcher` has watched.
 
     Two with the same reference and watcher are equal, so that a new one can cancel the watch.
@@ -87,7 +87,7 @@ class _PathWatch(Watcher):
 
     __slots__ = ("_ref", "_watcher")
 
-    def __init__(self, ref: PathRef, watcher: Cell) -> None:
+    def __init__(self, ref: PathRef, watcher: Watcher) -> None:
         super().__init__()
         self._ref = ref
         self._watcher = watcher
@@ -100,7 +100,7 @@ class _PathWatch(Watcher):
     def __hash__(self) -> int:
         return hash((self._ref, self._watcher))
 
-    def _signal(self, signal: Signal, sender: Any = None) -> None:
+    def _signal(self, signal: Signal, sender: object = None) -> None:
         if isinstance(signal, Terminated):
             self._watcher._signal(Terminated(self._ref, signal.reason), self._ref)
 

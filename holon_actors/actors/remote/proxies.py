@@ -14,11 +14,11 @@ from holon_transports import CodecError
 from holon_transports.codec import wire_name
 
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.reply import RemoteAsker
 from holon_actors.actors.kernel.signals import Signal, Terminated
-from holon_actors.actors.kernel.watchers import Watcher
+from holon_actors.actors.kernel.watchers import WatcherBase
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.remote.conversation import Conversation
 
 
@@ -26,12 +26,10 @@ if TYPE_CHECKING:
 _PROTOCOLS = ("holon.admin.", "holon.cluster.", "holon.mesh.", "holon.raft.", "holon.work.")
 
 
-class AskerProxy:
+class AskerProxy(RemoteAsker):
     """A proxy for the future that an asker on another node awaits."""
 
     __slots__ = ("_callbacks", "_conversation", "_deadline", "_done", "ask")
-
-    is_remote = True
 
     def __init__(self, conversation: Conversation, ask: int, deadline: float | None) -> None:
         self._conversation = conversation
@@ -89,7 +87,7 @@ class AskerProxy:
         self._finish()
 
 
-class WatcherProxy(Watcher):
+class WatcherProxy(WatcherBase):
     """A proxy for all actors of another node that watch `target`."""
 
     __slots__ = ("_conversation", "_watch", "target")
@@ -99,13 +97,13 @@ class WatcherProxy(Watcher):
         self._watch = watch
         self.target = target
 
-    def _signal(self, signal: Signal, sender: Cell | None = None) -> None:
+    def _signal(self, signal: Signal, sender: object = None) -> None:
         if isinstance(signal, Terminated):
             self._conversation.terminated(self._watch, signal.reason)
 
     def cancel(self) -> None:
         """Stop watching."""
-        self.target._remove_watcher(self)  # type: ignore[arg-type]
+        self.target._remove_watcher(self)
 
 
 def _is_own(cls: type) -> bool:

@@ -22,7 +22,7 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
 from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
-from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.ref import ActorRef, Watcher
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote._reply_future import ReplyFuture
@@ -30,7 +30,6 @@ from holon_actors.actors.remote.outbound import CLOSED
 from holon_actors.actors.remote.send_pipeline import NEVER_USED, SendPipeline
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.node import Node
 
@@ -278,7 +277,7 @@ class RemoteRef(ActorRef[Any]):
         if self._address.uid is None:
             self._ended = False
 
-    def _add_watcher(self, watcher: Cell) -> None:
+    def _add_watcher(self, watcher: Watcher) -> None:
         self._forget_end()  # If the path is still free, the watch reports the end again.
         watcher.note_watch(self)
         try:
@@ -286,7 +285,7 @@ class RemoteRef(ActorRef[Any]):
         except NodeUnreachable:
             watcher._signal(Terminated(self, NODE_LOST), self)
 
-    def _remove_watcher(self, watcher: Cell) -> None:
+    def _remove_watcher(self, watcher: Watcher) -> None:
         watcher.forget_watch(self)
         # Another reference with this address may have added the watch, so the node is asked for
         # the conversation.

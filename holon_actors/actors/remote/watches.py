@@ -96,7 +96,7 @@ class Watches:
         watch = WatcherProxy(self._conversation, number, target)
         self.served[number] = watch
         # The proxy has the methods that the kernel calls on a watching actor.
-        target._add_watcher(watch)  # type: ignore[arg-type]
+        target._add_watcher(watch)
 
     def unserve(self, number: int) -> None:
         """End a watch of the peer."""

@@ -13,7 +13,12 @@ from datetime import datetime
 from typing import Any, ClassVar, Generic, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import MessageUnhandled, NotInHandler, Request, message
-from holon_actors.actors.kernel.handlers import HandlerRoute, find_route, install_handlers
+from holon_actors.actors.kernel.handlers import (
+    EntityBase,
+    HandlerRoute,
+    find_route,
+    install_handlers,
+)
 from holon_actors.durable.client import check_id
 from holon_actors.durable.connection import current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
@@ -39,7 +44,7 @@ class JobUpdate:
     error: str | None = None  # such as "ValueError: no such file"
 
 
-class Entity(Generic[S]):
+class Entity(EntityBase, Generic[S]):
     """The base class for stored state that you address by a key, such as a cart or an account.
 
     In `Entity[S]`, `S` is the class of the state: a dataclass or a pydantic model with a default
@@ -86,7 +91,6 @@ class Entity(Generic[S]):
     state: S  # change it in place, or assign to it
     key: str
 
-    _entity_name: ClassVar[str] = "Entity"
     _entity_version: ClassVar[int] = 1
     _idle_timeout_s: ClassVar[float] = 120.0
     _state_class: ClassVar[Any] = None

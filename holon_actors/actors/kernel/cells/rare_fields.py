@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.events import Subscription
     from holon_actors.actors.kernel.lifecycle.ordering import OrderedRestart
+    from holon_actors.actors.kernel.ref import Watcher
     from holon_actors.actors.kernel.remote_children.gate import Gate
     from holon_actors.actors.kernel.reply import DeferredReply
     from holon_actors.actors.kernel.running import Cause
@@ -148,7 +149,7 @@ class Rare:
     # The event subscriptions that end with the actor. Those marked True end at a restart too.
     subscriptions: dict[Subscription, bool] | None = None
     # The actors that are notified when this actor ends.
-    watchers: dict[Cell, None] = field(default_factory=dict)
+    watchers: dict[Watcher, None] = field(default_factory=dict)
     watching: dict[Any, None] = field(default_factory=dict)  # The actors that this actor watches.
     # The groups that this actor is a member or a subscriber of.
     groups: dict[str, None] = field(default_factory=dict)

@@ -45,7 +45,7 @@ from holon_actors.actors.kernel.mailbox import (
     opened,
 )
 from holon_actors.actors.kernel.reasons import STOPPED
-from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.ref import ActorRef, Watcher
 from holon_actors.actors.kernel.remote_children.finishing import GuestFinishing
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 
@@ -252,10 +252,10 @@ class GuestCell(Cell):
         else:
             super().kill()
 
-    def _add_watcher(self, watcher: Cell) -> None:
+    def _add_watcher(self, watcher: Watcher) -> None:
         self.home.ref._add_watcher(watcher)
 
-    def _remove_watcher(self, watcher: Cell) -> None:
+    def _remove_watcher(self, watcher: Watcher) -> None:
         self.home.ref._remove_watcher(watcher)
 
     # --- messages of home ---
