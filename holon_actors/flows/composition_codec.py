@@ -38,7 +38,7 @@ DEPTH_MAX = 64
 STAGES_MAX = 10_000  # a flow counts as often as it is used
 
 _TEXT_MAX = 100
-_SETTINGS = frozenset({"isolation", "max_concurrency", "requires", "at_most_once"})
+_SETTINGS = frozenset({"isolation", "max_concurrency", "cancel_grace", "requires", "at_most_once"})
 
 Node = dict[str, Any]
 Find = Callable[[str, str | None], AnyFlow]
@@ -406,6 +406,7 @@ def _settings_of(flow: AnyFlow) -> dict[str, Any]:
     settings = {
         "isolation": isolation != "auto" and isolation,
         "max_concurrency": limit and limit.most,
+        "cancel_grace": meta.cancel_grace,
         "requires": list(meta.requires),
         "at_most_once": meta.at_most_once,
     }

@@ -11,7 +11,7 @@ from dataclasses import dataclass, fields
 from typing import Any, Literal, get_args
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows.durations import is_rate
+from holon_actors.flows.durations import Duration, is_rate, seconds_of
 from holon_actors.flows.route import Route
 from holon_actors.util.wire_names import wire_named
 
@@ -57,6 +57,8 @@ class FlowMeta:
     key_concurrency: int | None = None
     # How often one of its jobs with the same key may start.
     key_rate: str | None = None
+    # How long a call in a worker process may go on after its caller has left. Kept as seconds.
+    cancel_grace: Duration | None = None
 
     def __post_init__(self) -> None:
         for fact, (fits, expected) in _FACTS.items():
@@ -65,6 +67,9 @@ class FlowMeta:
                 raise ConfigError(f"flow({fact}={value!r}): expected {expected}")
         object.__setattr__(self, "tags", tuple(self.tags))
         object.__setattr__(self, "requires", tuple(sorted(set(_listed(self.requires)))))
+        if self.cancel_grace is not None:
+            grace_s = seconds_of("flow(cancel_grace)", self.cancel_grace, zero=True)
+            object.__setattr__(self, "cancel_grace", float(grace_s))
         if isinstance(self.http, str):
             Route(self.http)  # This raises for an invalid route.
 

@@ -13,9 +13,10 @@ engine runs it, and its concurrency limit. An *execution* is one call of a flow 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holon_actors.flows.pickled_names import Token, new_token
 from holon_actors.flows.running import current_execution
@@ -157,6 +158,19 @@ def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit])
         return False
     # Each limit has its own processes, so parts with different limits cannot share one.
     return place != "process" or len(limits) <= 1
+
+
+class PermitWatcher(Protocol):
+    """Follows the stages of one call at their limits. An engine calls it on its event loop."""
+
+    def waiting(self) -> AbstractContextManager[None]:
+        """Return the block within which a stage waits for a permit."""
+
+    def note_permit(self) -> None:
+        """Note that a stage has got its permits."""
+
+
+permit_watcher: ContextVar[PermitWatcher | None] = ContextVar("holon_permit_watcher", default=None)
 
 
 # --- calls that wait before they have begun ---

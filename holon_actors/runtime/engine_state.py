@@ -21,6 +21,7 @@ from holon_actors.runtime.errors import ExecutorCrashed
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.isolation.offloading import Offloader
 from holon_actors.runtime.messages import AnyGrant, Wake
+from holon_actors.runtime.processes.cancel_grace import CancelGraces
 from holon_actors.runtime.processes.process_pool import FlowCodes, ProcessPools, ProcessSettings
 from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits
 from holon_actors.runtime.threads import Completions, ExitingThreads, WorkerThread
@@ -141,6 +142,7 @@ class EngineState:
         self.limits = limits
         self.executors_max = executors_max
         self.kill_grace_s = kill_grace_s
+        self.cancel_graces = CancelGraces(workload.loop)
         self.process_settings = process_settings or ProcessSettings()
         self.executor_pool: ExecutorPool[ActorRef[Any], AnyGrant] = ExecutorPool()
         self.unplaced: deque[AnyGrant] = deque()  # grants that wait for an idle executor

@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
     from holon_actors.runtime.isolation.resolver import IsolationResolver, Placement
     from holon_actors.runtime.monitoring.engine_monitor import EngineMonitor
+    from holon_actors.runtime.processes.cancel_grace import CancelGraces
 
 
 T = TypeVar("T")
@@ -76,6 +77,11 @@ def submitter_of(engine: Engine) -> Submitter:
     submitted here and now, so do not keep the result.
     """
     return engine._open_submitter()
+
+
+def cancel_graces_of(engine: Engine) -> CancelGraces:
+    """Return the calls that are in their `cancel_grace`, also of an engine that has closed."""
+    return engine._engine_state.cancel_graces
 
 
 class Submitter:

@@ -164,7 +164,7 @@ def test_an_invalid_option_of_a_durable_flow_is_rejected(option: dict[str, Any])
 def test_the_options_are_neither_inherited_nor_needed_in_older_pickles() -> None:
     inner = flow(add_async, durable=True, global_concurrency=5)
     older = object.__new__(FlowMeta)
-    older.__setstate__(inner.meta.__getstate__()[:-5])
+    older.__setstate__(inner.meta.__getstate__()[:-6])
     assert (inner.meta.durable, inner.meta.global_concurrency) == (True, 5)
     for meta in (inner.retry().meta, older):
         assert (meta.durable, meta.global_concurrency) == (False, None)

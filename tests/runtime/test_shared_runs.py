@@ -88,8 +88,74 @@ async def test_a_batch_keeps_filling_while_its_flow_is_at_its_limit():
 
 
 @virtual
-async def test_a_limited_flow_can_call_its_own_batch():
+@pytest.mark.parametrize(
+    "wrapped",
+    [
+        lambda model: flow(model, timeout="5s"),
+        lambda model: flow(model, retries=1),
+        lambda model: model.fallback(list),
+        lambda model: flow(list) | model,
+        flows.shield,
+    ],
+    ids=["timeout", "retries", "fallback", "pipe", "shield"],
+)
+async def test_a_batch_keeps_filling_while_a_stage_of_its_flow_is_at_its_limit(wrapped):
+    sizes = []
+
     @flow(max_concurrency=1)
+    async def model(items):
+        sizes.append(len(items))
+        await asyncio.sleep(1)
+        return items
+
+    batched = wrapped(model).batch(32, 0.01)
+    async with Engine() as engine:
+        calls = []
+        for number in range(100):
+            calls.append(engine.submit(batched, number))
+            await asyncio.sleep(0.1)
+        assert await asyncio.gather(*calls) == list(range(100))
+    assert len(sizes) <= 13
+
+
+@virtual
+async def test_a_batch_is_not_held_back_while_only_another_flow_has_the_permit():
+    @flow(max_concurrency=1)
+    async def model(items):
+        await asyncio.sleep(len(items))
+        return items
+
+    batched = model.timeout(1).fallback(list).batch(32, 0.01)
+    async with Engine() as engine:
+        nightly = engine.submit(model, [0] * 100)
+        calls = []
+        for number in range(20):
+            await asyncio.sleep(0.1)
+            calls.append(engine.submit(batched, number, timeout=1.05))
+        assert await asyncio.gather(*calls) == list(range(20))
+        await nightly
+
+
+@virtual
+async def test_a_batch_in_its_backoff_holds_back_no_other_one():
+    @flow(max_concurrency=1)
+    async def model(items):
+        if items == ["bad"]:
+            raise ConnectionError
+        return items
+
+    batched = model.retry(1, delay=100).batch(32, 0.01)
+    async with Engine() as engine:
+        failing = engine.submit(batched, "bad")
+        await asyncio.sleep(1)
+        assert await engine.execute(batched, "good", timeout=1) == "good"
+        failing.cancel()
+
+
+@virtual
+@pytest.mark.parametrize("options", [{}, {"timeout": 5}], ids=["own limit", "inner limit"])
+async def test_a_limited_flow_can_call_its_own_batch(options):
+    @flow(max_concurrency=1, **options)
     async def depths(items):
         return [1 + await depth(item - 1) if item else 0 for item in items]
 

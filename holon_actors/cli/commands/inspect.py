@@ -18,10 +18,11 @@ from holon_actors.flows.loading_errors import NoFlows
 
 _EPILOG = """
 JSON of `inspect`: `target`, and `flows` with `name`, `flow_name`, `description`, `tags`, `version`,
-`signature`, `is_async`, `pure`, `idempotent`, `isolation`, `max_concurrency`, `global_concurrency`,
-`global_rate`, `key_concurrency`, `key_rate`, `durable`, `resources`, `requires`, `input_schema`,
-`output_schema`, `graph`. A file with schedules adds `schedules` with `name`, `flow`, `expression`,
-`tz`. A file with entities adds `entities` with `name`, `version`, `state`.
+`signature`, `is_async`, `pure`, `idempotent`, `isolation`, `max_concurrency`, `cancel_grace`,
+`global_concurrency`, `global_rate`, `key_concurrency`, `key_rate`, `durable`, `resources`,
+`requires`, `input_schema`, `output_schema`, `graph`. A file with schedules adds `schedules` with
+`name`, `flow`, `expression`, `tz`. A file with entities adds `entities` with `name`, `version`,
+`state`.
 """
 
 
@@ -118,6 +119,8 @@ def _runs(flow: Inspection) -> str:
         limits.append(f"at most {flow.key_concurrency} at once for each key")
     if flow.key_rate:
         limits.append(f"at most {flow.key_rate} for each key")
+    if flow.cancel_grace:
+        limits.append(f"cancel grace {flow.cancel_grace:g} s")
     return ", ".join([f"isolation {flow.isolation}", *limits, *properties])
 
 

@@ -10,6 +10,7 @@ from holon_actors.errors import HolonError
 from holon_actors.flows import Flow, FlowGraph
 from holon_actors.flows.requirements import labels_of
 from holon_actors.flows.stages import is_durable, summary_of
+from holon_actors.runtime.processes.cancel_grace import declared_grace_s
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,6 +38,7 @@ class Inspection:
     idempotent: bool
     isolation: str
     max_concurrency: int | None
+    cancel_grace: float | None  # in seconds
     global_concurrency: int | None
     global_rate: str | None
     key_concurrency: int | None
@@ -65,6 +67,7 @@ def inspect_flow(name: str, flow: Flow[Any, Any]) -> Inspection:
         idempotent=meta.idempotent,
         isolation=meta.isolation,
         max_concurrency=meta.max_concurrency,
+        cancel_grace=declared_grace_s(flow, None),
         global_concurrency=meta.global_concurrency,
         global_rate=meta.global_rate,
         key_concurrency=meta.key_concurrency,

@@ -79,6 +79,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
 from holon_actors.runtime.monitoring.flow_spans import tracer_of
+from holon_actors.runtime.submission import cancel_graces_of
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.loops.asyncio_private import quiet_shield
@@ -596,9 +597,10 @@ class JobRunner:
             busy = self.count_busy_jobs()
             if busy:
                 _log.warning("the drain timeout has expired: steps of %d job(s) are stopped", busy)
-            for run in tuple(self.runs.values()):
-                run.release_now()
-            await self._wait_empty(self.last_writes_s())
+            with cancel_graces_of(self.engine).suspended():
+                for run in tuple(self.runs.values()):
+                    run.release_now()
+                await self._wait_empty(self.last_writes_s())
 
     def count_busy_jobs(self) -> int:
         """Return the number of jobs that have a step in flight."""

@@ -13,7 +13,9 @@ flow's `max_concurrency`. An *execution* is one call of a flow on an engine.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
@@ -22,19 +24,19 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows.calling.body import AsyncCall, Body, Wiring, WrappingBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
+from holon_actors.flows.combinators.batch_results import split_results
 from holon_actors.flows.combinators.cache import is_read_once
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.read_once.readers import branches_of
 from holon_actors.flows.running import current_caller, current_execution
-from holon_actors.flows.stages import start_waiting, waiting_for
+from holon_actors.flows.stages import permit_watcher, start_waiting, summary_of, waiting_for
 from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
-    from asyncio import Event, Lock
+    from asyncio import AbstractEventLoop, Event, Lock
 
     from holon_actors.flows.combinators.shared_runs import PerLoop, SharedRun
 
@@ -306,7 +308,7 @@ class _Batch:
     Calling the ticket tells whether the caller is still there.
     """
 
-    __slots__ = ("inputs", "is_due", "ready", "run", "running_max", "tickets")
+    __slots__ = ("inputs", "is_due", "is_recursive", "ready", "run", "running_max", "tickets")
 
     def __init__(self, ready: Event) -> None:
         # The input and the context of each caller, by its ticket.
@@ -315,6 +317,8 @@ class _Batch:
         self.tickets: list[Callable[[], bool]] = []
         # True once the batch's delay is over.
         self.is_due = False
+        # True if a running batch has joined this one, and so waits for it.
+        self.is_recursive = False
         # A batch that is not full starts only while fewer than this many batches run.
         self.running_max = inf
         # This event is set when the batch starts.
@@ -339,18 +343,27 @@ class _Batch:
 
 
 class _Batches:
-    """The batch that calls can join, and the number of those that have started.
+    """The batch that calls can join, and those that have started.
 
     If the flow is at its `max_concurrency`, a batch whose delay is over goes on taking inputs, as
     it could not run anyway. Otherwise calls that are further apart than the delay would queue up
     for a slow model in batches of one.
+
+    The limit may also be that of a stage, as within a `timeout`. A running batch may then be
+    anywhere, such as in a backoff, so their number says nothing. Instead, a batch goes on taking
+    inputs while one running batch waits for a permit, and another one has had a permit. If only
+    other flows have the permits, it starts, because it may have a way around that stage.
     """
 
-    __slots__ = ("executions", "open", "running")
+    __slots__ = ("executions", "open", "permitted", "running", "waiting")
 
     def __init__(self) -> None:
         self.open: _Batch | None = None
-        self.running = 0
+        self.running: set[_Batch] = set()
+        # The running batches that have had a permit of a stage.
+        self.permitted: set[_Batch] = set()
+        # For the running batches that wait for such permits, how many of their stages do.
+        self.waiting: Counter[_Batch] = Counter()
         # The executions of the running batches, by which a recursive call is recognized.
         self.executions: set[object] = set()
 
@@ -360,7 +373,7 @@ class _Batches:
 
     def start(self, batch: _Batch) -> None:
         self.close(batch)
-        self.running += 1
+        self.running.add(batch)
         batch.ready.set()
 
     def on_due(self, batch: _Batch) -> None:
@@ -371,18 +384,62 @@ class _Batches:
         """Let a batch start although the flow is at its limit. This is for a batch that a running
         batch has joined by a recursive call: each of the two would otherwise wait for the other.
         """
-        batch.running_max = inf
+        batch.is_recursive = True
         self._start_if_due()
 
     def on_ended(self, batch: _Batch) -> None:
         self.close(batch)
-        if batch.ready.is_set():
-            self.running -= 1
+        self.running.discard(batch)
+        self.permitted.discard(batch)
+        self.waiting.pop(batch, None)
         self._start_if_due()
 
+    def on_permit(self, batch: _Batch) -> None:
+        if batch in self.running:
+            self.permitted.add(batch)
+
+    def count_waits(self, batch: _Batch, change: int) -> None:
+        """Note that a stage of a batch has begun or ended a wait for a permit."""
+        if batch in self.running:
+            self.waiting[batch] += change
+            if not self.waiting[batch]:
+                del self.waiting[batch]
+            self._start_if_due()
+
     def _start_if_due(self) -> None:
-        if self.open is not None and self.open.is_due and self.running < self.open.running_max:
-            self.start(self.open)
+        batch = self.open
+        if batch is None or not batch.is_due:
+            return
+        is_at_own_limit = len(self.running) >= batch.running_max
+        is_at_stage_limit = bool(self.waiting) and not self.permitted.issubset(self.waiting)
+        if batch.is_recursive or not (is_at_own_limit or is_at_stage_limit):
+            self.start(batch)
+
+
+class _BatchWatcher:
+    """The `PermitWatcher` of a running batch, which may be on another loop than its engine."""
+
+    __slots__ = ("_batch", "_batches", "_loop")
+
+    def __init__(self, batches: _Batches, batch: _Batch, loop: AbstractEventLoop) -> None:
+        self._batches = batches
+        self._batch = batch
+        self._loop = loop
+
+    @contextmanager
+    def waiting(self) -> Iterator[None]:
+        self._call_soon(self._batches.count_waits, 1)
+        try:
+            yield
+        finally:
+            self._call_soon(self._batches.count_waits, -1)
+
+    def note_permit(self) -> None:
+        self._call_soon(self._batches.on_permit)
+
+    def _call_soon(self, method: Callable[..., None], *arguments: int) -> None:
+        with suppress(RuntimeError):  # The loop has closed, so no batch is left to start.
+            self._loop.call_soon_threadsafe(method, self._batch, *arguments)
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -418,6 +475,7 @@ class BatchBody(PacedBody):
         check = item_check(self.one_call)
         states: PerLoop[_Batches] = self._states
         limit = self.flow.settings.limit
+        has_limits = bool(summary_of(self.flow).limits)
 
         async def call_for(batches: _Batches, batch: _Batch) -> dict[object, Any]:
             inputs: list[Any] = []
@@ -428,12 +486,14 @@ class BatchBody(PacedBody):
             # engine takes the inputs again when it grants the permit.
             on_permit = execution.host.shared_runs.on_permit if execution and limit else {}
             on_permit[id(inputs)] = partial(batch.take_inputs, inputs)
+            if has_limits and limit is None:
+                permit_watcher.set(_BatchWatcher(batches, batch, asyncio.get_running_loop()))
             try:
                 outputs = await call(inputs) if inputs else []
             finally:
                 on_permit.pop(id(inputs), None)
                 batches.executions.discard(execution)
-            results = _list_of(self.flow.label, outputs, len(batch.tickets))
+            results = split_results(self.flow.label, outputs, len(batch.tickets))
             return dict(zip(batch.tickets, results, strict=True))
 
         async def answer(batches: _Batches, batch: _Batch) -> Any:
@@ -463,20 +523,17 @@ class BatchBody(PacedBody):
             batch.inputs[ticket] = item, copy_context()
             if len(batch.inputs) == self.size:
                 batches.start(batch)
-            elif limit is not None and current_execution.get() in batches.executions:
+            elif has_limits and current_execution.get() in batches.executions:
                 batches.lift_limit(batch)
             return await batch.result_for(ticket)
 
         return run
 
 
-def _list_of(label: str, outputs: Any, count: int) -> list[Any]:
-    """Return a batch's results. Raises `FlowOutputError` unless there is one for each input."""
-    if not isinstance(outputs, list | tuple):
-        raise FlowOutputError(label, f"a batch must return a list, got {type(outputs).__name__}")
-    if len(outputs) != count:
-        raise FlowOutputError(label, f"a batch of {count} inputs returned {len(outputs)} results")
-    return list(outputs)
+class _Array(Protocol):
+    """An array of numpy, a tensor of torch, or the like."""
+
+    def __array__(self) -> Any: ...
 
 
 @overload
@@ -485,6 +542,12 @@ def batch(f: Flow[list[A], list[B]], size: int, delay: Duration) -> AsyncFlow[A,
 def batch(f: AsyncFunctionOf[list[A], list[B]], size: int, delay: Duration) -> AsyncFlow[A, B]: ...
 @overload
 def batch(f: FunctionOf[list[A], list[B]], size: int, delay: Duration) -> AsyncFlow[A, B]: ...
+@overload
+def batch(f: Flow[list[A], _Array], size: int, delay: Duration) -> AsyncFlow[A, Any]: ...
+@overload
+def batch(f: AsyncFunctionOf[list[A], _Array], size: int, delay: Duration) -> AsyncFlow[A, Any]: ...
+@overload
+def batch(f: FunctionOf[list[A], _Array], size: int, delay: Duration) -> AsyncFlow[A, Any]: ...
 def batch(f: Callable[..., Any], size: int, delay: Duration) -> Any:
     """Collect the inputs of several calls and run `f` once on a list of them. The flow is always
     async.
@@ -492,7 +555,8 @@ def batch(f: Callable[..., Any], size: int, delay: Duration) -> Any:
     `f` runs when `size` inputs have arrived, or `delay` seconds after the first input of the batch.
     Each caller gets the result for its own input; if `f` fails, every caller gets the error. The
     input of a caller that is cancelled before `f` starts is left out. Batches may overlap. While
-    `f` is at its `max_concurrency` with earlier batches, a batch keeps taking inputs.
+    `f`, or a stage of it, is at its `max_concurrency` with earlier batches, a batch keeps taking
+    inputs.
 
     A call has the item type of `f`, so that `list[A] -> list[B]` gives `A -> B`, and an invalid
     input fails alone. `f` sees only the context values on which all its callers agree, and has the
@@ -500,7 +564,8 @@ def batch(f: Callable[..., Any], size: int, delay: Duration) -> Any:
 
     Args:
         f: a flow or function that takes a list of inputs and returns a list of as many results, in
-            the same order.
+            the same order. It may also return an array or a tensor with a row for each input. Each
+            caller then gets a copy of its row.
         size: the largest number of inputs in a batch.
         delay: the longest time that an input waits for others; may be 0.
 

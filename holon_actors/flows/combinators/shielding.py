@@ -127,6 +127,9 @@ def shield(f: Callable[..., Any]) -> Any:
     cancellation is raised by the next call that is not. Without a store, it is raised when `f` has
     returned.
 
+    With process isolation, a cancellation does not end the process of `f`, unless another stage
+    shares that process, or the whole composition has that isolation.
+
     Raises:
         NotAFlow: `f` is not callable.
     """

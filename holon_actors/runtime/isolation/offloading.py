@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.calling.engine_hooks import thread_work
 from holon_actors.flows.calling.stopping import Stop, main_task, raise_if_stopped, stops
-from holon_actors.flows.stages import Limit, StageCancelled, waiting_for
+from holon_actors.flows.stages import Limit, StageCancelled, permit_watcher, waiting_for
 from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.execution import AttemptOutcome, Execution
 from holon_actors.runtime.isolation.offload_threads import (
@@ -277,11 +277,15 @@ class Offloader:
 
     async def _acquire(self, limits: Sequence[Limit], permits: list[Permit]) -> AttemptOutcome:
         """Wait on the event loop until each permit is granted, one after another."""
+        watcher = permit_watcher.get()
         for limit, permit in zip(limits, permits, strict=True):
             granted = self._loop.create_future()
             permit.on_granted = partial(_set_unless_done, granted)
             if not self._workload.planner.permit_pools.request(permit, limit):
-                await self._without_slot(granted)
+                with nullcontext() if watcher is None else watcher.waiting():
+                    await self._without_slot(granted)
+        if watcher is not None:
+            watcher.note_permit()
         return True, None
 
     async def _without_slot(self, waiting: Awaitable[None]) -> None:
@@ -320,6 +324,19 @@ class Offloader:
             return await call(value)
         finally:
             _process_quota.set(outer)
+
+    async def within_process_quota(self, call: Call, value: Any) -> Any:
+        """Await a call that needs one worker process, once the enclosing quota has room for it."""
+        quota = self._own_quota()
+        if quota is None:
+            return await call(value)
+        outer = _process_quota.get()
+        async with quota:
+            _process_quota.set(None)  # The call's stage must not wait for the quota again.
+            try:
+                return await call(value)
+            finally:
+                _process_quota.set(outer)
 
     def _own_quota(self) -> asyncio.Semaphore | None:
         """Return the semaphore of the enclosing `with_process_quota` of this engine, or None."""

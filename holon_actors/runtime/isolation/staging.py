@@ -44,7 +44,8 @@ from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
 from holon_actors.runtime.isolation.concurrent_map import ProcessMap, ThreadMap
 from holon_actors.runtime.isolation.offloading import Call, Offload, Offloader
-from holon_actors.runtime.processes.process_stage import Stage, place_of_whole
+from holon_actors.runtime.processes.cancel_grace import declared_grace_s
+from holon_actors.runtime.processes.process_stage import Stage, place_of_whole, shields_process
 from holon_actors.util.cgroups import available_cores
 from holon_actors.util.flow_warnings import warn_once
 
@@ -90,6 +91,7 @@ class Site:
     is_read: bool = False  # a later stage gets its result
     sync_in_threads: bool = False  # a sync node without an isolation leaves the event loop
     is_recovered: bool = False  # an async combinator awaits the first item of its generator
+    cancel_grace_s: float | None = None  # of the nearest enclosing flow that has that option
 
 
 @dataclass
@@ -118,7 +120,8 @@ class Compiler:
         if is_plain or not flow.body.parts:
             self.resources += summary_of(flow).resources
             return wiring.compile_traced(flow, site.path) if self.traced else flow.compiled
-        call = self._wired(flow, site)
+        grace_s = declared_grace_s(flow, site.cancel_grace_s)
+        call = self._wired(flow, replace(site, cancel_grace_s=grace_s))
         return wiring.reported(call, flow, site.path) if self.traced else call
 
     def _wired(self, flow: AnyFlow, site: Site) -> Call:
@@ -209,15 +212,24 @@ class Compiler:
             call = self._from(self._in_process(flow, site), awaited=awaited)
         else:
             call = self._placed(flow, requested, replace(site, held=site.held | limits), awaited)
+        if self._shields_process(flow) and pool_of(flow) is None and awaited:
+            call = partial(self.offloader.within_process_quota, call)
         if not limits or (site.here == "loop" and not awaited):
             # A sync call on the loop, as in a simulation, is never interrupted and needs no permit.
             return call
         limited = self.offloader.limited_async if awaited else self.offloader.limited
         return partial(limited, in_order(limits), call)
 
+    def _shields_process(self, flow: AnyFlow) -> bool:
+        """Return whether a node is a `shield` around a worker process. A call waits for that
+        process outside of the shield. Otherwise a cancelled `map` would still run all its items.
+        """
+        return self.has_threads and shields_process(flow)
+
     def _limits_of(self, flow: AnyFlow, site: Site) -> frozenset[Limit]:
         """Return the limits for which a call has to wait before a node starts."""
-        if self.has_threads and place_of_whole(flow) == "process":
+        is_in_process = self.has_threads and place_of_whole(flow) == "process"
+        if is_in_process or self._shields_process(flow):
             return summary_of(flow).limits - site.held
         if flow.settings.limit is None:
             return frozenset()
@@ -227,7 +239,7 @@ class Compiler:
         """Register a node as a stage for worker processes, and return what runs it there."""
         is_segment = isinstance(flow.body, SegmentBody)
         name = f"{site.path}[{_names(flow)}]" if is_segment else site.path
-        stage = Stage(flow, site.path, name, site.is_read)
+        stage = Stage(flow, site.path, name, site.is_read, site.cancel_grace_s)
         limit = pool_of(flow)
         self.stages.append((stage, limit))
         return partial(self.offloader.in_process, stage, limit)

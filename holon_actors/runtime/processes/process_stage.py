@@ -20,6 +20,7 @@ from holon_actors.flows.calling.wiring import compile_traced
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.stages import summary_of
 from holon_actors.runtime.errors import WorkerCrashed
+from holon_actors.runtime.processes.cancel_grace import shortest_grace_s
 from holon_actors.runtime.trace import SpanRecorder, Trace
 
 if TYPE_CHECKING:
@@ -29,25 +30,46 @@ if TYPE_CHECKING:
 
 def place_of_whole(flow: Flow[Any, Any]) -> str | None:
     """Return where a flow runs as one piece, or None if its parts are offloaded one by one. A
-    `retry` or `fallback` stays in the engine, as it would otherwise die with the process.
+    `retry`, `fallback` or `shield` stays in the engine, as it would otherwise die with the process.
     """
     place = summary_of(flow).place
     handles_crash = flow.settings.isolation == "auto" and flow.body.handles(WorkerCrashed)
-    return None if place == "process" and handles_crash else place
+    if place == "process" and (handles_crash or shields_process(flow)):
+        return None
+    return place
+
+
+def shields_process(flow: Flow[Any, Any]) -> bool:
+    """Return whether a flow is a `shield` around stages that run in one worker process, or is only
+    a wrapper around such a shield, as `tap` is.
+    """
+    parts = flow.body.parts
+    if len(parts) != 1 or flow.settings.isolation != "auto" or summary_of(flow).place != "process":
+        return False
+    return flow.body.kind == "shield" or shields_process(parts[0].flow)
 
 
 class Stage:
     """A node of a composition, which a worker process runs like a flow. `path` is its id in the
     graph, and `name` stands for it in errors. If it `is_read` by a later stage, a generator that it
-    returns runs to its end in the process.
+    returns runs to its end in the process. `outer_grace_s` is the `cancel_grace` of the flow around
+    it.
     """
 
-    def __init__(self, flow: Flow[Any, Any], path: str, name: str, is_read: bool = False) -> None:
+    def __init__(
+        self,
+        flow: Flow[Any, Any],
+        path: str,
+        name: str,
+        is_read: bool = False,
+        outer_grace_s: float | None = None,
+    ) -> None:
         self.flow = flow
         self.path = path
         self.is_read = is_read
         self.meta = replace(flow.meta, name=name)
         self.resources = summary_of(flow).resources
+        self.cancel_grace_s = shortest_grace_s(flow, outer_grace_s)
 
     def apply(self, value: Any) -> Any:
         """Run the node. Its errors get no note with their path, which is not complete yet."""
@@ -93,7 +115,7 @@ class ProcessCall:
         return self.context.copy().run(any, stopping)
 
     def withdraw(self) -> None:
-        """End the call, and its process if the call has reached it."""
+        """End the call. If it has reached its process, end that too, at most after the grace."""
         self.withdrawn = True
         if self.stop is not None:
             self.stop()

@@ -1,5 +1,5 @@
-"""Support for the requests that have context variables, a context, a deadline or a trace. Most have
-none, so a worker process imports this module only when needed.
+"""Support for the requests that have context variables, a context, a deadline, a trace or a
+`cancel_grace`. Most have none, so a worker process imports this module only when needed.
 """
 
 from __future__ import annotations
@@ -7,6 +7,7 @@ from __future__ import annotations
 import pickle
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from typing import Any
 
 from holon_actors.flows import running
@@ -16,7 +17,7 @@ from holon_actors.flows.job_output import current_sink
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime.nesting import inherited_deadline
 from holon_actors.runtime.processes.worker_codec import WorkerRequest
-from holon_actors.runtime.processes.worker_output import OutputSender
+from holon_actors.runtime.processes.worker_output import OutputSender, is_told_to_stop
 from holon_actors.telemetry.application_spans import (
     show_span,
 )
@@ -38,23 +39,19 @@ def surrounded(
     with ExitStack() as stack:
         if request.variables is not None:
             set_variables(request.variables)
-        running.current_caller.set(request.caller)
-        running.earlier_attempts.set(request.earlier_attempts)
+        _describe_call(request)
         if request.read_results is not None:
             from holon_actors.runtime.result_reading import RowCopier  # noqa: PLC0415
 
             result_converter.set(RowCopier(request.read_results))
         if request.otel_span is not None:
             _continue_span(request.otel_span)
-        if request.origin is not None:
-            running.current_origin.set(running.Origin(*request.origin))
-        if request.step is not None:
-            running.current_step.set(running.StepInfo(*request.step))
         if request.job is not None:
             sender = OutputSender(request.job, send)
             current_sink.set(sender)
             stack.callback(sender.close)
-            stack.enter_context(Stop(sender.is_stopping, in_thread=True))
+        if request.stop_file is not None:
+            stack.enter_context(Stop(partial(is_told_to_stop, request.stop_file), in_thread=True))
             raise_if_stopped()
         if request.context is not None:
             context = pickle.loads(request.context)  # noqa: S301  # see processes.py
@@ -86,6 +83,16 @@ def surrounded(
             )
         recorder = SpanRecorder(trace, clock, now, request.attempt)
         yield lambda value: recorder.run(flow, value)
+
+
+def _describe_call(request: WorkerRequest) -> None:
+    """Set the variables that tell a flow for whom it runs, and in which attempt."""
+    running.current_caller.set(request.caller)
+    running.earlier_attempts.set(request.earlier_attempts)
+    if request.origin is not None:
+        running.current_origin.set(running.Origin(*request.origin))
+    if request.step is not None:
+        running.current_step.set(running.StepInfo(*request.step))
 
 
 def _continue_span(parts: list[str]) -> None:

@@ -4,6 +4,7 @@ No thread of the worker takes part, so a value arrives even if the step then hol
 Each value of the output is a message on the socket for log records. The progress is overwritten in
 a file without a name, which the engine polls, so a tight loop costs the engine nothing. The first
 byte of that file shows the worker whether it may emit, and the second whether it may start a stage.
+That second byte also serves the calls with a `cancel_grace`.
 
 Worker processes import this module, so it must stay light.
 
@@ -90,6 +91,11 @@ class RemoteSink(Protocol):
 # --- in the worker process ---
 
 
+def is_told_to_stop(file: int) -> bool:
+    """Return whether no further stage may start. This takes no system call."""
+    return bool(_mapped(file)[_STOPPING_AT])
+
+
 class OutputSender:
     """The `OutputSink` of one request. `OutputReceiver.direct_to` has made `request`."""
 
@@ -102,10 +108,6 @@ class OutputSender:
     def close(self) -> None:
         """Ignore the values of threads that outlive the request."""
         self._is_closed = True
-
-    def is_stopping(self) -> bool:
-        """Return whether no further stage may start. This takes no system call."""
-        return bool(_mapped(self._file)[_STOPPING_AT])
 
     def emit(self, value: object) -> None:
         """See `flows.emit`."""
@@ -195,8 +197,20 @@ class OutputReceiver:
         self._is_stopping = is_stopping
         self._progress = b""
         self._write_state()
-        sink.on_stopping.add(self._write_state)
+        sink.on_stopping.add(self._on_stopping)
         return self._number, self._file, pickle.dumps(sink.codec)
+
+    def allow_stages(self) -> int:
+        """Let the next request start stages, after any `direct_to`. Returns its `stop_file`."""
+        if self._sink is None:
+            self._is_stopping = bool
+            self._write_state()
+        return self._file
+
+    def forbid_stages(self) -> None:
+        """Tell the running request to start no further stage."""
+        self._is_stopping = lambda: True
+        self._write_state()
 
     def receive(self, number: int, data: bytes | None, retries: Retries, earlier: int) -> None:
         """Take a message of the process: a value of the output, or None for its first progress."""
@@ -224,6 +238,10 @@ class OutputReceiver:
         self.finish()
         os.close(self._file)
 
+    def _on_stopping(self) -> None:
+        if self._sink is not None:  # Otherwise the request has ended, and the file may be closed.
+            self._write_state()
+
     def _poll(self, sink: RemoteSink) -> None:
         self._timer = self._loop.call_later(_POLL_S, self._poll, sink)
         self._write_state()
@@ -232,11 +250,11 @@ class OutputReceiver:
     def _write_state(self) -> None:
         """Write to the file whether the worker may emit, and whether it has to stop."""
         sink = self._sink
-        if sink is None:
-            return
         # The worker is told to wait only while `_poll` runs, as nothing else would end its wait.
         is_polling = self._timer is not None
-        if sink.is_full:
+        if sink is None:
+            emit_state = _OPEN
+        elif sink.is_full:
             emit_state = _FULL
         elif is_polling and sink.is_behind:
             emit_state = _BEHIND

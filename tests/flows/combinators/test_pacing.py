@@ -238,7 +238,7 @@ def test_the_input_of_a_cancelled_caller_is_left_out_of_the_batch() -> None:
 
 
 @pytest.mark.parametrize(
-    ("output", "message"), [([1], "2 inputs returned 1"), (None, "list, got NoneType")]
+    ("output", "message"), [([1], "2 inputs returned 1"), (None, "list or an array, got NoneType")]
 )
 def test_a_batch_must_return_a_result_for_each_input(output: Any, message: str) -> None:
     results = run_virtual(calls_at(flows.batch(lambda items: output, 2, 1), [0, 0]))
