@@ -323,6 +323,35 @@ def a_leave_spreads(seed: int) -> None:
     assert core.me.state == "left"
 
 
+def members_that_leave_together_are_seen_to_leave(seed: int) -> None:
+    """Any number of members shut down, with any gaps between them. The others list all of them as
+    `left`, and so keep their majority.
+    """
+    rng = Random(seed)
+    cluster = Cluster(seed)
+    members = cluster.form(rng.randint(3, 14))
+    cluster.run(rng.choice((0.0, 3.0)))
+    # The larger of two counts is taken, as the news is most at risk if few members stay.
+    leavers = rng.sample(members, max(rng.randint(1, len(members) - 1) for _ in range(2)))
+    staying = [address for address in members if address not in leavers]
+    gaps_s = rng.sample((0.0, 0.002, 0.02, 0.2, 2.0), rng.randint(1, 3))
+    for leaver in leavers:
+        cluster.shut_down(leaver)
+        cluster.run(rng.choice(gaps_s) * rng.uniform(0.5, 1.5))
+
+    def all_have_left() -> bool:
+        return all(cluster.state(by, of) == "left" for by in staying for of in leavers)
+
+    assert cluster.run_until(all_have_left, HEALED_S), cluster.picture()
+    for by in staying:
+        assert all("down" not in cluster.kinds(by, of) for of in leavers), cluster.picture()
+    if len(staying) >= 3:
+        cluster.crash(staying[0])
+        assert cluster.run_until(
+            lambda: cluster.state(staying[1], staying[0]) == "down", 2 * FOUND_S
+        ), cluster.picture()
+
+
 SCENARIOS: tuple[Scenario, ...] = (
     a_sick_node_takes_nobody_down,
     a_healed_partition_converges,
@@ -333,4 +362,5 @@ SCENARIOS: tuple[Scenario, ...] = (
     chaos_ends_in_agreement,
     a_restart_supersedes,
     a_leave_spreads,
+    members_that_leave_together_are_seen_to_leave,
 )

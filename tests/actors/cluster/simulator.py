@@ -41,6 +41,7 @@ class Node:
     drift: float
     up: bool = True
     paused: bool = False
+    is_shutting_down: bool = False
     backlog: list[tuple[str, Message]] = field(default_factory=list)
     changes: list[tuple[float, Announcement]] = field(default_factory=list)
     sent: int = 0
@@ -132,6 +133,13 @@ class Cluster:
     def leave(self, address: str) -> None:
         node = self.nodes[address]
         self._apply(node, node.core.leave(node.clock(self.now)))
+
+    def shut_down(self, address: str) -> None:
+        """Leave, and exit once that is acknowledged or a heartbeat has passed, as a system does."""
+        node = self.nodes[address]
+        node.is_shutting_down = True
+        self.leave(address)
+        self.at(self.settings.probe_interval_s, partial(setattr, node, "up", False))
 
     def down(self, by: str, address: str) -> None:
         node = self.nodes[by]
@@ -231,6 +239,8 @@ class Cluster:
         node.splits += effects.splits
         for endpoint in effects.contact:
             self.at(2 * self.network.delay_s, partial(self._contact, node, endpoint))
+        if node.is_shutting_down and node.core.leave_acknowledged:
+            node.up = False
         self._schedule_wake(node)
 
     def _contact(self, node: Node, endpoint: str) -> None:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from holon_actors import ActorSystem, ConfigError, LinkDown
 from holon_actors.actors.cluster import ClusterUnreachable
+from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.remote import node as node_module
 from holon_actors.testing import Simulation, eventually
@@ -171,3 +173,17 @@ def test_all_seeds_may_crash_and_restart_after_they_were_declared_down(run: int)
         await eventually(lambda: all(len(alive(system)) == 5 for system in systems), within=20)
 
     Simulation(run).run(scenario)
+
+
+@virtual
+async def test_a_seed_and_a_newcomer_warn_once_if_the_cluster_is_full(monkeypatch, caplog) -> None:
+    settings = replace(SwimSettings.of(HEARTBEAT), members_max=2)
+    monkeypatch.setattr(SwimSettings, "of", lambda _: settings)
+    async with nodes("abc") as (a, b, c):
+        await b.cluster.join(url(a))
+        assert not caplog.messages
+        await c.cluster.join(url(a))
+        await asyncio.sleep(20 * HEARTBEAT)
+        assert alive(a) == ["a", "b"]
+    for name in "ac":
+        assert caplog.text.count(f"{name}: the cluster has more members than its limit of 2") == 1
