@@ -8,9 +8,10 @@ from collections import Counter
 import pytest
 
 from holon_actors import OneForOne, PerNode, Remote
+from holon_actors.actors.placement.hosts import Hosts
 from holon_actors.testing import Simulation
 from holon_actors.testing._kernel.recording import RunRecorder
-from tests.actors.placement.kit import JOURNAL, Scene, Work, Worker, until
+from tests.actors.placement.kit import JOURNAL, Scene, Work, Worker, hooks, until
 
 
 def calls_for(count):
@@ -79,6 +80,30 @@ def test_hosts_that_join_and_are_lost_leave_nothing_at_home():
             await until(lambda: not pool.size)
         assert kept[20]["Stay"] == 3
         assert kept[200] == kept[20]
+
+    Simulation(0).run(scenario)
+    JOURNAL.clear()
+
+
+@pytest.mark.slow
+def test_a_pool_reads_the_members_once_for_all_that_a_seed_reports(monkeypatch):
+    update_candidates = Hosts._update_candidates
+    member_counts = []
+    JOURNAL.clear()
+
+    def note_update(hosts):
+        member_counts.append(len(hosts._system.cluster.members))
+        update_candidates(hosts)
+
+    async def scenario(sim):
+        seed = await Scene(sim).start(*"abcde")
+        app = sim.node("app")
+        app.spawn_pool(Worker, size=PerNode(1), dispatcher=Remote())
+        await asyncio.sleep(0.1)
+        monkeypatch.setattr(Hosts, "_update_candidates", note_update)
+        await app.cluster.join(seed.bind)
+        await until(lambda: len(hooks()) == 6)
+        assert member_counts == [7]
 
     Simulation(0).run(scenario)
     JOURNAL.clear()
