@@ -7,8 +7,8 @@ from holon_actors.actors.kernel.cells import handling
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.lifecycle import ordering, overdue, termination, transitions
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import abandon_task
-from holon_actors.actors.kernel.pools import pool_cell
-from holon_actors.actors.kernel.pools.queue_pool import QueuePoolCell
+from holon_actors.actors.kernel.pools import pool_cell, staffing
+from holon_actors.actors.kernel.pools.one_queue import QueueDelivery
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, judge
 from holon_actors.testing import UnhandledErrors
@@ -90,7 +90,7 @@ def test_a_message_that_is_handled_again_after_its_failure_is_found(monkeypatch)
 
 
 def test_a_resize_that_stops_a_busy_worker_is_found(monkeypatch):
-    monkeypatch.setattr(pool_cell.PoolWorker, "is_idle", lambda worker, now: True)
+    monkeypatch.setattr(staffing.PoolWorker, "is_idle", lambda worker, now: True)
     parts = {"actions": ["sleep"], "disturbances": ["tell", "tell", "tell", "resize"]}
     assert_reported("the pool has lost", tree=only_a_pool, **parts)
 
@@ -196,14 +196,15 @@ def test_a_last_hook_that_does_not_wait_for_concurrent_calls_is_found(monkeypatc
 
 
 def test_a_pool_that_leaves_a_message_in_its_queue_and_with_a_worker_is_found(monkeypatch):
-    def hand_a_copy(pool, worker):
+    def hand_a_copy(delivery, worker):
+        pool = delivery._pool
         item = next(iter(pool._queue))
-        hand_next(pool, worker)
+        hand_next(delivery, worker)
         if pool.processed == 1:
             pool._queue.extendleft([item])
 
-    hand_next = QueuePoolCell._hand_next
-    monkeypatch.setattr(QueuePoolCell, "_hand_next", hand_a_copy)
+    hand_next = QueueDelivery._hand_next
+    monkeypatch.setattr(QueueDelivery, "_hand_next", hand_a_copy)
     assert_reported("not exactly once", tree=only_a_pool, actions=["sleep"], disturbances=["tell"])
 
 

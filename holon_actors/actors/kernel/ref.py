@@ -17,6 +17,7 @@ from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 
 if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.signals import Signal
     from holon_actors.actors.system import ActorSystem
 
@@ -210,6 +211,12 @@ class ActorRef(Generic[M_contra]):
     def _remove_watcher(self, watcher: Watcher) -> None:
         """Undo `_add_watcher`."""
         raise NotImplementedError
+
+    def _mailbox_for(self, message: Any) -> Cell | None:
+        """Return the cell that takes an ask from another process, with the reply in its envelope.
+        With None, the caller must await `ask` instead, as for a broadcast.
+        """
+        return None
 
     def _status(self) -> tuple[int, str]:
         """Return the number of unread messages, and what the actor is busy with, for

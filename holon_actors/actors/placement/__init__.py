@@ -7,8 +7,8 @@ the actor's time on one host. Home sends *orders*, and the host sends *reports* 
 At home, `hosts` finds the eligible nodes, `host_link` represents one of them, and `home_side`
 drives a stay. On the host, `home_link` represents one home, and `host_side` serves a stay.
 `moves` takes an actor off its host, `rebalancing` does so for a new host, and `monitor` tells tools
-what an actor is doing. `service` ties the parts to a system. Nothing here is imported until a
-system spawns or hosts such an actor.
+what an actor is doing. `pool_staffing` gives a pool with `PerNode` its workers. `service` ties the
+parts to a system. Nothing here is imported until a system spawns or hosts such an actor.
 
 Where to make a change:
 

@@ -39,9 +39,9 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.inspection.backlog import Activity
     from holon_actors.actors.kernel.mailbox import Mailbox
-    from holon_actors.actors.kernel.pools.node_pool import NodePoolCell
     from holon_actors.actors.kernel.supervision import Strategy
     from holon_actors.actors.placement.host_link import HostLink
+    from holon_actors.actors.placement.pool_staffing import NodeStaffing
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
@@ -55,7 +55,7 @@ class Pin(NamedTuple):
     """
 
     host: HostLink
-    pool: NodePoolCell
+    staffing: NodeStaffing
     arguments: list[Any]
 
 
@@ -251,7 +251,7 @@ class RemoteCell(ForwardingCell):
         self._waiting_since = None
         self._hosts.note_started(host)
         if self.pin is not None:
-            self.pin.pool.note_ready(self)
+            self.pin.staffing.note_ready(self)
 
     def tries_another_host(self, host: HostLink, error: BaseException) -> bool:
         """Record a failed start, and return whether the actor tries another host.
@@ -381,7 +381,7 @@ class RemoteCell(ForwardingCell):
         if self.stay is not None:
             self.stay.order(wire.RESUME)
             if self.pin is not None:  # The strategy may resume an instance whose start has failed.
-                self.pin.pool.note_ready(self)
+                self.pin.staffing.note_ready(self)
 
     def _ended(self) -> None:
         if self.stay is not None:
@@ -389,7 +389,7 @@ class RemoteCell(ForwardingCell):
         self._hosts.rebalancer.discard(self)
         self._hosts.release(self)
         if self.pin is not None:
-            self.pin.pool.take_back(self)
+            self.pin.staffing.note_ended(self)
 
     # --- messages ---
 

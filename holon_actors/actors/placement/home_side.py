@@ -606,7 +606,7 @@ class Stay:
         cell = self.cell
         self._stop_if_leaving()
         if cell.pin is not None:
-            cell.pin.pool.dismiss(cell)
+            cell.pin.staffing.dismiss(cell)
         if not self.has_instance or not cell.keeps_instance:
             cell.leave_host()
         elif self.move is not None and self.move.is_forced:

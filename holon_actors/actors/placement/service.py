@@ -3,7 +3,7 @@
 A node can play two roles towards each peer: *home* of its own remote children, and *host* of the
 peer's, which are *guests* here. An `_Exchange` has both roles for one link, and passes each
 envelope to the right one. `Placement` holds the exchanges and the lists of eligible hosts, and
-creates the classes of cells for remote children, their pools and guests.
+creates the classes of cells for remote children and guests.
 
 A *remote child* is an actor that runs on another node than the one that spawned it, and a *stay* is
 its time on one host. A *cell* is the kernel's object for one actor. A `Conversation` is the traffic
@@ -13,7 +13,7 @@ over one link, and an *envelope* is one entry of that traffic: see `wire.py`.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
@@ -21,11 +21,9 @@ from holon_transports import Buffer, CodecError
 
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.pools.node_pool import NodePoolCell
-from holon_actors.actors.kernel.pools.queue_pool import QueuePoolCell
 from holon_actors.actors.kernel.remote_children.guest_cell import GuestCell
 from holon_actors.actors.placement import wire
-from holon_actors.actors.placement.cell import Pin, RemoteCell, check_remote
+from holon_actors.actors.placement.cell import Pin, RemoteCell
 from holon_actors.actors.placement.decisions import Loads
 from holon_actors.actors.placement.home_link import Guests
 from holon_actors.actors.placement.host_link import HostLink
@@ -37,49 +35,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.system import ActorSystem
-
-
-class RemotePoolCell(NodePoolCell):
-    """A pool whose workers of class `cls` are remote children, each tied to its host."""
-
-    def __init__(self, spec: Remote, cls: type[Actor], arguments: list[Any], *args: Any) -> None:
-        super().__init__(*args)
-        self._spec = spec
-        self._packed_arguments = arguments
-        self._hosts = self.system._placement.hosts(spec, cls, self)
-        self._hosts.listeners[self.note_hosts] = None
-
-    def _eligible_hosts(self) -> Collection[HostLink]:
-        if self.size:
-            return self._hosts.eligible().values()
-        # The pool has no worker yet, so wait until all candidate hosts have replied. Otherwise the
-        # quickest host alone would get the waiting messages, whatever their keys, and the waiting
-        # broadcasts.
-        if not self._hosts.is_settled:
-            return ()
-        hosts = self._hosts.eligible().values()
-        if not hosts:
-            self._hosts.warn_of_none()
-        return hosts
-
-    def _worker_kind(self, host: HostLink) -> Callable[..., Cell]:
-        pin = Pin(host, self, self._packed_arguments)
-        return self.system._placement.cell_kind(self._spec, pin)
-
-    def _outlasts_failed_start(self, child: Cell) -> bool:
-        return isinstance(child, RemoteCell) and child.waits_for_host()
-
-    def _release_dispatcher(self) -> None:
-        del self._hosts.listeners[self.note_hosts]
-        self._hosts.release(self)
-
-
-class RemoteQueuePoolCell(QueuePoolCell, RemotePoolCell):
-    """A pool with `PerNode` and "first-free"."""
-
-    def _share_backlog(self) -> None:
-        """Leave the messages in the pool's queue, from which the free workers get them."""
-        self._reschedule()
 
 
 @cache
@@ -144,17 +99,6 @@ class Placement:
     def cell_kind(self, spec: Remote, pin: Pin | None = None) -> Callable[..., Cell]:
         """Return the factory for the cell of a remote child, for `Options.cell`."""
         return partial(self._kind(RemoteCell, "loop"), spec, pin)
-
-    def pool_kind(
-        self, spec: Remote, cls: type[Actor], arguments: tuple[Any, Any], *, has_one_queue: bool
-    ) -> Callable[..., Cell]:
-        """Return the factory for the cell of a pool with `PerNode`.
-
-        The workers are spawned later, when nobody could catch an error, so they are checked now.
-        """
-        check_remote(self._system, spec, cls)
-        kind = RemoteQueuePoolCell if has_one_queue else RemotePoolCell
-        return partial(kind, spec, cls, wire.packed_arguments(self._system, *arguments))
 
     def hosts(self, spec: Remote, cls: type[Actor], user: object) -> Hosts:
         """Return the eligible hosts for a class. They are kept up to date until each `user` has

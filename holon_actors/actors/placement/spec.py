@@ -8,22 +8,24 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+from holon_actors.actors.kernel.remote_dispatcher import RemoteDispatcher
 from holon_actors.actors.remote.endpoints import endpoint_url, findable_endpoint
 from holon_actors.actors.remote.settings import checked_labels
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel.actor import Actor
     from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.pools.pool_cell import PoolCell, PoolSettings
+    from holon_actors.actors.kernel.pools.staffing import Staffing
     from holon_actors.actors.system import ActorSystem
 
 
 @wire_named("holon.Remote")
 @dataclass(frozen=True, init=False)
-class Remote:
+class Remote(RemoteDispatcher):
     """A dispatcher that runs an actor's instance on another node, its host.
 
     The reference, the mailbox and the supervisor stay in the spawning system, so they survive the
@@ -91,19 +93,12 @@ class Remote:
         return f"Remote({', '.join(parts)})"
 
     def _cell_kind(self, system: ActorSystem) -> Callable[..., Cell]:
-        """Return the factory for the actor's cell. `spawn` calls this."""
         return system._placement.cell_kind(self)
 
-    def _pool_kind(
-        self,
-        system: ActorSystem,
-        cls: type[Actor],
-        arguments: tuple[Any, Any],
-        *,
-        has_one_queue: bool,
-    ) -> Callable[..., Cell]:
-        """Return the factory for the cell of a pool with `PerNode`. `spawn_pool` calls this."""
-        return system._placement.pool_kind(self, cls, arguments, has_one_queue=has_one_queue)
+    def _staff_pool(self, pool: PoolCell, settings: PoolSettings) -> Staffing:
+        from holon_actors.actors.placement.pool_staffing import NodeStaffing  # noqa: PLC0415
+
+        return NodeStaffing(self, pool, settings)
 
 
 def _url_of(node: str) -> str:

@@ -289,6 +289,7 @@ class _ForwardingCell(Cell):
 
     __slots__ = ()
     system: ChildSystem
+    has_plain_mailbox = False
 
     @property
     def process_ref(self) -> ParentRef:

@@ -247,7 +247,7 @@ def _actor(ref: ActorRef[Any]) -> ActorRef[Any]:
 
 def _has_mailbox(actor: ActorRef[Any]) -> TypeGuard[Cell]:
     """Return whether `send` puts messages into a mailbox here. Pools, for example, pass them on."""
-    return isinstance(actor, Cell) and type(actor).send is Cell.send
+    return isinstance(actor, Cell) and actor.has_plain_mailbox
 
 
 def _try_enqueue(actor: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> bool:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from holon_actors import ActorStopped, Bounded, ConfigError, blocking
-from holon_actors.actors.kernel.pools import pool_cell
+from holon_actors.actors.kernel.pools import staffing
 from tests.actors.kernel.scene import LONG_S, Scene, everywhere, start_ask
 from tests.actors.kernel.steps import FAIL, PING, WHO, do
 from tests.actors.kit import PATIENT, Echo
@@ -70,7 +70,7 @@ async def test_a_removed_worker_stays_until_it_has_replied(
 async def test_a_removed_worker_gets_the_result_of_its_pipe(
     scene: Scene, dispatcher: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pool_cell, "DEFAULT_S", LONG_S)
+    monkeypatch.setattr(staffing, "DEFAULT_S", LONG_S)
     pool, worker = await second_of_two(scene, dispatcher)
     await worker.ask(do(("pipe", "work", "result")))
     await scene.reached("work")

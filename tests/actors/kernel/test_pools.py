@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import pickle
 import random
 from collections import Counter
 from typing import Any
@@ -20,8 +21,11 @@ from holon_actors import (
     Directive,
     NameTaken,
     OneForOne,
+    PerNode,
+    PoolRef,
 )
-from holon_actors.actors.kernel.pools.pool_cell import PoolCell
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.pools.staffing import Staffing
 from tests.actors.kit import Boom, Echo, Heard, Ping, ended, iterate_until, iterations
 
 
@@ -266,8 +270,26 @@ async def test_a_worker_s_constructor_that_raises_leaves_nothing(system: ActorSy
 async def test_a_pool_that_ends_does_not_list_its_workers_for_each(system, monkeypatch, verb):
     pool = system.spawn_pool(Echo, size=50)
     listings = []
-    monkeypatch.setattr(PoolCell, "_update_routing", lambda pool: listings.append(pool.size))
+    monkeypatch.setattr(Staffing, "update_routing", lambda _: listings.append(pool.size))
     getattr(pool, verb)()
     await pool.wait_stopped()
     assert listings == []
     assert system.snapshot() == []
+
+
+def test_pickles_of_0_9_0_that_name_the_classes_of_pools_load():
+    pickled = (
+        b"\x80\x02(cholon_actors.actors.kernel.pools\nPerNode\n)\x81}X\x05\x00\x00\x00countK\x02sb"
+        b"cholon_actors.actors.kernel.pools\nPoolRef\nl."
+    )
+    assert pickle.loads(pickled) == [PerNode(2), PoolRef]
+
+
+def test_no_cell_with_its_own_ask_or_send_lets_other_processes_bypass_them():
+    import holon_actors.actors.placement.service
+    import holon_actors.actors.process_child.system  # noqa: F401  # Both define cells.
+
+    classes = [Cell]
+    for cls in classes:
+        classes += cls.__subclasses__()
+        assert cls.has_plain_mailbox == (cls.ask is Cell.ask and cls.send is Cell.send), cls

@@ -23,20 +23,24 @@ class FakeWorker:
     load: int = 0
 
 
+def reraise(error: BaseException, message: object) -> None:
+    raise error
+
+
 def workers(count: int) -> tuple[FakeWorker, ...]:
     return tuple(FakeWorker(f"w{n}") for n in range(count))
 
 
 @given(st.integers(1, 9), st.integers(0, 50))
 def test_round_robin_goes_around_in_order(size: int, messages: int) -> None:
-    route = make_router("round-robin", None, random.Random(1))
+    route = make_router("round-robin", None, random.Random(1), reraise)
     all_of_them = workers(size)
     chosen = [route(all_of_them, n)[0].name for n in range(messages)]
     assert chosen == [f"w{n % size}" for n in range(messages)]
 
 
 def test_round_robin_goes_on_when_workers_leave() -> None:
-    route = make_router("round-robin", None, random.Random(1))
+    route = make_router("round-robin", None, random.Random(1), reraise)
     for n in range(3):
         route(workers(4), n)
     assert [route(workers(2), n)[0].name for n in range(4)].count("w0") == 2
@@ -45,13 +49,13 @@ def test_round_robin_goes_on_when_workers_leave() -> None:
 @given(st.lists(st.integers(0, 9), min_size=1, max_size=8))
 def test_least_loaded_takes_the_first_of_the_lowest_load(loads: list[int]) -> None:
     pool = tuple(FakeWorker(f"w{n}", load) for n, load in enumerate(loads))
-    chosen = make_router("least-loaded", None, random.Random(1))(pool, "m")
+    chosen = make_router("least-loaded", None, random.Random(1), reraise)(pool, "m")
     assert [worker.name for worker in chosen] == [f"w{loads.index(min(loads))}"]
 
 
 def test_random_reaches_everybody_and_repeats_with_its_seed() -> None:
     def draw() -> list[str]:
-        route = make_router("random", None, random.Random(7))
+        route = make_router("random", None, random.Random(7), reraise)
         return [route(workers(4), n)[0].name for n in range(200)]
 
     assert set(draw()) == {"w0", "w1", "w2", "w3"}
@@ -59,14 +63,16 @@ def test_random_reaches_everybody_and_repeats_with_its_seed() -> None:
 
 
 def test_broadcast_is_everybody() -> None:
-    assert make_router("broadcast", None, random.Random(1))(workers(3), "m") == workers(3)
+    assert make_router("broadcast", None, random.Random(1), reraise)(workers(3), "m") == workers(3)
 
 
 @settings(max_examples=30)
 @given(NAMES, st.lists(st.integers(), min_size=1, max_size=50))
 def test_equal_keys_go_to_the_same_worker(names: list[str], keys: list[int]) -> None:
     pool = tuple(FakeWorker(name) for name in names)
-    route = make_router("consistent-hash", lambda message: message["key"], random.Random(1))
+    route = make_router(
+        "consistent-hash", lambda message: message["key"], random.Random(1), reraise
+    )
     first = [route(pool, {"key": key, "n": 1}) for key in keys]
     again = [route(pool, {"key": key, "n": 2}) for key in keys]
     assert first == again
@@ -124,7 +130,7 @@ def test_all_processes_agree_about_the_owner_of_a_key() -> None:
 )
 def test_invalid_routings_are_refused(routing: str, key: object, names: str) -> None:
     with pytest.raises(ConfigError, match=names):
-        make_router(routing, key, random.Random(1))  # type: ignore[arg-type]
+        make_router(routing, key, random.Random(1), reraise)  # type: ignore[arg-type]
 
 
 def test_a_ring_that_has_changed_gives_each_key_the_owner_of_the_next_point(monkeypatch) -> None:
@@ -155,5 +161,5 @@ def test_a_change_of_a_ring_hashes_only_the_new_names(monkeypatch) -> None:
 
 def test_least_loaded_looks_no_further_than_the_first_idle_worker() -> None:
     idle = FakeWorker("idle")
-    route = make_router("least-loaded", None, random.Random(1))
+    route = make_router("least-loaded", None, random.Random(1), reraise)
     assert route((FakeWorker("busy", 1), idle, object()), "message") == (idle,)

@@ -10,9 +10,21 @@ pytest.importorskip("opentelemetry.sdk")
 from opentelemetry import baggage, context, trace
 from opentelemetry.sdk.trace import TracerProvider
 
-from holon_actors import Actor, ActorSystem, DurableEngine, Engine, HttpServer, blocking, flow
+from holon_actors import (
+    Actor,
+    ActorSystem,
+    DurableEngine,
+    Engine,
+    HttpServer,
+    PerNode,
+    Remote,
+    blocking,
+    flow,
+    remotable,
+)
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient
+from holon_actors.trace_context import current_trace
 from holon_actors.viz import TraceRecorder
 from tests.integrations.http.kit import in_process
 
@@ -115,6 +127,30 @@ async def test_a_message_continues_the_span_of_its_sender(monkeypatch):
     assert ancestors(recorder, parent) == ["message", id_of(request)]
 
 
+@remotable
+class Tracker(Actor):
+    def receive(self, message, sender):
+        return current_trace.get().trace_id
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("routing", ["round-robin", "first-free"])
+async def test_a_message_to_a_pool_on_each_node_joins_the_trace_of_its_sender(monkeypatch, routing):
+    monkeypatch.setattr(trace, "get_tracer_provider", lambda: provider)
+    async with (
+        ActorSystem("host", bind="tcp://127.0.0.1:0") as host,
+        ActorSystem("shop") as system,
+        TraceRecorder(host),
+        TraceRecorder(system),
+    ):
+        on_host = Remote(host.endpoint)
+        pool = system.spawn_pool(Tracker, size=PerNode(1), routing=routing, dispatcher=on_host)
+        with in_span("request") as request:
+            trace_id = await pool.ask("hello")
+
+    assert trace_id == f"{request.get_span_context().trace_id:032x}"
+
+
 async def test_a_mounted_route_continues_the_middleware_and_has_the_standard_attributes():
     def item(number: int) -> str:
         trace.get_current_span().set_attribute("item", number)
@@ -159,6 +195,7 @@ def test_a_program_without_opentelemetry_does_not_import_it():
     program = """
 import asyncio, sys
 from holon_actors import Engine
+from holon_actors.trace_context import current_trace
 from holon_actors.viz import TraceRecorder
 from tests.integrations.http.kit import in_process
 

@@ -15,10 +15,7 @@ Each way to run an actor is a subclass of `Cell`, some of them in other packages
     Cell                          runs the actor on the event loop
     ├─ ThreadCell                 runs it in a thread
     ├─ PoolCell                   passes each message to workers
-    │  └─ BufferingPoolCell       keeps the messages that no worker has yet
-    │     ├─ QueuePoolCell        has one queue for all workers
-    │     └─ NodePoolCell         has workers that come and go with their hosts
-    │        └─ RemotePoolCell    finds those hosts
+    │  └─ DirectPoolCell          leaves each ask to a worker
     ├─ ProxyCell                  has the mailbox of an instance that runs elsewhere
     │  ├─ ProcessCell             sends to a child process
     │  └─ ForwardingCell          keeps many messages in flight
@@ -31,6 +28,6 @@ Each way to run an actor is a subclass of `Cell`, some of them in other packages
     └─ SimCell                    runs the actor in a simulation
        └─ SimThreadCell           simulates a thread
 
-`RemoteQueuePoolCell`, `TracedThreadCell` and `TracedProcessCell` each combine two of these. Tracing
-swaps the `__class__` of a living cell, so a traced class must add no field.
+`TracedThreadCell` and `TracedProcessCell` each combine two of these. Tracing swaps the `__class__`
+of a living cell, so a traced class must add no field.
 """

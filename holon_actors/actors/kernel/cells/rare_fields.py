@@ -140,7 +140,7 @@ class Rare:
     timers: dict[Cancellable, None] = field(default_factory=dict)
     pipes: dict[asyncio.Task[Any], Cause] = field(default_factory=dict)
     calls: Calls | None = None  # This is set at the instance's first call of a concurrent method.
-    on_change: Callable[[], None] | None = None  # Notifies the worker's pool: see `queue_pool`.
+    on_change: Callable[[], None] | None = None  # Notifies the worker's pool: see `one_queue`.
     has_side_tasks: bool = False  # Whether any task has been given a `TaskOrigin` of this actor.
     # The uid of the first child that the instance has spawned after its own start.
     first_late_child: float = math.inf

@@ -22,6 +22,7 @@ from holon_actors.actors.kernel.cells.flags import ELSEWHERE
 from holon_actors.actors.kernel.cells.state import ENDED
 from holon_actors.actors.kernel.lifecycle import hooks, transitions
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded
+from holon_actors.actors.kernel.remote_dispatcher import RemoteDispatcher
 from holon_actors.actors.kernel.running import has_started
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy
 
@@ -126,12 +127,11 @@ def _note_child(parent: Cell, child: Cell) -> None:
         rare.gate.note_child(child)
 
 
-def _cell_kind(system: ActorSystem, dispatcher: Any) -> Callable[..., Cell]:
+def _cell_kind(system: ActorSystem, dispatcher: str | Remote) -> Callable[..., Cell]:
     """Return the factory for the cell. A `Remote` supplies its own, and the platform the others."""
-    if type(dispatcher) is str or not hasattr(type(dispatcher), "_cell_kind"):
-        return system._platform.cell_kind(dispatcher)
-    kind: Callable[..., Cell] = dispatcher._cell_kind(system)
-    return kind
+    if isinstance(dispatcher, RemoteDispatcher):
+        return dispatcher._cell_kind(system)
+    return system._platform.cell_kind(dispatcher)
 
 
 def constructed(cell: Cell) -> Cell:

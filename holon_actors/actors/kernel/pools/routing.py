@@ -48,11 +48,14 @@ class RoutedWorker(Protocol):
 
 
 Router: TypeAlias = Callable[[Sequence[W], Any], Sequence[W]]
+_Report: TypeAlias = Callable[[BaseException, Any], None]
 
 
-def make_router(routing: str, key: Callable[[Any], Any] | None, rng: RandomSource) -> Router[Any]:
+def make_router(
+    routing: str, key: Callable[[Any], Any] | None, rng: RandomSource, report: _Report
+) -> Router[Any]:
     """Return the function that chooses workers. Raises `ConfigError` if `routing` is unknown, or
-    `key` is missing or not needed.
+    `key` is missing or not needed. `report` gets each error of `key`, with its message.
     """
     if key is not None and routing != "consistent-hash":
         raise ConfigError(
@@ -70,7 +73,7 @@ def make_router(routing: str, key: Callable[[Any], Any] | None, rng: RandomSourc
         case "consistent-hash":
             if key is None:
                 raise ConfigError('spawn_pool(routing="consistent-hash") needs key=')
-            return _ConsistentHash(key)
+            return _ConsistentHash(key, report)
     raise ConfigError(
         f"spawn_pool(routing={routing!r}): must be first-free, round-robin, least-loaded, random, "
         "consistent-hash or broadcast"
@@ -101,8 +104,9 @@ def _least_loaded(workers: Sequence[W], message: Any) -> Sequence[W]:
 
 
 class _ConsistentHash:
-    def __init__(self, key: Callable[[Any], Any]) -> None:
+    def __init__(self, key: Callable[[Any], Any], report: _Report) -> None:
         self._key = key
+        self._report = report
         self._workers: Sequence[Any] = ()
         self._ring = HashRing(())
 
@@ -110,7 +114,13 @@ class _ConsistentHash:
         if workers is not self._workers:
             self._workers = workers
             self._ring.set_names([worker.name for worker in workers])
-        return (workers[self._ring.index_of(self._key(message))],)
+        try:
+            return (workers[self._ring.index_of(self._key(message))],)
+        except (SystemExit, KeyboardInterrupt):
+            raise
+        except BaseException as error:  # noqa: BLE001  # `tell` never raises.
+            self._report(error, message)
+            return (workers[0],)
 
 
 class HashRing:

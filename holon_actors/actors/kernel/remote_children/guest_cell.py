@@ -184,6 +184,7 @@ class GuestCell(Cell):
     """The cell of a guest. It is spawned without an instance, and `start_instance` gives it one."""
 
     is_guest = True
+    has_plain_mailbox = False
 
     def __init__(self, home: Home, *args: Any) -> None:
         self.home = home

@@ -9,7 +9,7 @@ import pytest
 
 from holon_actors import Bounded, Priority, Unbounded
 from holon_actors.actors.kernel.mailbox import is_pooled, make_queue, put_marker
-from holon_actors.actors.kernel.pools.node_pool import level, merge, take_pooled
+from holon_actors.actors.kernel.pools.backlog import level, merge, take_pooled
 from holon_actors.actors.kernel.signals import Drained
 
 MAILBOXES = [Unbounded(), Bounded(1000), Priority(lambda message: 0)]
