@@ -14,10 +14,10 @@ from holon_actors import (
     DurableEngine,
     Engine,
     FlowTimeout,
-    JobCancelled,
     Worker,
     flow,
 )
+from holon_actors.durable import JobCancelled
 from holon_actors.durable.host import job_run, job_runner
 from holon_actors.flows import composition_codec
 from holon_actors.runtime.processes.cancel_grace import shortest_grace_s
