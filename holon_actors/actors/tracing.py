@@ -57,6 +57,7 @@ _OWN = (
     "distributed",
     "integrations",
     "actors.admin",
+    "actors.kernel.streams",
     "actors.remote",
 )
 _OWN_MODULES = tuple(f"holon_actors.{part}." for part in _OWN)

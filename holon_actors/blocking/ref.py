@@ -6,7 +6,9 @@ others block until the system's event loop has done the work.
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterable, Generator, Iterable
 from concurrent.futures import Future
+from contextlib import suppress
 from typing import Any, Generic, Self, TypeVar, overload
 
 from holon_actors import actors
@@ -72,6 +74,29 @@ class ActorRef(WrappedRef, Generic[M]):
         among those that the thread sends. Cancelling the future cancels the ask.
         """
         return self._loop.failing_at_end(self.ref.ask_future(message, timeout))
+
+    def stream(
+        self, message: Request[AsyncIterable[R] | Iterable[R]], timeout: float | None = None
+    ) -> Generator[R, None, None]:
+        """Yield the items of a `@handler` method that yields. See `holon_actors.ActorRef.stream`.
+        Also raises `BlockedLoop`.
+        """
+        # Imported here, as most programs have no stream.
+        from holon_actors.actors.kernel.streams.reading import Reading  # noqa: PLC0415
+
+        reading = Reading(self.ref, message, timeout)
+        is_waiting = True
+        try:
+            self._check_running()
+            while items := self._loop.run(reading.take_items()):
+                is_waiting = False
+                yield from items
+                is_waiting = True
+                self._check_running()
+        finally:
+            # The garbage collector may run this in any thread, so it must not wait.
+            with suppress(RuntimeError):  # The event loop has closed.
+                self.ref.system.loop.call_soon_threadsafe(reading.close, is_waiting)
 
     def send(self, message: M) -> None:
         """Put a message in the mailbox, and wait while a bounded mailbox is full. Raises

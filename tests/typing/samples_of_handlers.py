@@ -1,5 +1,6 @@
 """Samples of `@handler` for `test_typing`. `samples_of_actors` explains the comments."""
 
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from typing import reveal_type
 
@@ -16,6 +17,16 @@ class Account(Actor):
         reveal_type(self.deposit(1))  # T: int
         reveal_type(await self.owner())  # T: str
         return "Ada"
+
+
+class Ledger(Actor):
+    @handler
+    def amounts(self) -> Iterator[int]:
+        yield 5
+
+    @handler(concurrent=8, cancellable=True)
+    async def notes(self) -> AsyncIterator[str]:
+        yield "paid"
 
 
 class Savings(Account):
@@ -43,3 +54,11 @@ async def use(system: ActorSystem, sync_system: blocking.ActorSystem) -> None:
     reveal_type(await Show.ref("friday").ask(Show.book(7)))  # T: bool
     Account.deposit("five")  # E: arg-type
     Account.deposit()  # E: call-arg
+
+
+async def read(system: ActorSystem, sync_system: blocking.ActorSystem) -> None:
+    ledger = system.spawn(Ledger)
+    reveal_type(await anext(ledger.stream(Ledger.amounts())))  # T: int
+    reveal_type(await anext(ledger.stream(Ledger.notes())))  # T: str
+    reveal_type(next(sync_system.spawn(Ledger).stream(Ledger.notes())))  # T: str
+    ledger.stream(Account.deposit(5))  # E: arg-type

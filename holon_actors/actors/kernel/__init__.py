@@ -20,4 +20,5 @@ Terms that all modules here use:
 Where to make a change:
 
 - How a `@handler` method becomes a message: `handlers.py` and `handler_messages.py`.
+- A method that yields: `streams/`. One with `cancellable=True`: `asks/leaving.py`.
 """

@@ -15,11 +15,17 @@ from typing import Any, ClassVar, Optional
 
 from holon_transports.codec.registry import REPLY_HINT
 
-from holon_actors.actors.kernel.message import Request
+from holon_actors.actors.kernel.message import CancellableRequest, Request
 
 
 def message_class_for(
-    owner: type, method: str, parameters: Sequence[Parameter], reply_hint: Any, root: type
+    owner: type,
+    method: str,
+    parameters: Sequence[Parameter],
+    reply_hint: Any,
+    root: type,
+    *,
+    is_cancellable: bool,
 ) -> type:
     """Return a new message class for a method of `owner`. `root` is `Actor` or `Entity`."""
     hints = {parameter.name: _hint_of(parameter) for parameter in parameters}
@@ -38,7 +44,8 @@ def message_class_for(
         "__qualname__": f"{owner.__qualname__}.{method}",
     }
     # Traces, metrics and errors show the `__name__` of a message's class.
-    cls: type = type(f"{owner.__name__}.{method}", (Request,), namespace)
+    name = f"{owner.__name__}.{method}"
+    cls: type = type(name, (CancellableRequest if is_cancellable else Request,), namespace)
     cls = dataclasses.dataclass(frozen=True, slots=True)(cls)
     _reject_calls_with_self(cls, method, root)
     return cls

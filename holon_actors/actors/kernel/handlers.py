@@ -25,8 +25,13 @@ from numbers import Integral
 from types import FunctionType
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
+from holon_actors.actors.kernel.asks import leaving
 from holon_actors.actors.kernel.handler_messages import converted, message_class_for
-from holon_actors.actors.kernel.message import Request, register_message, wire_name
+from holon_actors.actors.kernel.message import (
+    Request,
+    register_message,
+    wire_name,
+)
 from holon_actors.errors import ConfigError
 from holon_actors.util.annotations import annotations_of, signature_of
 from holon_actors.util.wire_names import wire_named
@@ -53,6 +58,7 @@ class HandlerMethod(Generic[P, Reply_co, Result_co]):
 
     raises: tuple[type[Exception], ...] = ()
     concurrent: int | None = None
+    cancellable: bool | None = None  # None leaves the option to the method that this overrides.
 
     def __init__(
         self, function: Function, name: str | None = None, aliases: Iterable[str] | None = None
@@ -113,6 +119,7 @@ def handler(
     aliases: Iterable[str] | None = None,
     raises: Errors = (),
     concurrent: int | None = None,
+    cancellable: bool | None = None,
 ) -> _Decorator: ...
 def handler(
     method: Any = None,
@@ -122,6 +129,7 @@ def handler(
     aliases: Iterable[str] | None = None,
     raises: Errors = (),
     concurrent: int | None = None,
+    cancellable: bool | None = None,
 ) -> Any:
     """Make a method of an `Actor` or an `Entity` a message. Called on its class, it returns a
     `Request` with a field for each parameter. The default `receive` passes that to the method,
@@ -130,6 +138,7 @@ def handler(
     - A keyword-only parameter `sender` with the default None gets the sender. It is not a field,
       and neither is an entity's parameter with `needs(...)`.
     - A default that cannot be hashed, such as a list, is copied for each message.
+    - A method of an actor may yield. Read its items with `ActorRef.stream`.
     - The classes in the hints of the parameters and of the result can be sent and stored.
     - An override handles the message of its base class, so a caller needs only that class. Type
       checkers want `@handler` on the override too. If a mixin's override lacks it, build the
@@ -138,7 +147,7 @@ def handler(
     The wire name is `module.Class.method`. For an entity it is its stored name and the method.
     `name` and `aliases` are as for `@message`.
 
-    Two options are for actors only. They apply to the message, and not to a direct call. An
+    Three options are for actors only. They apply to the message, and not to a direct call. An
     override keeps them, may add to `raises`, and may set another `concurrent`.
 
     - `raises`: the errors that are an answer. The caller gets them, and the actor does not fail.
@@ -146,9 +155,13 @@ def handler(
       Each has a copy of the actor's context variables. An own `receive` must be sync. It only
       starts the call, and sees a message again if a failure or a move has sent that back into the
       mailbox. A call that has started is no load for a pool, and never becomes a dead letter.
+    - `cancellable`: skip an ask whose caller has left, and cancel a running `async` method then.
+      The actor does not fail. After `reply`, `defer_reply` or `stash`, the method is not cancelled.
+      An own `receive` gets a `CancelledError` from `super().receive`, and should let it pass.
 
-    Defining the class raises `ConfigError` for `*args`, `**kwargs`, a generator, a name that
-    `Actor` or `Entity` has, an override with other parameters or defaults, or an invalid option.
+    Defining the class raises `ConfigError` for `*args`, `**kwargs`, a name that `Actor` or `Entity`
+    has, an override with other parameters or defaults, an invalid option, or a `yield` in an
+    entity.
 
     Example:
         from holon_actors import Actor, ActorSystem, handler
@@ -162,12 +175,22 @@ def handler(
             assert await system.spawn(Greeter).ask(Greeter.greet("Ada")) == "Hello, Ada"
     """
     if method is None:
-        return partial(handler, name=name, aliases=aliases, raises=raises, concurrent=concurrent)
+        return partial(
+            handler,
+            name=name,
+            aliases=aliases,
+            raises=raises,
+            concurrent=concurrent,
+            cancellable=cancellable,
+        )
     if isinstance(method, str):
         raise ConfigError(f"@handler({method!r}): write @handler(name={method!r})")
     declared: HandlerMethod[..., Any, Any] = HandlerMethod(method, name, aliases)
     declared.raises = check_errors("@handler", raises)
     declared.concurrent = None if concurrent is None else _check_limit(concurrent)
+    if not isinstance(cancellable, bool | None):
+        raise ConfigError(f"@handler(cancellable={cancellable!r}): must be True or False")
+    declared.cancellable = cancellable
     return declared
 
 
@@ -327,6 +350,7 @@ class _Installer:
         self.routes: dict[type, HandlerRoute] = {}
         self._cls = cls
         self._root = root
+        self._is_entity = issubclass(root, EntityBase)
         self._resources_of = resources_of
 
     def add(self, owner: type, name: str, declared: HandlerMethod[..., Any, Any]) -> None:
@@ -341,6 +365,7 @@ class _Installer:
         if type(method) is not HandlerMethod:
             method = HandlerMethod(method)
             method.message_class = declared.message_class
+            method.cancellable = declared.cancellable
             setattr(self._cls, name, method)
         function = method.__func__
         if _outline(self._fields_of(self._cls, name, function)) != _outline(fields):
@@ -348,28 +373,38 @@ class _Installer:
                 f"{self._cls.__name__}.{name} handles the message {owner.__name__}.{name}, so it"
                 f" must have the same parameters and defaults: ({', '.join(map(str, fields))})"
             )
-        self.routes[declared.message_class] = self._build_route(name, function)
+        self.routes[declared.message_class] = self._build_route(name, function, declared)
 
-    def _build_route(self, name: str, function: Function) -> HandlerRoute:
+    def _build_route(
+        self, name: str, function: Function, declared: HandlerMethod[..., Any, Any]
+    ) -> HandlerRoute:
         """Return the route of a method, with its options and those of the methods it overrides."""
         members = [vars(owner).get(name) for owner in self._cls.__mro__]
         methods = [member for member in members if type(member) is HandlerMethod]
         raises = tuple(error for method in methods for error in method.raises)
         concurrent = next((method.concurrent for method in methods if method.concurrent), None)
         where = f"@handler {self._cls.__name__}.{name}"
-        if (raises or concurrent) and issubclass(self._root, EntityBase):
+        if self._is_entity and (raises or concurrent):
             raise ConfigError(f"{where}: raises= and concurrent= are for actors, not for entities")
-        call = _caller_of(function, self._resources_of(function))
+        if self._is_entity and declared.cancellable:
+            raise ConfigError(f"{where}: cancellable= is for actors, not for entities")
         if concurrent is not None:
             self._check_concurrent(where, function)
-            # Imported here, as the cells need this module.
-            from holon_actors.actors.kernel.cells import concurrent_methods  # noqa: PLC0415
 
-            call = partial(concurrent_methods.start_call, name, concurrent, call)
-        return HandlerRoute(name, function, _is_async(function), call, raises, concurrent)
+        call = _caller_of(function, self._resources_of(function))
+        is_async = _is_async(function)
+        # An override may return the generator of its base, in place of yielding.
+        if any(_yields(method.__func__) for method in methods):
+            call = _wrap_generator(call, name, concurrent)
+            is_async = True
+        elif declared.cancellable:
+            call = _wrap_cancellable(call, name, concurrent, is_async=is_async)
+        elif concurrent is not None:
+            call = _wrap_concurrent(call, name, concurrent)
+        return HandlerRoute(name, function, is_async, call, raises, concurrent)
 
     def _check_concurrent(self, where: str, function: Function) -> None:
-        if not _is_async(function):
+        if not (_is_async(function) or isasyncgenfunction(unwrap(function))):
             raise ConfigError(f"{where} has concurrent=, so it must be async")
         receive = getattr(self._cls, "receive", None)  # A mixin may have none.
         if receive is not None and _is_async(receive):
@@ -389,11 +424,19 @@ class _Installer:
             if type(overridden) is HandlerMethod and overridden.message_class is not None:
                 if method.aliases or method.name not in (None, wire_name(overridden.message_class)):
                     raise ConfigError(f"{where}: set name= and aliases= in {base.__name__}")
+                # Callers know the option by the class of the message, which overrides share.
+                if method.cancellable not in (None, bool(overridden.cancellable)):
+                    raise ConfigError(f"{where}: set cancellable= in {base.__name__}")
+                method.cancellable = overridden.cancellable
                 return overridden.message_class
 
         reply_hint = signature_of(method.__func__).return_annotation
-        message_class = message_class_for(owner, name, fields, reply_hint, self._root)
-        if issubclass(owner, self._root) and issubclass(owner, EntityBase):
+        # A stream ends with its caller anyway.
+        is_cancellable = bool(method.cancellable) and not _yields(method.__func__)
+        message_class = message_class_for(
+            owner, name, fields, reply_hint, self._root, is_cancellable=is_cancellable
+        )
+        if self._is_entity and issubclass(owner, self._root):
             # All classes with one stored name are versions of one entity, wherever they are.
             stored_name = vars(owner)["_entity_name"]
             message_class.__wire_origin__ = (stored_name, name)  # type: ignore[attr-defined]
@@ -406,8 +449,8 @@ class _Installer:
         is_method = callable(function) and not isinstance(function, staticmethod | type)
         if not is_method or not signature_of(function).parameters:
             raise ConfigError(f"{where} must be a method that takes self")
-        if isgeneratorfunction(unwrap(function)) or isasyncgenfunction(unwrap(function)):
-            raise ConfigError(f"{where} must not have a `yield`, as a message has one reply")
+        if self._is_entity and _yields(function):
+            raise ConfigError(f"{where} must not have a `yield`, as an entity stores one reply")
         parameters = list(signature_of(function).parameters.values())
         resources = self._resources_of(function)
         for parameter in parameters:
@@ -420,6 +463,30 @@ class _Installer:
         ]
 
 
+def _wrap_concurrent(call: Function, name: str, limit: int, *, is_stream: bool = False) -> Function:
+    # Imported here, as the cells need this module.
+    from holon_actors.actors.kernel.cells.concurrent_methods import start_call  # noqa: PLC0415
+
+    return partial(start_call, name, limit, is_stream, call)
+
+
+def _wrap_cancellable(call: Function, name: str, limit: int | None, *, is_async: bool) -> Function:
+    if limit is None:
+        return partial(leaving.run_async if is_async else leaving.run_sync, call)
+    start = _wrap_concurrent(partial(leaving.run_call, call), name, limit)
+    return partial(leaving.run_async, start, only_starts_call=True)
+
+
+def _wrap_generator(call: Function, name: str, limit: int | None) -> Function:
+    # Imported here, as the cells need this module.
+    from holon_actors.actors.kernel.streams import generators  # noqa: PLC0415
+
+    call = partial(generators.run_stream, call, limit is not None)
+    if limit is not None:
+        call = _wrap_concurrent(call, name, limit, is_stream=True)
+    return partial(generators.admit_reader, call)
+
+
 def _outline(fields: list[Parameter]) -> list[tuple[str, int, Any]]:
     """Return what an override must keep of the parameters."""
     return [(field.name, field.kind, field.default) for field in fields]
@@ -428,6 +495,10 @@ def _outline(fields: list[Parameter]) -> list[tuple[str, int, Any]]:
 def _gets_sender(parameter: Parameter) -> bool:
     is_keyword_only = parameter.kind is Parameter.KEYWORD_ONLY
     return parameter.name == "sender" and is_keyword_only and parameter.default is None
+
+
+def _yields(function: Function) -> bool:
+    return isgeneratorfunction(unwrap(function)) or isasyncgenfunction(unwrap(function))
 
 
 def _is_async(function: Function) -> bool:

@@ -33,6 +33,12 @@ class Request(Generic[R_co]):
     __slots__ = ()
 
 
+class CancellableRequest(Request[R_co]):
+    """Base of the messages of methods with `cancellable=True`: see `asks.leaving`."""
+
+    __slots__ = ()
+
+
 @overload
 def message(cls: type[T], /) -> type[T]: ...
 @overload

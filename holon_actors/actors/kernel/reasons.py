@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 __all__ = [
+    "CALLER_LEFT",
     "CODEC",
     "FAILED",
     "FORKED",
@@ -41,3 +42,4 @@ MAILBOX_FULL: Final = "mailbox-full"
 LINK_FULL: Final = "link-full"
 CODEC: Final = "codec"
 UNHANDLED: Final = "unhandled"
+CALLER_LEFT: Final = "caller-left"

@@ -8,6 +8,7 @@ dictionaries, and are pickled by address.
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, Protocol, TypeVar, overload
 
@@ -141,6 +142,34 @@ class ActorRef(Generic[M_contra]):
         from holon_actors.actors.kernel.asks.thread_asks import ask_in_task  # noqa: PLC0415
 
         return ask_in_task(self, self.ask(message, timeout, sender=sender))
+
+    def stream(
+        self, message: Request[AsyncIterable[R] | Iterable[R]], timeout: float | None = None
+    ) -> AsyncGenerator[R, None]:
+        """Send the message of a `@handler` method that yields, and yield its items.
+
+        The message is sent when the iteration starts. `timeout` is the longest wait for one item,
+        and defaults to the system's `ask_timeout`. The errors are those of `ask`. One that the
+        generator raises comes after all its items. An item that cannot be sent raises `CodecError`.
+
+        - Leaving the loop closes the generator at its next `yield`. If it awaits something else, it
+          is cancelled there: at once if the caller was waiting, and else after a second.
+        - In the generator, `sender` is None, and `reply`, `defer_reply`, `stash` and `unhandled`
+          raise `NotInHandler`. An own `receive` must pass its `sender` on to `super().receive`.
+        - If the method returns a list or a tuple instead, its elements are the items. Any other
+          reply raises `TypeError`.
+        - A broadcast, and a caller with `Remote(dispatcher="process")`, get `ConfigError`.
+        """
+        # Imported here, as it needs the kernel, which needs this module.
+        from holon_actors.actors.kernel.streams.reading import read_stream  # noqa: PLC0415
+
+        return read_stream(self, message, timeout)
+
+    def _tell_now(self, message: Any) -> None:
+        """Tell from the event loop. For another process, encode the message before returning, even
+        if the link is full. Raises `CodecError`.
+        """
+        self.tell(message)
 
     def _ask_blocking(
         self, message: Any, timeout: float | None, sender: ActorRef[Any] | None

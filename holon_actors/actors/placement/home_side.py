@@ -27,14 +27,18 @@ from typing import TYPE_CHECKING, Any, Final
 from holon_transports import CodecError
 
 from holon_actors.actors.errors import InvalidAddress, NodeUnreachable
+from holon_actors.actors.kernel.asks.leaving import watch_ask
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.groups import is_group_notification
 from holon_actors.actors.kernel.inspection.backlog import unread_items
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import GRACE_S, mark_abandoned, shutdown_s
 from holon_actors.actors.kernel.mailbox import Envelope, opened
-from holon_actors.actors.kernel.reasons import CODEC, NODE_LOST, STOPPED
+from holon_actors.actors.kernel.message import CancellableRequest
+from holon_actors.actors.kernel.reasons import CALLER_LEFT, CODEC, NODE_LOST, STOPPED
 from holon_actors.actors.kernel.signals import Drained, Terminated
+from holon_actors.actors.kernel.streams.messages import READER_MARK
+from holon_actors.actors.kernel.streams.relay import StreamRelay
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.decisions import Window
 from holon_actors.actors.placement.monitor import Monitor
@@ -42,6 +46,7 @@ from holon_actors.actors.placement.moves import Move
 from holon_actors.actors.remote.envelopes import PLACED
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.errors import RemoteProtocolError
+from holon_actors.actors.remote.remote_ref import RemoteRef
 from holon_actors.actors.remote.spawning import hosted_name
 from holon_actors.actors.remote.traced_messages import in_trace
 
@@ -63,7 +68,15 @@ class Sender:
     Consecutive tells of one class and from one sender share an envelope, called a *run*.
     """
 
-    __slots__ = ("_asks", "_conversation", "_on_unsent", "_outbound", "_stay_number", "_window")
+    __slots__ = (
+        "_asks",
+        "_conversation",
+        "_follow_caller",
+        "_on_unsent",
+        "_outbound",
+        "_stay_number",
+        "_window",
+    )
 
     def __init__(
         self,
@@ -72,6 +85,7 @@ class Sender:
         window: Window,
         asks: dict[int, Any],
         on_unsent: Callable[[int, CodecError], None],
+        follow_caller: Callable[[int], bool],
     ) -> None:
         self._conversation = conversation
         self._outbound = conversation.outbound
@@ -79,6 +93,7 @@ class Sender:
         self._window = window
         self._asks = asks  # shared with the `Stay`
         self._on_unsent = on_unsent  # gets the number of an unencodable message
+        self._follow_caller = follow_caller  # gets the number of a cancellable ask
 
     def send(self, items: Iterator[Any]) -> None:
         """Send `items` until the link is full or lost. The rest stay in the iterator."""
@@ -108,6 +123,11 @@ class Sender:
 
     def _send_one(self, number: int, item: Any) -> None:
         message, sender, reply, *rest = item if type(item) is tuple else (item, None, None)
+        is_cancellable = reply is not None and isinstance(message, CancellableRequest)
+        if is_cancellable and not self._follow_caller(number):
+            return
+        if type(sender) is RemoteRef and READER_MARK in sender.wire:
+            sender = self._conversation.system._spawn_reader(StreamRelay, sender)
         outbound = self._outbound
         source = 0 if sender is None else outbound.source(sender)
         order = wire.TELL if reply is None else wire.ASK
@@ -230,7 +250,12 @@ class Stay:
 
         self.number = host.add(self, cell.hosted_class)
         self._sender = Sender(
-            self._conversation, self.number, self.window, self._asks, self._on_unsent
+            self._conversation,
+            self.number,
+            self.window,
+            self._asks,
+            self._on_unsent,
+            self._follow_caller,
         )
         try:
             self.order(wire.OPEN, hosted_name(cell.hosted_class), value=list(opening))
@@ -454,11 +479,25 @@ class Stay:
                 asks[number].add_done_callback(partial(self._caller_done, number))
         self.cell.note_capacity()
 
+    def _follow_caller(self, number: int) -> bool:
+        """Have FORGET follow a cancellable ask. If its caller has left already, skip the ask and
+        return False, because an idle instance would begin it before FORGET arrives.
+        """
+        reply = self._asks[number]
+        if not reply.done():
+            watch_ask(reply, partial(self._caller_done, number))
+            return True
+        del self._asks[number]
+        message, sender, _ = opened(self.window.remove(number))
+        self.cell.system.dead_letter(message, sender, self.cell, CALLER_LEFT)
+        self.cell.note_capacity()
+        return False
+
     def _caller_done(self, number: int, _: object) -> None:
         self.cell.system._on_loop(self._forget_ask, number)
 
     def _forget_ask(self, number: int) -> None:
-        """Tell the host that the caller of a deferred ask has stopped waiting, if it has."""
+        """Tell the host that the caller of a deferred or cancellable ask has left, if it has."""
         if self._asks.pop(number, None) is not None:
             self.order(wire.FORGET, number)
 

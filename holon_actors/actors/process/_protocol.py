@@ -26,6 +26,8 @@ WATCH: Final = 7  # (target, watch number). The number is 0 if the process actor
 UNWATCH: Final = 8  # (watch number, None), or (0, target) for the process actor itself.
 ENDED: Final = 9  # (watch number, reason). The watched actor has ended.
 TELL_EVENT: Final = 10  # (target, sender) -> event
+TELL_NOW: Final = 11  # (target) -> an item of a stream, which a full link must not drop
+FORGET_ASK: Final = 12  # (number of an ASK). Its message is cancellable, and its caller has left.
 
 # To the process, about its actor. Before any item, the process is sent its pickled settings.
 START: Final = 21  # -> the error that caused the restart, or None
@@ -39,6 +41,7 @@ INTERRUPT: Final = 28  # Cancel the handler, but keep the actor. DONE follows.
 LOG_LEVELS: Final = 29  # -> the pickled levels of the loggers
 HANDLE_PACKED: Final = 30  # (number, sender) -> signal or event. DONE follows.
 EVENT: Final = 31  # -> an event that SUBSCRIBE has asked for
+FORGET: Final = 32  # (number of a HANDLE). Its message is cancellable, and its caller has left.
 
 # From the process, about its actor.
 READY: Final = 40  # (whether its children are ready too). The actor has started.
@@ -63,7 +66,8 @@ BELOW: Final = 57  # (path of an actor in the process) -> its uid, or None once 
 
 # About the calls of concurrent methods, each of which has the number of its message. Only the last
 # kind goes to the process.
-METHOD_STARTED: Final = 60  # (number). The call outlasts its handler, whose DONE follows.
+# (number, whether the method yields). The call outlasts its handler, whose DONE follows.
+METHOD_STARTED: Final = 60
 METHOD_ENDED: Final = 61  # (number) -> its error, or None
 FAILED_AT: Final = 62  # -> the message whose call has caused the next FAILED or FAILED_LATE
 FAILED_LATE: Final = 63  # -> the error of a call whose instance ends anyway

@@ -84,10 +84,11 @@ class MethodCalls:
             call.end(error)
 
     def _on_started(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        number = item[1]
+        _, number, is_stream, _, _ = item
         self.is_used = True
         if self._cell.current_item is not None:  # A kill may have cancelled the handler here.
             self.newest = self._by_number[number] = _ProcessCall(self._cell, self._rpc, number)
+            self.newest.is_stream = is_stream
 
     def _on_ended(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         packed = self._rpc.value(item, buffers)

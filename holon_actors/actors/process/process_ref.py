@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.lifecycle.construction import release_loop
+from holon_actors.actors.kernel.message import CancellableRequest
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.kernel.ref import ActorRef, Watcher
 from holon_actors.actors.kernel.signals import Terminated
@@ -58,6 +59,11 @@ class ProcessRef(ActorRef[Any]):
         else:
             rpc.tell(self, message, sender)
 
+    def _tell_now(self, message: Any) -> None:
+        rpc = self._find_rpc()
+        if rpc is not None:
+            rpc.tell_now(self, message)
+
     async def ask(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Any:
@@ -95,7 +101,9 @@ class ProcessRef(ActorRef[Any]):
         try:
             return await reply
         finally:
-            rpc.requests.pop(number, None)
+            has_left = rpc.requests.pop(number, None) is not None
+            if has_left and kind == _protocol.ASK and isinstance(message, CancellableRequest):
+                rpc.send_item((_protocol.FORGET_ASK, number))
             if bucket is not None:
                 bucket.discard(reply)
 

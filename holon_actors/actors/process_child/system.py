@@ -33,7 +33,7 @@ from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.dispatcher import NO_WATCHDOG, Dispatcher
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.inspection.log import KernelLog
-from holon_actors.actors.kernel.lifecycle import hooks
+from holon_actors.actors.kernel.lifecycle import hooks, spawning
 from holon_actors.actors.kernel.mailbox import OwnSource, Unbounded
 from holon_actors.actors.kernel.pools import PerNode, PoolRef
 from holon_actors.actors.kernel.reasons import CODEC
@@ -178,11 +178,29 @@ class ChildSystem(CallingSystem):
 
     def _descendant(self, address: Address) -> ActorRef[Any]:
         """Return the reference for an address below the process actor."""
-        cell = self._cell_at(address.path)
+        name = address.path.removeprefix(self._below)
+        cell = self._cell_at(address.path) or self._readers._child(name)
         if cell is not None and address.uid in (None, cell.uid):
             return cell
         in_process = None if self._process_table is None else self._process_table.find(address)
         return in_process or DeadRef(self, address)
+
+    def _spawn_reader(self, cls: type[Actor], *args: Any) -> ActorRef[Any]:
+        if self.is_guest:
+            raise ConfigError(
+                f'{self._actor_address.path} has Remote(dispatcher="process"), so it cannot read a'
+                " stream: other nodes could not reach its reader"
+            )
+        return spawning.spawn(self._readers, cls, args, None, spawning.Options())
+
+    @cached_property
+    def _readers(self) -> Cell:
+        """The parent of the readers of streams. Only paths below the process actor lead into this
+        process, so this root has that actor's path. As its children, the readers would show up in
+        `self.children`, and be missing in its last hook.
+        """
+        path = self._actor_address.path[1:]
+        return Cell(self, None, path, Actor, (), None, Unbounded(), self._policy)
 
     @cached_property
     def _admin(self) -> ActorRef[Any]:

@@ -40,3 +40,4 @@ TRACED: Final = 14
 PART: Final = 15
 # Between the home of an actor and its host, see `placement.wire`. It may be within TRACED.
 PLACED: Final = 16
+FORGET: Final = 17  # ask. Its message is cancellable, and its caller has left.

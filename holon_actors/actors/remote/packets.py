@@ -32,6 +32,7 @@ PLACEMENT: Final = "placement-1"  # PLACED
 MOVES: Final = "placement-moves-1"  # in PLACED: FINISH, CONTINUE, FINISHED and LOCAL_WORK
 # LOSS_PROBE and LOSS_REPORT; in Raft, a member reports a message that is still arriving.
 SLOW_LINKS: Final = "slow-links-1"
+FORGETS: Final = "forget-1"  # FORGET
 # The capabilities that this release has.
 CAPABILITIES: Final = (
     SEND_AHEAD,
@@ -43,6 +44,7 @@ CAPABILITIES: Final = (
     PLACEMENT,
     MOVES,
     SLOW_LINKS,
+    FORGETS,
 )
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.

@@ -23,7 +23,14 @@ if TYPE_CHECKING:
 
 
 # The prefixes of the wire names of Holon's own messages.
-_PROTOCOLS = ("holon.admin.", "holon.cluster.", "holon.mesh.", "holon.raft.", "holon.work.")
+_PROTOCOLS = (
+    "holon.admin.",
+    "holon.cluster.",
+    "holon.mesh.",
+    "holon.raft.",
+    "holon.stream.",
+    "holon.work.",
+)
 
 
 class AskerProxy(RemoteAsker):
@@ -46,7 +53,7 @@ class AskerProxy(RemoteAsker):
             return True
         deadline = self._deadline
         is_late = deadline is not None and self._conversation.clock() > deadline
-        if is_late:
+        if is_late and self._conversation.system._dispatcher.on_loop:  # A thread may ask too.
             self._finish()
         return is_late
 

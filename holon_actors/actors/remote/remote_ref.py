@@ -15,12 +15,14 @@ import asyncio
 import math
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
 from holon_actors.actors.kernel.lifecycle.construction import release_loop
+from holon_actors.actors.kernel.message import CancellableRequest
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
 from holon_actors.actors.kernel.ref import ActorRef, Watcher
 from holon_actors.actors.kernel.signals import Terminated
@@ -113,6 +115,10 @@ class RemoteRef(ActorRef[Any]):
                 return
         conversation.tell(self, message, sender)
 
+    def _tell_now(self, message: Any) -> None:
+        with suppress(NodeUnreachable):  # The sender watches this actor, and learns it that way.
+            self._reach().tell_always(self, message, None, copy=True)
+
     async def ask(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Any:
@@ -154,7 +160,9 @@ class RemoteRef(ActorRef[Any]):
         try:
             reply = await answer
         finally:
-            conversation.asks.pop(number, None)
+            has_left = conversation.asks.pop(number, None) is not None
+            if has_left and isinstance(message, CancellableRequest):
+                conversation.forget(number)
             if bucket is not None:
                 bucket.discard(answer)
         if self._ended and ends_before == self._ends:

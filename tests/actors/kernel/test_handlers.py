@@ -264,7 +264,6 @@ def test_wrong_arguments_fail_in_the_caller() -> None:
     [
         ("many", handler(lambda self, *items: 0), r"cannot take \*items"),
         ("many", handler(lambda self, **items: 0), r"cannot take \*\*items"),
-        ("many", handler(lambda self: (yield)), "yield"),
         ("many", handler(staticmethod(lambda cents: 0)), "takes self"),
         ("stop", handler(lambda self: 0), "Actor uses this name"),
         ("add", lambda self, cents=2: 0, "same parameters and defaults"),

@@ -60,8 +60,9 @@ class Call:
         self.started_at = cell.system.clock()
         self.task: asyncio.Task[Any] | None = None  # A call in another process has none here.
         self.awaited: Cell | None = None  # The actor that the call awaits in `ask` or `send`.
+        self.is_stream = False  # Whether the method yields.
+        self.is_cancelled = False
         self._method = method
-        self._is_cancelled = False
         self._error: BaseException | None = None
         self._observers: list[Callable[[BaseException | None], object]] = []
         self._calls = ensure_calls(cell)
@@ -75,12 +76,12 @@ class Call:
 
     def cancel(self) -> None:
         """Cancel the call, unless that was done: a second cancellation would end its cleanup."""
-        if not self._is_cancelled:
+        if not self.is_cancelled:
             self.cancel_again()
 
     def cancel_again(self) -> None:
         """Cancel the call in any case. Its ask then raises `ActorStopped`."""
-        self._is_cancelled = True
+        self.is_cancelled = True
         self._interrupt()
 
     def _interrupt(self) -> None:
@@ -136,3 +137,10 @@ def cancel_calls(cell: Cell) -> None:
     """Cancel all running calls."""
     for call in list(get_running_calls(cell)):
         call.cancel()
+
+
+def cancel_streams(cell: Cell) -> None:
+    """Cancel the calls that yield. A stop cannot wait for them, as they may be endless."""
+    for call in list(get_running_calls(cell)):
+        if call.is_stream:
+            call.cancel()

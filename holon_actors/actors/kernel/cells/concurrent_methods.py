@@ -23,7 +23,7 @@ from holon_actors.actors.kernel.cells.calls import Call, CallFailure, Calls, ens
 from holon_actors.actors.kernel.cells.flags import CONTROL, EXITS
 from holon_actors.actors.kernel.cells.proxy_cell import HostedCell
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.reasons import KILLED
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import has_cancelled_task
 from holon_actors.actors.kernel.running import (
     TaskOrigin,
     cause_of_new_pipe,
@@ -40,7 +40,13 @@ if TYPE_CHECKING:
 
 
 async def start_call(
-    method: str, limit: int, invoke: Callable[..., Any], actor: Actor, message: Any, sender: Any
+    method: str,
+    limit: int,
+    is_stream: bool,
+    invoke: Callable[..., Any],
+    actor: Actor,
+    message: Any,
+    sender: Any,
 ) -> Call | None:
     """Start a call as soon as fewer than `limit` calls of its method run, and return it.
 
@@ -57,6 +63,7 @@ async def start_call(
     # For a tell, a `DeferredReply` would send the result to the sender.
     deferred = None if reply is None else actor.defer_reply()
     call = _LocalCall(cell, method, (message, sender, reply), deferred)
+    call.is_stream = is_stream
     await call.start(partial(invoke, actor, message, sender))
     cell._call_started(call)
     return call
@@ -70,9 +77,8 @@ async def _wait_for_place(cell: Cell, calls: Calls, method: str, limit: int) -> 
                 return True
             await calls.wait_changed()
     except asyncio.CancelledError:
-        is_by_kernel = cell._reason == KILLED or cell._limit.cancelled is cell._task
         # The mailbox of an actor in a process has given this message up already.
-        if not is_by_kernel or isinstance(cell, HostedCell):
+        if not has_cancelled_task(cell) or isinstance(cell, HostedCell):
             raise
     return False
 

@@ -20,11 +20,13 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, HandlerCancelled, HandlerExited
+from holon_actors.actors.kernel.asks.leaving import CallerLeft
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.flags import BUSY, CONTROL, EXITS
 from holon_actors.actors.kernel.handlers import is_declared_error
 from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.kernel.lifecycle.overdue import limit_if_ending
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import has_cancelled_task
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
     enveloped,
@@ -196,12 +198,12 @@ def _after_task(
 def _interrupted(cell: Cell, envelope: Envelope, cancelled: BaseException) -> BaseException | None:
     """Decide what a CancelledError from a handler means, and return the error to go on with.
 
-    If the kernel cancelled the task, for a kill or a time limit, return None. If other code
-    cancelled the task, stop the actor and return the CancelledError. If nobody cancelled the task
-    and the handler merely raised the error, return a `HandlerCancelled`.
+    If the kernel cancelled the task, for a kill, a time limit or a caller that has left, return
+    None. If other code cancelled the task, stop the actor and return the CancelledError. If nobody
+    cancelled the task and the handler merely raised the error, return a `HandlerCancelled`.
     """
     message, _, future = envelope[:3]
-    is_by_kernel = cell._reason == KILLED or cell._limit.cancelled is cell._task
+    is_by_kernel = isinstance(cancelled, CallerLeft) or has_cancelled_task(cell)
     if not is_by_kernel and not cancelled_from_outside():
         return _leaked(cell, message, cancelled)
     cell._replied = False
@@ -224,6 +226,11 @@ def failed(cell: Cell, item: Any, error: BaseException) -> None:
     """Reject the ask with the handler's exception. Unless `raises=` names that, let the supervisor
     decide.
     """
+    if isinstance(error, CallerLeft):  # The handler was skipped, which is no failure.
+        cell._replied = False
+        cell._after_messages()
+        cell._reschedule()
+        return
     message, _, reply = envelope = enveloped(item)
     exits = isinstance(error, EXITS)
     error = wrap_error(cell, message, error)

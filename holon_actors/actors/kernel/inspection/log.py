@@ -143,6 +143,11 @@ class KernelLog:
                 partial(_logger.warning, text, cell.address, type(message).__name__), error
             )
 
+    def stream_told(self, error: Exception) -> None:
+        """Warn of a tell to a method that yields."""
+        if self._admit("tells to methods that yield", logging.WARNING):
+            _logger.warning("dead letter: %s", error)
+
     def drain_overdue(self, lost_messages: int) -> None:
         """Warn that a shutdown with `drain=True` has run out of time."""
         _logger.warning(

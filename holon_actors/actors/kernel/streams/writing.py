@@ -1,0 +1,167 @@
+"""Sends the items of a stream to its reader, at the pace of the caller.
+
+The items are sent one by one, but counted in *portions*. A `Confirm` follows each portion, and the
+generator starts a portion only when the last but one has been read. So it runs at most two portions
+ahead. The package's `__init__.py` describes the other parts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import sys
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from holon_transports import CodecError
+
+from holon_actors.actors.errors import ActorError
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Signal, Terminated
+from holon_actors.actors.kernel.streams.messages import Begin, Confirm, End, Item
+from holon_actors.actors.kernel.watchers import WatcherBase
+from holon_actors.util.values.item_copies import IMMUTABLE, snapshot
+
+_PORTION_ITEMS = 32
+_PORTION_BYTES = 16 * 2**20
+_SLICE_S = 0.002  # A generator that never waits lets the event loop run this often.
+
+
+class Writer(WatcherBase):
+    """The actor's end of one stream. It has to watch `reader`."""
+
+    def __init__(self, cell: Cell, reader: ActorRef[Any]) -> None:
+        self.is_closed = False  # Whether the generator must not go on.
+        self.has_lost_reader = False
+        # This is called with the reason when the reader has ended.
+        self.on_reader_ended: Callable[[str], None] | None = None
+        self._system = cell.system
+        self._clock = cell._dispatcher.clock
+        self._reader = reader
+        self._is_reader_local = isinstance(reader, Cell)
+        self._sent_count = 0
+        self._problem: str | None = None  # Why the stream was closed.
+        self._items_left = _PORTION_ITEMS
+        self._bytes_left = _PORTION_BYTES
+        self._slice_ends_at = self._clock() + _SLICE_S
+        self._confirming: asyncio.Task[None] | None = None  # The ask of the latest `Confirm`.
+        # The actor's thread leaves its items here for the event loop.
+        self._unsent: deque[Any] = deque()
+        self._is_send_due = False
+
+    async def begin(self) -> None:
+        """Make sure that the caller is still there. If it is not, the writer is closed."""
+        await self._ask_reader(Begin())
+
+    async def end(self, *, has_failed: bool = False) -> End | None:
+        """Wait until the reader has all items. Return the reply to the stream's ask."""
+        is_complete = not (has_failed or self.is_closed)
+        await self._ask_reader(End(self._sent_count, is_complete, self._problem))
+        return End(self._sent_count, False, self._problem) if self.has_lost_reader else None
+
+    # --- items ---
+
+    def put(self, item: Any) -> bool:
+        """Send an item as it is now. Return False if the generator has to `pause`, or to end."""
+        if self.is_closed:
+            return False
+        is_immutable = type(item) in IMMUTABLE
+        self._items_left -= 1
+        self._bytes_left -= sys.getsizeof(item) if is_immutable else _estimate_bytes(item)
+        # The encoding for another process records the item, and so replaces the copy.
+        self._send(snapshot(item) if self._is_reader_local and not is_immutable else item)
+        return self._has_room() and self._clock() <= self._slice_ends_at
+
+    def put_from_thread(self, item: Any) -> bool:
+        """Like `put`, in the actor's own thread."""
+        if self.is_closed:
+            return False
+        self._items_left -= 1
+        self._bytes_left -= _estimate_bytes(item)
+        self._unsent.append(snapshot(item, is_reply=not self._is_reader_local))
+        if not self._is_send_due:
+            self._is_send_due = True
+            self._system._on_loop(self.send_unsent)
+        return self._has_room()
+
+    def send_unsent(self) -> None:
+        """Send what `put_from_thread` has left for the event loop."""
+        self._is_send_due = False
+        while self._unsent:
+            item = self._unsent.popleft()
+            if self._problem is None:
+                self._send(item)
+
+    def _has_room(self) -> bool:
+        return self._items_left > 0 and self._bytes_left > 0 and not self.is_closed
+
+    def _send(self, item: Any) -> None:
+        try:
+            self._reader._tell_now(Item(self._sent_count, item))
+        except CodecError as error:
+            self._close(f"item {self._sent_count} cannot be serialized: {error}")
+        else:
+            self._sent_count += 1
+
+    async def pause(self) -> None:
+        """Let the event loop run. After a portion, wait until the one before it has been read."""
+        if self.is_closed:
+            return
+        earlier_confirming = None
+        if not self._has_room():
+            self._items_left = _PORTION_ITEMS
+            self._bytes_left = _PORTION_BYTES
+            earlier_confirming = self._confirming
+            self._confirming = self._system._start_task(self._ask_reader(Confirm(self._sent_count)))
+        if earlier_confirming is not None and not earlier_confirming.done():
+            await asyncio.shield(earlier_confirming)
+        else:
+            # The first iteration only polls the sockets. The second acts on what they have.
+            await asyncio.sleep(0)
+            await asyncio.sleep(0)
+        self._slice_ends_at = self._clock() + _SLICE_S
+
+    # --- the reader ---
+
+    async def _ask_reader(self, message: Begin | Confirm | End) -> None:
+        if self.has_lost_reader:
+            return
+        try:
+            await self._reader.ask(message, math.inf)
+        except (ActorError, CodecError) as error:
+            self.has_lost_reader = True
+            self._close(str(error))
+
+    def _signal(self, signal: Signal, sender: object = None) -> None:
+        assert isinstance(signal, Terminated)
+        self.has_lost_reader = True
+        self._close(f"its reader has ended ({signal.reason})")
+        if self.on_reader_ended is not None:
+            self.on_reader_ended(signal.reason)
+
+    def _close(self, problem: str) -> None:
+        self._problem = self._problem or problem
+        self.is_closed = True
+
+
+def _estimate_bytes(item: Any) -> int:
+    """Return the size of an item, with that of the values directly within it."""
+    return sum(map(_measure_value, (item, *_list_parts(item))))
+
+
+def _list_parts(item: Any) -> Iterable[Any]:
+    if isinstance(item, list | tuple):
+        return item
+    if isinstance(item, dict):
+        return item.values()
+    if hasattr(type(item), "__pydantic_fields__"):
+        return getattr(item, "__dict__", {}).values()
+    return [getattr(item, name, None) for name in getattr(type(item), "__dataclass_fields__", ())]
+
+
+def _measure_value(value: Any) -> int:
+    # An array or a tensor may not own its memory, which `getsizeof` then leaves out.
+    size = getattr(value, "nbytes", None) if hasattr(type(value), "nbytes") else None
+    return size if type(size) is int else sys.getsizeof(value, 0)
