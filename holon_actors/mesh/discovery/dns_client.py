@@ -7,6 +7,7 @@ the port, weight and priority of a node, and a *target*: a host name that is loo
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
@@ -26,6 +27,9 @@ from holon_actors.mesh.discovery.host_port import split_host_port, tcp_url
 DNS_ERRORS: tuple[type[Exception], ...] = (dns.exception.DNSException, OSError)
 DNS_PORT = 53
 ABSENT_S = 5.0  # the TTL that is assumed for a response without records
+# A name is passed over from this many failures in a row on. A single failure is more likely a
+# fault of the server, and the next records may list other ports or standby machines.
+FAILURES_MIN = 3
 SERVICE = dns.name.from_text("_holon._tcp", origin=None)
 
 
@@ -35,6 +39,10 @@ class DnsClient:
     A name such as `_holon._tcp.calc.local` is asked for its SRV records. For `calc.local` that name
     is tried first, and then `calc.local` itself. If there are no SRV records and `port` is given,
     the addresses of `calc.local` are the nodes.
+
+    Some name servers reject or ignore a query for records that they lack, as dnsmasq does without
+    an upstream server. So a name whose queries keep failing counts as one without SRV records,
+    unless those records are in use.
     """
 
     def __init__(
@@ -57,20 +65,51 @@ class DnsClient:
         self._resolver.timeout = timeout_s / 3  # for one of several tries
         # The last address of each target, which is used again if only the target's lookup fails.
         self._addresses: dict[Any, str] = {}
+        self._failures: Counter[Any] = Counter()  # the failed SRV queries in a row, by name
+        self._name_in_use: Any = None  # the name whose SRV records have listed the nodes
 
     async def ask(self) -> DnsResponse:
         """Return the nodes of the name. Raises one of `DNS_ERRORS` if the DNS does not respond."""
+        skipped_errors: list[Exception] = []
+        srv_response = await self._find_srv_records(skipped_errors)
+        if srv_response is None:
+            response = await self._ask_for_hosts()
+        else:
+            response = await self._services(srv_response)
+        if not skipped_errors:
+            return response
+        if not response.nodes:
+            raise skipped_errors[0]
+        return DnsResponse(response.nodes, min(response.ttl_s, ABSENT_S))
+
+    async def _find_srv_records(self, skipped_errors: list[Exception]) -> Any:
+        """Return the response for the first name that has SRV records, or None. Adds the errors of
+        the names that were passed over to `skipped_errors`.
+        """
         for name in self._names:
-            response = await self._records(name, "SRV")
+            try:
+                response = await self._records(name, "SRV")
+            except DNS_ERRORS as error:
+                self._failures[name] += 1
+                if name == self._name_in_use or self._failures[name] < FAILURES_MIN:
+                    raise
+                skipped_errors.append(error)
+                continue
+            self._failures[name] = 0
             if response is not None:
-                return await self._services(response)
+                self._name_in_use = name
+                return response
+        self._name_in_use = None
+        return None
+
+    async def _ask_for_hosts(self) -> DnsResponse:
         if self._port is None:
             return DnsResponse(ttl_s=ABSENT_S)
         for kind in ("A", "AAAA"):  # only one kind, as a host may have both
             response = await self._records(self._host, kind)
             if response is not None:
                 urls = sorted(tcp_url(record.address, self._port) for record in response.rrset)
-                return DnsResponse(tuple(map(NodeAddress, urls)), response.rrset.ttl)
+                return DnsResponse(tuple(map(NodeAddress, urls)), _ttl_of(response))
         return DnsResponse(ttl_s=ABSENT_S)
 
     def explain_absence(self) -> str:
@@ -113,7 +152,7 @@ class DnsClient:
             for record in sorted(records)
             if record.target in self._addresses
         )
-        ttl_s = min([srv_response.rrset.ttl, *(ttl for _, ttl in results)])
+        ttl_s = min([_ttl_of(srv_response), *(ttl for _, ttl in results)])
         return DnsResponse(proportional(nodes), ttl_s)
 
     async def _address(self, srv_response: Any, target: Any) -> tuple[str | None, float]:
@@ -123,12 +162,12 @@ class DnsClient:
         for kind in (dns.rdatatype.A, dns.rdatatype.AAAA):
             for rrset in srv_response.response.additional:
                 if rrset.name == target and rrset.rdtype == kind:
-                    return _first(rrset)
+                    return _first(rrset), rrset.ttl
         try:
             for kind in (dns.rdatatype.A, dns.rdatatype.AAAA):
                 response = await self._records(target, kind)
                 if response is not None:
-                    return _first(response.rrset)
+                    return _first(response.rrset), _ttl_of(response)
         except DNS_ERRORS:
             return self._addresses.get(target), 0.0
         return None, ABSENT_S
@@ -150,8 +189,13 @@ def _cancellable() -> Iterator[None]:
             raise asyncio.CancelledError
 
 
-def _first(rrset: Any) -> tuple[str, float]:
-    return min(record.address for record in rrset), rrset.ttl
+def _ttl_of(response: Any) -> float:
+    """Return the lowest TTL of the records, and of the aliases that have led to them."""
+    return float(response.chaining_result.minimum_ttl)
+
+
+def _first(rrset: Any) -> str:
+    return str(min(record.address for record in rrset))
 
 
 def _resolver(nameservers: Sequence[str]) -> Any:

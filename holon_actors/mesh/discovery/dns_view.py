@@ -31,7 +31,8 @@ class DnsSettings:
 
     - `ttl_min_s`, `ttl_max_s`: bounds on the time between two queries, in seconds. Within them the
       records' own TTL applies. Higher values mean less load and slower updates.
-    - `timeout_s`: how long to wait for a response, including all retries.
+    - `timeout_s`: how long a query may take, with its retries. Each try gets a third of that, so it
+      must be over three times the time that the name server needs.
     - `doubt_s`: how long most of the nodes must be missing before they are removed.
     """
 

@@ -27,6 +27,7 @@ class DnsServer(BaseResolver):  # type: ignore[misc]
         self.records: dict[tuple[str, str], list[RR]] = {}
         self.rcode = 0
         self.silent = False
+        self.refused: set[tuple[str, str]] = set()  # the names and kinds that it does not serve
         self.asked: Counter[str] = Counter()  # by protocol, and by name
         self._servers = self._bound()
         self.port: int = self._servers[0].server.server_address[1]
@@ -56,6 +57,8 @@ class DnsServer(BaseResolver):  # type: ignore[misc]
             raise ConnectionError  # no answer at all
         if self.rcode:
             reply.header.rcode = self.rcode
+        elif (name, kind) in self.refused:
+            reply.header.rcode = RCODE.REFUSED
         elif not any(known == name for known, _ in self.records):
             reply.header.rcode = RCODE.NXDOMAIN
         else:
@@ -79,6 +82,7 @@ class DnsServer(BaseResolver):  # type: ignore[misc]
     def reset(self) -> None:
         """Know no names, and answer."""
         self.records, self.rcode, self.silent = {}, 0, False
+        self.refused = set()
         self.asked.clear()
 
     async def wait_asked(self) -> None:

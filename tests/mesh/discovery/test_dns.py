@@ -8,10 +8,11 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-from dnslib import AAAA, QTYPE, RCODE, RD, RR, SRV, A
+from dnslib import AAAA, CNAME, QTYPE, RCODE, RD, RR, SRV, A
 
 from holon_actors import ConfigError
 from holon_actors.mesh import Change, DnsDiscovery, DnsSettings, NodeAddress
+from holon_actors.mesh.discovery.dns_client import DNS_ERRORS, DnsClient
 from holon_actors.mesh.discovery.dns_view import DnsResponse, DnsView
 from tests.mesh.discovery.conformance import Remote, RemoteSource, Watcher, nodes
 from tests.mesh.discovery.dns_server import HOST, SERVICE, DnsServer
@@ -273,3 +274,53 @@ async def test_a_name_without_nodes_gets_one_warning_with_the_names_asked(
     (warning,) = [record.getMessage() for record in caplog.records]
     assert "_holon._tcp.misspelled.test or misspelled.test" in warning
     assert advice in warning
+
+
+@pytest.fixture
+def client(zone: Zone) -> DnsClient:
+    """A client for a name whose address record gives a node at port 7009."""
+    zone.server.have(HOST, "A", A("127.0.0.1"), ttl=60)
+    return DnsClient(HOST, [f"127.0.0.1:{zone.server.port}"], 7009, timeout_s=30)
+
+
+async def ask_repeatedly(client: DnsClient, count: int) -> list[DnsResponse | None]:
+    """Return the responses, with None for each failure."""
+    responses: list[DnsResponse | None] = []
+    for _ in range(count):
+        try:
+            responses.append(await client.ask())
+        except DNS_ERRORS:
+            responses.append(None)
+    return responses
+
+
+async def test_addresses_serve_once_srv_queries_keep_failing(zone: Zone, client: DnsClient) -> None:
+    zone.server.refused = {(SERVICE, "SRV"), (HOST, "SRV")}
+    assert await ask_repeatedly(client, 6) == [None] * 4 + [DnsResponse(nodes(7009), 5)] * 2
+    zone.server.records = {}
+    assert await ask_repeatedly(client, 1) == [None]
+
+
+async def test_the_plain_name_serves_after_three_failures(zone: Zone, client: DnsClient) -> None:
+    zone.server.have(HOST, "SRV", SRV(0, 10, 7001, HOST), ttl=60)
+    zone.server.refused = {(SERVICE, "SRV")}
+    assert await ask_repeatedly(client, 3) == [None, None, DnsResponse(nodes(7001), 5)]
+
+
+async def test_srv_records_in_use_are_never_passed_over(zone: Zone, client: DnsClient) -> None:
+    zone.server.have_nodes(nodes(7001))
+    assert (await client.ask()).nodes == nodes(7001)
+    zone.server.refused = {(SERVICE, "SRV"), (HOST, "SRV")}
+    assert await ask_repeatedly(client, 8) == [None] * 8
+
+
+@pytest.mark.parametrize("alias_of", ["host", "service", "target"])
+async def test_the_ttl_of_an_alias_counts(zone: Zone, client: DnsClient, alias_of: str) -> None:
+    if alias_of != "host":
+        zone.server.have(SERVICE, "SRV", SRV(0, 10, 7001, HOST), ttl=60)
+    name, kind = (SERVICE, "SRV") if alias_of == "service" else (HOST, "A")
+    (record,) = zone.server.records[name, kind]
+    record.rname = "blue.test."
+    alias = RR(name, QTYPE.CNAME, rdata=CNAME("blue.test."), ttl=2)
+    zone.server.records[name, kind] = [alias, record]
+    assert (await client.ask()).ttl_s == 2
