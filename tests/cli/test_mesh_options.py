@@ -22,6 +22,25 @@ def test_a_discovery_is_chosen_by_its_first_word(where, kind):
     assert isinstance(discovery_of(where), kind)
 
 
+@pytest.mark.parametrize(
+    ("where", "interfaces"),
+    [
+        ("zeroconf", ("127.0.0.1",)),
+        ("zeroconf:", ("127.0.0.1",)),
+        ("zeroconf:127.0.0.2", ("127.0.0.2",)),
+        ("zeroconf:127.0.0.1, ::1", ("127.0.0.1", "::1")),
+    ],
+)
+def test_the_interfaces_of_zeroconf_follow_its_colon(where, interfaces):
+    assert discovery_of(where)._interfaces == interfaces
+
+
+def test_an_interface_that_is_no_address_is_named(holon, flows_file):
+    ended = holon("node", flows_file, "--port", "0", "--discovery", "zeroconf:eth0")
+    assert ended.code == 2
+    assert "'eth0'" in ended.err
+
+
 def test_a_word_that_is_none_of_them_is_refused_as_an_address(holon, tmp_path):
     (tmp_path / "flows.py").write_text("from holon_actors import flow\nadd = flow(max)\n")
     ended = holon("node", "flows.py", "--port", "0", "--discovery", "avahi")

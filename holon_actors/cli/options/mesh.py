@@ -85,9 +85,10 @@ def node_options(function: F) -> F:
         option(
             "--discovery",
             metavar="WHERE",
-            help="Service discovery: comma-separated node addresses, dns:NAME, zeroconf, "
-            "etcd:URL[,URL...] or consul:URL. Put a URL with a password in the environment, or in "
-            "the file named by HOLON_DISCOVERY_FILE.",
+            help="Service discovery: comma-separated node addresses, dns:NAME, "
+            "zeroconf[:IP,IP...], etcd:URL[,URL...] or consul:URL. zeroconf finds the nodes on "
+            "this machine, or in the networks where it has these IP addresses. Put a URL with "
+            "a password in the environment, or in the file named by HOLON_DISCOVERY_FILE.",
         ),
         _registry_options,
         option(
@@ -198,6 +199,8 @@ def discovery_of(
     from holon_actors.actors.remote.endpoints import named_peer  # noqa: PLC0415
 
     match kind:
+        case "zeroconf" if rest:
+            return mesh.ZeroconfDiscovery(interfaces=_split_at_commas(rest))
         case "zeroconf":
             return mesh.ZeroconfDiscovery()
         case "dns":
@@ -209,9 +212,13 @@ def discovery_of(
                 rest, token=_token_of(token_file), ssl=_ssl_of(ca, cert, key)
             )
     try:
-        return mesh.StaticDiscovery([part.strip() for part in where.split(",") if part.strip()])
+        return mesh.StaticDiscovery(_split_at_commas(where))
     except InvalidAddress as error:
         raise click.UsageError(f"--discovery: {error}") from error
+
+
+def _split_at_commas(text: str) -> list[str]:
+    return [part.strip() for part in text.split(",") if part.strip()]
 
 
 def _token_of(path: str | None) -> str | None:

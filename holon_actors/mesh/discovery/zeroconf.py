@@ -30,7 +30,7 @@ class ZeroconfDiscovery:
     """Finds the nodes in the local network that announce themselves by multicast DNS.
 
     - `interfaces`: the addresses of this machine to use, such as `["192.168.1.5"]`. By default only
-      loopback, which finds the nodes on this machine.
+      loopback, which finds the nodes on this machine. It logs and skips any other that it hears.
     - `service_type`: separates the nodes of different systems in one network.
 
     Raises `ConfigError` if an argument is malformed, and `MissingExtra` without zeroconf.
@@ -47,6 +47,8 @@ class ZeroconfDiscovery:
             )
         except ImportError as error:
             raise MissingExtra("mesh", "ZeroconfDiscovery") from error
+        if isinstance(interfaces, str):
+            interfaces = [interfaces]
         try:
             self._interfaces = tuple(str(ip_address(interface)) for interface in interfaces)
         except ValueError as error:
@@ -78,7 +80,7 @@ class ZeroconfDiscovery:
 
     async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
         """See `Discovery`. Raises `ConfigError` if others cannot reach the node by TCP, and
-        `OSError` if multicast DNS cannot be used on this machine.
+        `OSError` if multicast DNS cannot be used on this machine, or it lacks one of `interfaces`.
         """
         await self.withdraw(node)
         announced = self._client.Announced(self._interfaces, self._type, node, service, instance)

@@ -19,6 +19,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.system
 
 numbers = count()
+ELSEWHERE = "203.0.113.77"  # An address that is reserved for documentation. Nothing is sent to it.
 
 
 class Neighbours:
@@ -125,4 +126,65 @@ async def test_a_node_whose_first_packets_were_lost_is_found_later(
     await until(lambda: len(lost_announcements) >= 3)  # The library announces three times.
     is_link_up = True
     await watcher.knows(nodes(7001))
+    await watcher.close()
+
+
+def test_a_single_string_is_one_interface() -> None:
+    assert ZeroconfDiscovery(interfaces="127.0.0.1")._interfaces == ("127.0.0.1",)
+
+
+async def test_an_interface_that_the_machine_lacks_is_named(monkeypatch, caplog) -> None:
+    def fail(**_: object) -> None:
+        raise OSError("No such device")
+
+    monkeypatch.setattr(zeroconf_client, "AsyncZeroconf", fail)
+    discovery = ZeroconfDiscovery(interfaces=["127.0.0.1", ELSEWHERE])
+    with pytest.raises(OSError, match=f"no address {ELSEWHERE}$"):
+        await discovery.announce(*nodes(7001), "calculator", "calculator-0")
+    assert "which other machines cannot dial" in caplog.text
+
+    watching = asyncio.ensure_future(anext(discovery.watch()))
+    await until(lambda: f"no address {ELSEWHERE}" in caplog.text)
+    watching.cancel()
+    await asyncio.wait([watching])
+
+
+async def test_a_node_of_another_machine_is_skipped_and_logged_once(
+    source: Source, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(zeroconf_client, "REREAD_S", 0.05)
+    distant = NodeAddress(f"tcp://{ELSEWHERE}:7002")
+    await source.put([distant])
+    watcher = Watcher(source.discovery())
+    await watcher.knows([])
+    await source.put([distant, *nodes(7001)])
+    await watcher.knows(nodes(7001))
+    await watcher.close()
+    (warning,) = [text for text in caplog.messages if "skips the node" in text]
+    assert f"at {ELSEWHERE}," in warning
+    assert "interfaces=" in warning
+
+
+@pytest.mark.matrix
+@pytest.mark.parametrize("last_bytes", ["12", "121"])
+async def test_a_killed_node_is_found_at_its_next_address(
+    source: Source, monkeypatch: pytest.MonkeyPatch, last_bytes: str
+) -> None:
+    async def send_no_goodbye(_: Zeroconf) -> None:
+        pass
+
+    async def skip_the_check_of_the_name(*_: object) -> None:
+        """A machine that has just started has an empty cache, and nobody else has its name."""
+
+    monkeypatch.setattr(Zeroconf, "async_unregister_all_services", send_no_goodbye)
+    monkeypatch.setattr(Zeroconf, "async_check_service", skip_the_check_of_the_name)
+    watcher = Watcher(source.discovery())
+    await watcher.knows([])
+    discovery = source.discovery()
+    monkeypatch.setattr(zeroconf_client, "REPEAT_S", 1.5)
+    for last_byte in last_bytes:
+        node = NodeAddress(f"tcp://127.0.0.{last_byte}:7001")
+        await discovery.announce(node, "calculator", "calculator-0")
+        await watcher.knows([node])
+        await discovery.withdraw(node)
     await watcher.close()
