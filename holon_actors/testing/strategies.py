@@ -37,7 +37,7 @@ def seeds() -> st.SearchStrategy[int]:
 def messages(*classes: type) -> st.SearchStrategy[Any]:
     """Return a strategy for instances of the given message classes, with fields drawn from their
     type hints. A field whose hint cannot be resolved keeps its default. Raises `ConfigError` if it
-    has none.
+    has none. The classes must be dataclasses, so use `st.builds` for a pydantic model.
     """
     return st.one_of([_message(cls) for cls in classes])
 

@@ -44,7 +44,8 @@ and `raft status`.
     "form",
     type=click.Choice(get_args(Format)),
     help="Output format. svg requires Graphviz. markdown is mermaid in a code block. Mermaid draws "
-    "at most 500 arrows and 50,000 characters.  [default: dot]",
+    "at most 500 arrows and 50,000 characters, so use svg for a large mesh, or for names that "
+    "Mermaid 11 and 12 misread, such as fa:fa-user.  [default: dot]",
 )
 @click.option("--output", metavar="FILE", help="Write to FILE instead of stdout.")
 @input_option(
