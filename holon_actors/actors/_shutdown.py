@@ -7,7 +7,7 @@ Holon's own actors, the links and the tasks end last. Messages that are still cr
 the rest of the time limit.
 
 With `drain=True`, the user's actors handle their messages and stop before the system leaves its
-cluster, because they may need other nodes for that.
+cluster, because they may need other nodes for that: see `_drain`.
 """
 
 from __future__ import annotations
@@ -17,13 +17,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from holon_actors.actors.kernel.cells.calls import get_running_calls
-from holon_actors.actors.kernel.inspection.backlog import holdings, unread_items, walk
+from holon_actors.actors._drain import SystemDrain
+from holon_actors.actors.kernel.inspection.backlog import walk
 from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.overdue import abandon, youngest_first
-from holon_actors.actors.kernel.mailbox import opened
+from holon_actors.actors.kernel.lifecycle.overdue import abandon
 from holon_actors.actors.kernel.reasons import STOPPED
-from holon_actors.actors.kernel.signals import Signal
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
@@ -65,7 +63,8 @@ def start_shutdown(system: ActorSystem, timeout_s: float) -> asyncio.Future[Shut
     if the node crashes. Callers outside of the node must get a result all the same.
     """
     report: asyncio.Future[ShutdownReport] = system.loop.create_future()
-    system._start_task(_shut_down(system, timeout_s)).add_done_callback(
+    drain = SystemDrain(system) if system._drains_user_tree else None
+    system._start_task(_shut_down(system, timeout_s, drain)).add_done_callback(
         partial(_set_report, report)
     )
     return report
@@ -85,15 +84,19 @@ def _set_report(report: asyncio.Future[ShutdownReport], task: asyncio.Task[Shutd
         report.set_result(task.result())
 
 
-async def _shut_down(system: ActorSystem, timeout_s: float) -> ShutdownReport:
+async def _shut_down(
+    system: ActorSystem, timeout_s: float, drain: SystemDrain | None
+) -> ShutdownReport:
     try:
-        return await _stop_all(system, timeout_s)
+        return await _stop_all(system, timeout_s, drain)
     finally:
         if system._process_table is not None:
             await system._process_table.close()
 
 
-async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
+async def _stop_all(
+    system: ActorSystem, timeout_s: float, drain: SystemDrain | None
+) -> ShutdownReport:
     """Take the steps of a shutdown, in the order that the module's docstring describes."""
     late_paths: set[str] = set()
     transfers_end_at = system._transfers_end_at
@@ -105,10 +108,10 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         left_s = timeout_s - (system.clock() - started)
         timeout_s = max(left_s, min(timeout_s, _AFTER_GUESTS_S))
     all_paths: dict[str, None] = {}
-    if system._drains_user_tree:
+    if drain is not None:
         started = system.clock()
         all_paths |= _list_paths(system)
-        late_paths.update(await _drain(system, timeout_s))
+        late_paths.update(await drain.run(timeout_s))
         timeout_s = max(timeout_s - (system.clock() - started), _AFTER_DRAIN_S)
     if "cluster" in vars(system):  # Otherwise membership was never used, and is not even imported.
         await system.cluster._depart(timeout_s)
@@ -124,6 +127,8 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         late_paths.update(_list_paths(system))
         late_paths.update(system._threads.alive())
         await _kill_all(system)
+    if drain is not None:
+        drain.close()
 
     if system._own is not None:
         await _stop_system_actors(system._own)
@@ -143,43 +148,6 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
 def _list_paths(system: ActorSystem) -> dict[str, None]:
     """Return the paths of the actors below `/user`, as an ordered set."""
     return {cell.local_path: None for cell in walk(system._user) if cell is not system._user}
-
-
-async def _drain(system: ActorSystem, timeout_s: float) -> list[str]:
-    """Stop the user's actors, the newest first, each after its queued messages.
-
-    Kill those that are left at the timeout, and return their paths.
-    """
-    try:
-        async with asyncio.timeout(timeout_s):
-            while top_cells := _list_users_top_cells(system):  # An actor may spawn another.
-                for cell in top_cells:
-                    await transitions.drain_tree(cell)
-    except TimeoutError:
-        top_cells = _list_users_top_cells(system)
-        late_cells = [cell for top_cell in top_cells for cell in walk(top_cell)]
-        if late_cells:
-            system._log.drain_overdue(sum(map(_count_open_messages, late_cells)))
-        for cell in top_cells:
-            transitions.kill(cell)
-        return [cell.local_path for cell in late_cells]
-    finally:
-        system._drains_user_tree = False
-    return []
-
-
-def _list_users_top_cells(system: ActorSystem) -> list[Cell]:
-    """Return the user's top-level actors, newest first. All others have their own strategy."""
-    return [cell for cell in youngest_first(system._user) if transitions.own_strategy(cell) is None]
-
-
-def _count_open_messages(cell: Cell) -> int:
-    """Return how many messages a kill of the actor would leave unfinished."""
-    unread = sum(not isinstance(opened(item)[0], Signal) for item in unread_items(cell))
-    if cell.node is not None:
-        return unread + cell.load - cell.depth
-    has_current = cell.current_item is not None
-    return unread + has_current + len(get_running_calls(cell)) + holdings(cell).stashed
 
 
 async def _stop_system_actors(root: Cell) -> None:

@@ -103,6 +103,7 @@ def row_of(cell: Cell, now: float) -> ActorRow:
         node=cell.node,
         node_name=cell.node_name,
         moves=cell.moves,
+        calls=activity.calls,
     )
 
 

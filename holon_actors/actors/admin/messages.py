@@ -88,6 +88,7 @@ class ActorRow:
     node: str | None = None
     node_name: str | None = None
     moves: int = 0  # how many of the `restarts` were for a move to another host
+    calls: int = 0  # how many calls of concurrent methods are running
 
 
 @message(name="holon.admin.ActorPage")

@@ -417,7 +417,8 @@ class _Installer:
     ) -> type:
         """Return the message class of the method that this one overrides, or else a new one."""
         where = f"@handler {owner.__name__}.{name}"
-        if hasattr(self._root, name) or name in annotations_of(self._root):
+        is_taken = hasattr(self._root, name) or name in annotations_of(self._root)
+        if is_taken and name != "spawn_pool":  # That name was free up to 0.9.0.
             raise ConfigError(f"{where}: {self._root.__name__} uses this name, so choose another")
         for base in owner.__mro__[1:]:
             overridden = vars(base).get(name)

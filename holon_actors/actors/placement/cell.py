@@ -204,6 +204,11 @@ class RemoteCell(ForwardingCell):
     def _owed_replies(self) -> int:
         return 0 if self.stay is None else self.stay.owed_replies
 
+    def _list_items_on_host(self) -> tuple[Any, ...]:
+        if self.stay is None:
+            return ()
+        return (*self.stay.window.in_flight.values(), *self.stay.window.stashed.values())
+
     def _with_host_activity(self, activity: Activity) -> Activity:
         stay = self.stay
         if stay is None:
@@ -293,10 +298,7 @@ class RemoteCell(ForwardingCell):
         That takes closing the stay, which returns all its unread messages to the mailbox.
         """
         stay = self.stay
-        if stay is None:
-            return
-        items = (*stay.window.in_flight.values(), *stay.window.stashed.values())
-        if any(map(is_pooled, items)):
+        if stay is not None and any(map(is_pooled, self._list_items_on_host())):
             await stay.wait_closed()
             self.lose_instance()
 

@@ -539,8 +539,9 @@ class Stay:
 
     def _on_local_work(self, work: Any, is_holding_back: bool) -> None:
         self.monitor.is_holding_back = is_holding_back is True
-        name, age_s, unread = work
-        self.monitor.note_local(name, float(age_s), int(unread))
+        name, age_s, unread, *counts = work
+        calls = int(counts[0]) if counts else 0
+        self.monitor.note_local(name, float(age_s), int(unread), calls)
 
     # --- watches ---
 

@@ -67,6 +67,7 @@ class Monitor:
         self._local_message: str | None = None
         self._local_since = 0.0
         self._local_unread = 0
+        self._calls = 0
         self.is_holding_back = False  # The actor is about to move, and starts no message in flight.
 
     def sample(self) -> None:
@@ -81,11 +82,12 @@ class Monitor:
             self._oldest_number = oldest_number
             self._oldest_since = now
 
-    def note_local(self, message: str | None, age_s: float, unread: int) -> None:
+    def note_local(self, message: str | None, age_s: float, unread: int, calls: int) -> None:
         """Record the host's report LOCAL_WORK."""
         self._local_message = message
         self._local_since = self._clock() - age_s
         self._local_unread = unread
+        self._calls = calls
 
     def busy_since(self) -> float | None:
         """Return when the current handler started, or None if the actor is idle."""
@@ -119,4 +121,5 @@ class Monitor:
             message=message,
             started_at=None if message is None else self.busy_since(),
             oldest_at=oldest_at,
+            calls=self._calls,
         )

@@ -87,6 +87,7 @@ FINISHED: Final = 49
 NO_ATTEMPT: Final = -1
 # (whether FINISH holds home's messages back) -> [class name of the current message or None, its
 # age, number of unread messages]. The list covers only messages that were sent on the host itself.
+# With the capability CALL_COUNTS, it ends with the number of running calls of concurrent methods.
 LOCAL_WORK: Final = 50
 
 # When an actor moves to another host, its hooks get an `ActorStopped` with this reason.

@@ -71,6 +71,9 @@ METHOD_STARTED: Final = 60
 METHOD_ENDED: Final = 61  # (number) -> its error, or None
 FAILED_AT: Final = 62  # -> the message whose call has caused the next FAILED or FAILED_LATE
 FAILED_LATE: Final = 63  # -> the error of a call whose instance ends anyway
+FROM_METHOD: Final = (
+    65  # (number). This call has sent the next item, which ends the pipe's message.
+)
 CANCEL_METHOD: Final = 64  # (number)
 
 # The name of the process's own `Admin`, below its actor. No child can have it.

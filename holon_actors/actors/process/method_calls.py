@@ -21,6 +21,7 @@ from holon_actors.actors.kernel.mailbox import Envelope, opened
 from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.pickling import unpacked_error
 from holon_actors.actors.process.rpc import Handler, RpcConnection
+from holon_actors.trace_context import current_trace
 
 
 class _ProcessCall(Call):
@@ -30,6 +31,7 @@ class _ProcessCall(Call):
         super().__init__(cell, "", opened(cell.current_item))
         self._rpc = rpc
         self._number = number
+        self.span = current_trace.get()
 
     def _interrupt(self) -> None:
         """Cancel the call, and end it here at once. The process waits for it before its last hook,
@@ -47,13 +49,14 @@ class MethodCalls:
     def __init__(self, cell: Cell, rpc: RpcConnection) -> None:
         self._cell = cell
         self._rpc = rpc
-        self._by_number: dict[int, Call] = {}
+        self._by_number: dict[int, _ProcessCall] = {}
         self._failed: Envelope | None = None  # The message of the last FAILED_AT.
         self.is_used = False  # Whether the process has started any call.
         self.newest: Call | None = None  # The call of the current message, for its handler.
         self.handlers: dict[int, Handler] = {
             _protocol.METHOD_STARTED: self._on_started,
             _protocol.METHOD_ENDED: self._on_ended,
+            _protocol.FROM_METHOD: self._on_from_method,
             _protocol.FAILED_AT: self._on_failed_at,
             _protocol.FAILED_LATE: self._on_failed_late,
         }
@@ -93,6 +96,11 @@ class MethodCalls:
     def _on_ended(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         packed = self._rpc.value(item, buffers)
         self._end(item[1], None if packed is None else unpacked_error(packed))
+
+    def _on_from_method(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Give the next item the trace of its call, in place of that of the current message."""
+        call = self._by_number.get(item[1])
+        current_trace.set(None if call is None else call.span)
 
     def _on_failed_at(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         try:

@@ -33,6 +33,7 @@ MOVES: Final = "placement-moves-1"  # in PLACED: FINISH, CONTINUE, FINISHED and 
 # LOSS_PROBE and LOSS_REPORT; in Raft, a member reports a message that is still arriving.
 SLOW_LINKS: Final = "slow-links-1"
 FORGETS: Final = "forget-1"  # FORGET
+CALL_COUNTS: Final = "placement-calls-1"  # in LOCAL_WORK
 # The capabilities that this release has.
 CAPABILITIES: Final = (
     SEND_AHEAD,
@@ -45,6 +46,7 @@ CAPABILITIES: Final = (
     MOVES,
     SLOW_LINKS,
     FORGETS,
+    CALL_COUNTS,
 )
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.

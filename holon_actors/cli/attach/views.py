@@ -57,10 +57,18 @@ def row_cells(row: admin.ActorRow) -> dict[str, Any]:
 
 
 def table_cells(rows: Sequence[admin.ActorRow]) -> list[dict[str, Any]]:
-    """Return actors as the rows of a table, with `moves` and `node` if one of them has either."""
-    if all(row.node is None and not row.moves for row in rows):
-        return [row_cells(row) for row in rows]
-    return [row_cells(row) | {"moves": row.moves, "node": _host_text(row)} for row in rows]
+    """Return actors as the rows of a table. Some columns appear only if an actor needs them."""
+    has_calls = any(row.calls for row in rows)
+    has_hosts = any(row.node is not None or row.moves for row in rows)
+    table = []
+    for row in rows:
+        cells = row_cells(row)
+        if has_calls:
+            cells["calls"] = row.calls
+        if has_hosts:
+            cells |= {"moves": row.moves, "node": _host_text(row)}
+        table.append(cells)
+    return table
 
 
 def _host_text(row: admin.ActorRow) -> str:
@@ -156,6 +164,7 @@ def detail_text(detail: admin.ActorDetail) -> str:
         "oldest unread": age_text(row.oldest_age),
         "handling": row.current_message or "",
         "for": age_text(row.current_age),
+        "calls": row.calls,
         "processed": row.processed,
         "restarts": row.restarts - row.moves,
         "moves": row.moves,

@@ -36,7 +36,8 @@ JSON of `ls`, `tree`, `ps`, `top`: a list of actors with `path`, `kind`, `state`
 `processed`, `restarts`, `current_message`, `current_age`, `oldest_age`, `children`, and `node`: the
 host of an actor with `dispatcher=Remote(...)`, or null. Without a host its state is "waiting".
 `node_name` is the name of that host. `moves` is the number of those restarts that a deploy or a
-rebalancing has caused. Tables leave them out of the restarts.
+rebalancing has caused. Tables leave them out of the restarts. `calls` is the number of running
+calls of methods with `concurrent=`.
 
 JSON of `ls --systems`: a list of systems with `name`, `pid`, `endpoint`, `socket`, `version`.
 """

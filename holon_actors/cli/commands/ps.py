@@ -20,7 +20,9 @@ SORTS = ("path", "depth", "age", "busy", "processed", "restarts")
 
 _EPILOG = """
 For a waiting async handler, the stack is the chain of awaits, with the actor whose reply it waits
-for. For a handler on a thread, it is the stack of that thread.
+for. For a handler on a thread, it is the stack of that thread. The column CALLS appears while
+calls of a method with `concurrent=` run. The stack is then that of the oldest call, unless another
+handler runs.
 
 If a handler blocks the event loop, a local system still serves its socket from a separate thread.
 If the loop is unresponsive for half a second, `ps`, `tree` and `dump` show what that thread can

@@ -7,8 +7,10 @@ import threading
 
 import pytest
 
-from holon_actors import Actor, ActorSystem
+from holon_actors import Actor, ActorSystem, handler
 from holon_actors.actors.admin import _stacks
+from holon_actors.actors.admin._detail import detail_of
+from holon_actors.cli.attach.views import detail_text, table_cells
 from tests.actors.kit import (
     PATIENT,
     Collector,
@@ -167,3 +169,26 @@ def test_a_deep_stack_is_cut_at_its_outer_end(depth):
     dive(depth)
     assert len(found[0].frames) <= 200
     assert any("dive" in frame.function for frame in found[0].frames[-5:])
+
+
+class Poller(Actor):
+    @handler(concurrent=2)
+    async def poll(self) -> None:
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize("situation", ["below the limit", "at the limit", "stopping", "draining"])
+async def test_an_actor_that_waits_for_its_calls_has_their_number_and_stack(system, situation):
+    poller = system.spawn(Poller)
+    for _ in range(3 if situation == "at the limit" else 2):
+        poller.tell(Poller.poll())
+    await iterations(5)
+    if situation in ("stopping", "draining"):
+        poller.stop(drain=situation == "draining")
+        await iterations(5)
+    detail = detail_of(poller, system.clock(), "")
+    poller.kill()
+    assert detail.stack.frames[0].function.endswith("poll")
+    assert (detail.row.current_message, detail.row.calls) == ("Poller.poll", 2)
+    assert table_cells([detail.row])[0]["calls"] == 2
+    assert "\ncalls          2\n" in detail_text(detail)

@@ -7,7 +7,7 @@ import asyncio
 import os
 import signal
 
-from holon_actors import Actor, NotInHandler, handler, remotable
+from holon_actors import Actor, ActorRef, NotInHandler, handler, remotable
 
 
 @remotable
@@ -59,6 +59,41 @@ class Courier(Clerk):
     @handler(concurrent=1, raises=NotInHandler)
     async def misuse(self, verb: str, arguments: list[str]) -> None:
         getattr(self, verb)(*arguments)
+
+    @handler(concurrent=3)
+    async def report_after(self, gate: str) -> None:
+        await self.ask(self.probe, ("wait", gate), float("inf"))
+        await asyncio.gather(self.ask(self.probe, 0))
+        self.probe.tell(0)
+
+    @handler(concurrent=1)
+    async def give_up(self) -> None:
+        asyncio.current_task().cancel()
+        await asyncio.Event().wait()
+
+
+@remotable
+class Depot(Actor):
+    """Owns a pool of two clerks."""
+
+    def __init__(self, probe, routing="round-robin"):
+        self.probe = probe
+        self.clerks = self.spawn_pool(Clerk, probe, size=2, routing=routing, name="clerks")
+
+    @handler
+    def pass_on(self, parcel: str) -> None:
+        self.clerks.tell(Clerk.deliver(parcel))
+
+    @handler
+    def get_pool(self) -> ActorRef:
+        return self.clerks
+
+    @handler
+    def collapse(self) -> None:
+        raise ZeroDivisionError
+
+    def stopped(self):
+        self.probe.tell("the depot has stopped")
 
 
 class SignalledClerk(Clerk):

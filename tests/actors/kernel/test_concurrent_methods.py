@@ -1,6 +1,7 @@
 """`@handler(concurrent=)`: calls that run beside the actor's other messages."""
 
 import asyncio
+from collections import Counter
 
 import pytest
 
@@ -159,6 +160,19 @@ async def test_traces_and_metrics_cover_the_whole_call(place, scene):
         await asks
         await until(lambda: "Clerk.deliver" in str(spans))
     assert sum(metrics.read_system(system).value(metrics.HANDLERS, "Courier").counts) == 2
+
+
+@on_this_node
+async def test_the_messages_of_a_call_stay_in_its_own_trace(place, scene):
+    courier = scene.spawn("courier", place, Courier)
+    await courier.ask(Courier.list_begun())
+    with tracing(scene.system) as spans:
+        asks = [start_ask(courier, Courier.report_after("gate")) for _ in range(3)]
+        await scene.reached("gate", times=3)
+        scene.open("gate")
+        await asyncio.gather(*asks)
+        await until(lambda: len(spans) >= 12)
+    assert sorted(Counter(span.trace_id for span in spans).values()) == [4, 4, 4]
 
 
 @pytest.mark.parametrize("dispatcher", ["loop", Remote("sim://host")])

@@ -11,13 +11,19 @@ from holon_actors import (
     DurableEngine,
     Engine,
     OneForAll,
+    Remote,
     Supervisor,
     blocking,
     flow,
+    handler,
+    remotable,
 )
+from holon_actors.actors.kernel.inspection.log import KernelLog
+from holon_actors.testing import Simulation
 from tests.actors.kernel.couriers import Clerk
-from tests.actors.kernel.scene import in_places
+from tests.actors.kernel.scene import in_places, start_ask
 from tests.actors.kit import Boom, Collector, Scripted, virtual
+from tests.actors.placement.kit import Scene
 
 
 class Writer(Actor):
@@ -35,6 +41,13 @@ class Writer(Actor):
         if line == "bad":
             raise Boom
         self.written.append(line)
+
+
+@remotable
+class Napper(Actor):
+    @handler(concurrent=3)
+    async def nap(self) -> None:
+        await asyncio.sleep(10_000)
 
 
 def tell_all(ref, messages):
@@ -92,6 +105,112 @@ async def test_at_the_timeout_one_warning_counts_the_lost_messages(caplog):
     assert len(written) == 24
     (warning,) = caplog.messages
     assert warning.endswith("messages lost: 16")
+
+
+class Batcher(Actor):
+    """Sends its lines to the writer only when it stops."""
+
+    def __init__(self, writer):
+        self.writer = writer
+        self.lines = []
+
+    def receive(self, line, sender):
+        self.lines.append(line)
+
+    def stopped(self):
+        tell_all(self.system.ref(f"holon://app{self.writer}"), self.lines)
+
+
+@pytest.mark.parametrize("parent", ["/user", "/user/top"])
+@virtual
+async def test_after_the_timeout_the_idle_actors_still_stop_in_order(parent, caplog):
+    written = []
+    actors = {
+        "writer": (Collector, written),
+        "batcher": (Batcher, f"{parent}/writer"),
+        "stuck": (Writer, []),
+    }
+    async with ActorSystem("app") as system:
+        if parent == "/user":
+            for name, arguments in actors.items():
+                system.spawn(*arguments, name=name)
+        else:
+            children = [Child(*arguments, name=name) for name, arguments in actors.items()]
+            system.spawn(Supervisor, children, name="top")
+            await asyncio.sleep(1)
+        tell_all(system.lookup(f"{parent}/batcher"), range(5))
+        tell_all(system.lookup(f"{parent}/stuck"), ["hang", "unread"])
+        report = await system.shutdown(3, drain=True)
+    assert written == list(range(5))
+    assert report.abandoned == (f"{parent}/stuck",)
+    (warning,) = caplog.messages
+    assert warning.endswith("messages lost: 2")
+
+
+@virtual
+async def test_the_warning_at_the_timeout_counts_stashes_and_what_last_hooks_send(caplog):
+    async with ActorSystem("app") as system:
+        system.spawn(Writer, [], name="stuck").tell("hang")
+        hoarder = system.spawn(Scripted, lambda me, message, sender: me.stash())
+        tell_all(hoarder, range(10))
+        hoarded_ask = start_ask(hoarder, "question")
+        tell_all(system.spawn(Batcher, "/user/stuck"), range(100))
+        system.spawn(Writer, []).tell("hang")
+        await system.shutdown(3, drain=True)
+        await asyncio.gather(hoarded_ask, return_exceptions=True)
+    (warning,) = caplog.messages
+    assert warning.endswith("messages lost: 113")
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_the_warning_at_the_timeout_counts_calls_wherever_they_run(is_remote, monkeypatch):
+    counts = []
+    # A simulation writes no log.
+    monkeypatch.setattr(KernelLog, "drain_overdue", lambda log, lost: counts.append(lost))
+
+    async def main(sim):
+        home = await Scene(sim).start("host")
+        napper = home.spawn(Napper, dispatcher=Remote() if is_remote else "loop")
+        ask = start_ask(napper, Napper.nap())
+        tell_all(napper, [Napper.nap()] * 9)
+        await home.shutdown(4, drain=True)
+        await asyncio.gather(ask, return_exceptions=True)
+
+    Simulation(seed=1).run(main)
+    assert counts == [10]
+
+
+@virtual
+async def test_a_drain_that_ends_in_time_warns_of_messages_for_stopped_actors(caplog):
+    async with ActorSystem("app") as system:
+        tell_all(system.spawn(Batcher, "/user/writer"), range(7))
+        system.spawn(Writer, [], name="writer")
+        assert (await system.shutdown(60, drain=True)).abandoned == ()
+    (warning,) = caplog.messages
+    assert warning.endswith("beginning with int to /user/writer; messages lost: 7")
+
+
+@virtual
+async def test_ticks_loops_and_notifications_of_groups_are_no_loss(caplog):
+    async def keep_busy(me, message, sender):
+        await asyncio.sleep(1)
+        me.tell(me.ref, "again")
+
+    class Lobby(Actor):
+        def started(self):
+            self.schedule(0.1, "tick", every=0.1)
+            self.system.groups.subscribe("players", self.ref)
+            self.system.groups.join("players", self.spawn(Collector, []))
+
+        async def receive(self, message, sender):
+            await asyncio.sleep(1)
+
+    async with ActorSystem() as system:
+        system.spawn(Lobby)
+        system.spawn(Scripted, keep_busy).tell("start")
+        await asyncio.sleep(3)
+        await system.shutdown(60, drain=True)
+    assert not caplog.messages
 
 
 @virtual

@@ -20,6 +20,7 @@ from holon_actors.actors.kernel.cells.flags import BUSY
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.mailbox import Envelope
+    from holon_actors.actors.kernel.running import TaskOrigin
 
 
 class CallFailure(NamedTuple):
@@ -38,6 +39,7 @@ class Calls:
         self.failures: deque[CallFailure] = deque()  # These wait for the current message.
         self.stepping: Call | None = None  # The call whose step is running now.
         self.is_ending = False  # Whether a stop or a restart has begun to wait for the calls.
+        self.warning: asyncio.TimerHandle | None = None  # See `overdue.warn_of_calls_later`.
         self._changed: asyncio.Future[None] | None = None
 
     async def wait_changed(self) -> None:
@@ -60,6 +62,7 @@ class Call:
         self.started_at = cell.system.clock()
         self.task: asyncio.Task[Any] | None = None  # A call in another process has none here.
         self.awaited: Cell | None = None  # The actor that the call awaits in `ask` or `send`.
+        self.origin: TaskOrigin | None = None  # It marks the call's tasks, where they run.
         self.is_stream = False  # Whether the method yields.
         self.is_cancelled = False
         self._method = method
@@ -125,6 +128,12 @@ def get_oldest_call(cell: Cell) -> Call | None:
     """Return the call that has run longest, or None. Any thread may call this."""
     running = list(get_running_calls(cell))
     return running[0] if running else None
+
+
+def is_waiting_for_calls(cell: Cell) -> bool:
+    """Return whether the actor only waits for a call to end: at a limit, or to stop or restart."""
+    calls = None if cell._rare is None else cell._rare.calls
+    return calls is not None and calls._changed is not None and not calls._changed.done()
 
 
 def get_stepping_call(cell: Cell) -> Call | None:

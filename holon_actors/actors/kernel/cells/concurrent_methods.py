@@ -90,6 +90,7 @@ class _LocalCall(Call):
         self, cell: Cell, method: str, envelope: Envelope, deferred: DeferredReply | None
     ) -> None:
         super().__init__(cell, method, envelope)
+        self.origin = TaskOrigin(cell, None, is_call=True)
         self._deferred = deferred
         self._cause = cause_of_new_pipe(cell)
 
@@ -134,7 +135,7 @@ class _LocalCall(Call):
         pipes = cell._uncommon().pipes
         pipes[task] = self._cause
         current_cause.set(self._cause)
-        task_origin.set(TaskOrigin(cell, None, is_call=True))
+        task_origin.set(self.origin)
         try:
             await steps_in(self, self._answer(invoke))
         except GeneratorExit:
@@ -159,7 +160,11 @@ class _LocalCall(Call):
         cell = self.cell
         message, _, reply = self.envelope
         if isinstance(error, asyncio.CancelledError) and cancelled_from_outside():
-            reject(reply, cell.no_reply_error())
+            stopped = cell.no_reply_error()
+            if not (self.is_cancelled or cell.is_ending):  # The program has cancelled the task.
+                method = type(message).__name__
+                stopped.args = (f"{cell.address} goes on, but its call of {method} was cancelled",)
+            reject(reply, stopped)
             return
         error = handling.wrap_error(cell, message, error)
         if not handling.answer_with_error(cell, self.envelope, error):

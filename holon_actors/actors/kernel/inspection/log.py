@@ -151,8 +151,18 @@ class KernelLog:
     def drain_overdue(self, lost_messages: int) -> None:
         """Warn that a shutdown with `drain=True` has run out of time."""
         _logger.warning(
-            "%s: the drain has run out of time, so the other actors are killed; messages lost: %d",
+            "%s: the drain has run out of time, so the busy actors are killed; messages lost: %d",
             self._system,
+            lost_messages,
+        )
+
+    def drain_has_lost(self, lost_messages: int, first: str) -> None:
+        """Warn of the messages that a drain has lost, although it has killed no actor."""
+        _logger.warning(
+            "%s: the drain has stopped actors before they had handled all their messages,"
+            " beginning with %s; messages lost: %d",
+            self._system,
+            first,
             lost_messages,
         )
 

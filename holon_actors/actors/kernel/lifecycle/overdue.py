@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.asks.reject import reject
-from holon_actors.actors.kernel.cells.calls import get_running_calls
+from holon_actors.actors.kernel.cells.calls import ensure_calls, get_running_calls
 from holon_actors.actors.kernel.cells.flags import BUSY
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.lifecycle.ordering import (
@@ -27,9 +27,11 @@ from holon_actors.actors.kernel.lifecycle.ordering import (
     waits_in_vain,
 )
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import (
+    DEFAULT_S,
     GRACE_S,
     abandon_task,
     cancel_task,
+    declared_s,
     mark_cancelled,
     mark_overdue,
     restore_limit,
@@ -52,10 +54,39 @@ def limit_if_ending(cell: Cell) -> None:
         cell._reject_vain_requests()
         if waits_in_vain(cell):
             cancel_task(cell)
+        if get_running_calls(cell) and (cell._limit.is_lifted or shutdown_s(cell) == math.inf):
+            warn_of_calls_later(cell)
         for call in list(get_running_calls(cell)):
             continue_awaited(cell, call.awaited)
             if call.awaited is not None and is_in_vain(cell, call.awaited):
                 call.cancel()
+
+
+def warn_of_calls_later(cell: Cell) -> None:
+    """Warn once if a stop without a time limit waits long for the calls of concurrent methods.
+
+    A stopping actor handles no further message, so a call that needs one would hang in silence.
+    """
+    calls = ensure_calls(cell)
+    system = cell.system
+    # A shutdown must warn before its default timeout. A `shutdown=` says that calls take longer.
+    default_s = DEFAULT_S if system._shutdown is None else DEFAULT_S / 2
+    delay_s = max(default_s, declared_s(cell) or 0.0)
+    if calls.warning is None and delay_s != math.inf and not cell._is_internal():
+        context = system._context.copy()
+        calls.warning = system.loop.call_later(delay_s, _warn_of_calls, cell, context=context)
+
+
+def _warn_of_calls(cell: Cell) -> None:
+    methods = sorted({type(call.envelope[0]).__name__ for call in get_running_calls(cell)})
+    if not methods:
+        return
+    limit = "sets a limit" if cell.is_ending else "limits a stop, but no drain"
+    cell.system._log.stop_overdue(
+        cell,
+        f"cannot stop until its calls of {', '.join(methods)} have ended, and handles no message"
+        f" meanwhile, not even a timer's; if they need one, end them first; `shutdown=` {limit}",
+    )
 
 
 def enforce_limit(cell: Cell) -> None:
@@ -102,6 +133,8 @@ def _overdue(cell: Cell) -> None:
         return  # The children have their own limits, or the timeout of the shutdown.
     if seconds == math.inf and not was_cancelled:
         return
+    if cell._limit.is_lifted and get_running_calls(cell):
+        return  # `warn_of_calls_later` logs a warning that names them.
     log = cell.system._log
     if cell._limit.is_lifted:
         problem = f"has not stopped within {seconds:g} s: its handler or hook is still running"
