@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from holon_actors.actors import _drain
 from holon_actors.actors.kernel import supervisor
 from holon_actors.actors.kernel.cells import handling
 from holon_actors.actors.kernel.cells.cell import Cell
@@ -13,7 +14,7 @@ from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, judge
 from holon_actors.testing import UnhandledErrors
 from tests.actors.trees.members import ACTIONS
-from tests.actors.trees.plans import nested_supervisors, only_a_pool
+from tests.actors.trees.plans import nested_supervisors, only_a_pool, owner_of_a_pool
 from tests.actors.trees.scenario import OPTIONS, random_trees
 from tests.planted.kit import assert_found, mutant
 
@@ -211,3 +212,16 @@ def test_a_pool_that_leaves_a_message_in_its_queue_and_with_a_worker_is_found(mo
 def test_a_drain_that_leaves_out_the_children_is_found(monkeypatch):
     monkeypatch.setattr(transitions, "drains_children", do_nothing)
     assert_reported("the drain loses", actions=["nothing"], disturbances=["tell"])
+
+
+def test_a_drain_that_stops_a_child_pool_without_its_backlog_is_found(monkeypatch):
+    monkeypatch.setattr(pool_cell.PoolCell, "stop", lambda pool, drain=False: Cell.stop(pool))
+    parts = {"actions": ["nothing"], "disturbances": ["tell"]}
+    assert_reported("the drain loses", tree=owner_of_a_pool, **parts)
+
+
+def test_a_drain_that_does_not_count_the_messages_for_stopped_actors_is_found(monkeypatch):
+    monkeypatch.setattr(_drain, "_ENDED", ("failed", "killed"))
+    assert_reported(
+        "the drain counts", tree=owner_of_a_pool, actions=["stash"], disturbances=["tell"]
+    )

@@ -28,10 +28,13 @@ from holon_actors import (
 from tests.actors.trees.plans import (
     CLASS_SHUTDOWN_S,
     DEFAULT_SHUTDOWN_S,
+    ROUTINGS,
     BrokenFailure,
     Failure,
     Plan,
     Refusal,
+    find_pool_path,
+    key,
 )
 from tests.actors.trees.referee import Code, Instance, Job, Referee
 
@@ -81,7 +84,7 @@ class World:
         self.broken_rate = rng.choice([0.0, 0.0, 0.2, 0.6])  # of errors and messages
         self.concurrent_rate = rng.choice([0.0, 0.0, 0.3, 0.9])
         self.faults_left = 25  # of hooks and signals, whose failures cause further ones
-        self.pool: ActorRef[Any] | None = None
+        self.pool: ActorRef[Any] | None = None  # the top-level one
 
     @property
     def is_calm(self) -> bool:
@@ -126,8 +129,9 @@ class World:
         target = self.any_actor()
         if target is None:
             return None
-        if target.path.startswith("/user/pool"):
-            target = self.pool or target
+        pool_path = find_pool_path(target.path)
+        if pool_path is not None:
+            target = self.referee.system.lookup(pool_path) or target
         is_broken = self.rng.random() < self.broken_rate
         job = self.referee.job(self.rng.choice(self.actions), target, verb, is_broken=is_broken)
         job.is_concurrent = self.rng.random() < self.concurrent_rate
@@ -152,8 +156,26 @@ class World:
 
 
 def spawn(parent: Any, world: World, plan: Plan) -> ActorRef[Any]:
+    if plan.kind == "pool":
+        return _spawn_pool(parent, world, plan)
     options = {"name": plan.name, "mailbox": plan.mailbox, "supervision": plan.strategy}
     return parent.spawn(_class_of(plan), world, plan, **options)
+
+
+def _spawn_pool(parent: Any, world: World, plan: Plan) -> ActorRef[Any]:
+    (worker,) = plan.children
+    routing = world.rng.choice(ROUTINGS)
+    return parent.spawn_pool(
+        Member,
+        world,
+        worker,
+        size=world.rng.randint(1, 3),
+        routing=routing,
+        key=key if routing == "consistent-hash" else None,
+        name=plan.name,
+        mailbox=worker.mailbox,
+        supervision=plan.strategy,
+    )
 
 
 def _class_of(plan: Plan) -> type[Actor]:
@@ -223,7 +245,10 @@ class Member(Actor, raises=Refusal):
     def spawn_children(self) -> None:
         for plan in self.instance.plan.children:
             with suppress(Failure):
-                self.watch_actor(spawn(self, self.world, plan))
+                child = spawn(self, self.world, plan)
+                self.watch_actor(child)
+                if plan.kind == "pool":
+                    self.instance.pool = child
 
     def watch_actor(self, ref: ActorRef[Any]) -> None:
         self.watched.append(ref)
@@ -307,7 +332,7 @@ class Member(Actor, raises=Refusal):
             case Terminated(ref=ref) if ref.path.startswith(f"{self.ref.path}/"):
                 self.require_own(ref in self.watched, f"Terminated for the child {ref.path}")
             case ChildFailed(ref=ref):
-                is_own = any(child.ref is ref for child in self.instance.children)
+                is_own = ref in self.instance.child_refs
                 self.require_own(is_own, f"ChildFailed for the child {ref.path}")
             case Notice(readers=readers):
                 self.require_own(self.ref not in readers, "the subscription")
@@ -324,6 +349,9 @@ class Member(Actor, raises=Refusal):
             with suppress(MailboxFull):
                 return self.stash()
         job.outcomes.append("handled")
+        pool = self.instance.pool
+        if job.is_passed_on and pool is not None and pool.is_alive:
+            self.tell(pool, self.referee.job("nothing", pool, "tell", is_broken=False))
         if action in WAITS:
             return self.handle_slowly(action, job)
         if action == "defer" and job.verb == "ask":

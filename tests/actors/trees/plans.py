@@ -24,6 +24,8 @@ GRACE_S = 1.0  # between the cancellation of code and its abandonment
 BACKOFF_MIN_S = 0.5
 BACKOFF_MAX_S = 4.0
 ROUNDING_S = 1e-6
+WORKERS_MAX = 4
+ROUTINGS = ["round-robin", "least-loaded", "random", "consistent-hash", "first-free", "first-free"]
 
 
 class Failure(Exception):
@@ -90,6 +92,8 @@ class Plan:
     def stop_bound_s(self) -> float:
         """The longest time of a stop: the handler, the children and the last hook."""
         children_s = sum(child.stop_bound_s for child in self.children)
+        if self.kind == "pool":
+            return WORKERS_MAX * children_s
         if self.kind == "supervisor":  # its own code never waits
             return children_s
         return self.shutdown_s + children_s + max(self.shutdown_s, GRACE_S) + 2 * GRACE_S
@@ -116,6 +120,20 @@ def only_a_pool(rng: Random) -> Plan:
     return root
 
 
+def owner_of_a_pool(rng: Random) -> Plan:
+    root = Plan("/user", "root", OneForOne(max_restarts=100))
+    owner = _node(rng, root, "owner", "plain")
+    owner.children.append(_pool(rng, owner))
+    root.children.append(owner)
+    return root
+
+
+def find_pool_path(path: str) -> str | None:
+    """Return the path of the pool that an actor is, or is a worker of."""
+    above, separator, _ = path.partition("/pool")
+    return above + separator if separator else None
+
+
 def nested_supervisors(rng: Random) -> Plan:
     """Return a narrow tree of supervisors, in which failures escalate over several levels."""
     root = parent = Plan("/user", "root", OneForOne(max_restarts=100))
@@ -132,6 +150,8 @@ def _actor(rng: Random, parent: Plan, name: str, depth: int) -> Plan:
     plan = _node(rng, parent, name, kind)
     for index in range(rng.randint(1, 4 if depth == 1 else 3) if depth else 0):
         plan.children.append(_actor(rng, plan, "abcd"[index], rng.randrange(depth)))
+    if kind == "plain" and rng.randrange(5) == 0:
+        plan.children.append(_pool(rng, plan))
     return plan
 
 
@@ -156,10 +176,10 @@ def _node(rng: Random, parent: Plan, name: str, kind: str) -> Plan:
     return plan
 
 
-def _pool(rng: Random, root: Plan) -> Plan:
+def _pool(rng: Random, parent: Plan) -> Plan:
     strategy = _strategy(rng, rng.choice([OneForOne] * 3 + [OneForAll]))
-    pool = Plan("/user/pool", "pool", strategy, root)
-    worker = Plan("/user/pool/worker", "plain", OneForOne(), pool, mailbox=_mailbox(rng))
+    pool = Plan(f"{parent.path}/pool", "pool", strategy, parent)
+    worker = Plan(f"{pool.path}/worker", "plain", OneForOne(), pool, mailbox=_mailbox(rng))
     pool.children.append(worker)
     return pool
 

@@ -27,6 +27,7 @@ from tests.actors.trees.plans import (
     BrokenUserCode,
     Failure,
     Plan,
+    find_pool_path,
     raise_always,
 )
 from tests.actors.trees.strategy_rules import StrategyRules
@@ -45,6 +46,7 @@ class Job:
     is_given_up: bool = field(default=False, repr=False)  # its caller no longer waits
     was_stashed: bool = field(default=False, repr=False)
     is_concurrent: bool = False  # A concurrent method handles it.
+    is_passed_on: bool = False  # An owner of a pool sends that pool a further job.
 
 
 class BrokenJob(Job):
@@ -78,12 +80,19 @@ class Instance:
     is_restart: bool  # its reference has had another instance
     is_first: bool  # the first of its plan below this instance of the parent
     children: list[Instance] = field(default_factory=list)
+    pool: ActorRef[Any] | None = None  # a child that has no instance of its own
+    workers: list[Instance] = field(default_factory=list)  # of that pool
     is_starting: bool = True
     has_asked_while_starting: bool = False
     is_ending: bool = False  # its last hook was called
     is_finished: bool = False  # its last hook has returned, or was cancelled
     has_ended: bool = False  # its constructor has failed, it was replaced, or its actor has stopped
     stopped_before: Instance | None = None  # a later sibling that was still running
+
+    @property
+    def child_refs(self) -> list[ActorRef[Any]]:
+        refs = [child.ref for child in self.children]
+        return refs if self.pool is None else [*refs, self.pool]
 
     @property
     def is_gone(self) -> bool:
@@ -111,6 +120,8 @@ class Referee:
         self.failed_at: dict[ActorRef[Any], float] = {}
         self.safe_pool: ActorRef[Any] | None = None  # a pool that has no reason to lose a message
         self.is_shutting_down = False
+        self.order_ends_at = math.inf  # when a drain has no time left, and stops all at once
+        self.lost_in_shutdown = 0  # jobs from others that have found their actor stopped
         self.strategy_rules = StrategyRules(self)
         system.events.subscribe(DeadLetter, self._dead_letter)
         system.events.subscribe(ActorFailed, self._failed)
@@ -136,6 +147,8 @@ class Referee:
             self._check_restart(previous)
         if parent is not None:
             self._check_start_order(instance, parent)
+        elif (owner := self.current.get(parent_ref.parent_cell)) is not None:
+            owner.workers.append(instance)
         siblings.append(instance)
         self.strategy_rules.built(instance, siblings)
         self.current[ref] = instance
@@ -145,7 +158,7 @@ class Referee:
         return self.current[instance.ref] is instance
 
     def _check_restart(self, previous: Instance) -> None:
-        left = [child for child in previous.children if child.ref.is_alive]
+        left = [child for child in previous.child_refs if child.is_alive]
         self.require(not left, f"{left} outlive their parent {previous}")
         failed_at = self.failed_at.pop(previous.ref, None)
         parent = previous.plan.parent
@@ -189,7 +202,7 @@ class Referee:
         instance.is_finished = instance.plan.kind == "supervisor"  # its hooks never wait
         parent = instance.parent
         if name == "stopped":
-            left = [child for child in instance.children if child.ref.is_alive]
+            left = [child for child in instance.child_refs if child.is_alive]
             self.require(not left, f"{instance} stops out of order, before its children {left}")
         if parent is None or not (later := _siblings(instance)[1]):
             return
@@ -251,8 +264,8 @@ class Referee:
 
     def _may_stop_slowly(self, ref: ActorRef[Any]) -> bool:
         """The stop of a pool stands for the stops of its workers."""
-        pools = [each for each in self.may_stop_slowly if each.path == "/user/pool"]
-        return ref in self.may_stop_slowly or (bool(pools) and ref.path.startswith("/user/pool/"))
+        pool_path = find_pool_path(ref.path)
+        return any(each is ref or each.path == pool_path for each in self.may_stop_slowly)
 
     def _failed(self, event: ActorFailed) -> None:
         if isinstance(event.error, BrokenUserCode) and isinstance(event.message, BrokenJob):
@@ -278,7 +291,8 @@ class Referee:
         if instance is None:
             return
         instance.has_ended = True
-        if event.reason == "stopped" and event.ref not in self.stop_requested:
+        is_ordered = self.now() < self.order_ends_at - ROUNDING_S
+        if event.reason == "stopped" and event.ref not in self.stop_requested and is_ordered:
             later = instance.stopped_before
             self.require(later is None, f"{instance} stops out of order, before {later}")
 
@@ -292,6 +306,8 @@ class Referee:
     def _dead_letter(self, event: DeadLetter) -> None:
         if isinstance(event.message, Job):
             self._undelivered(event.message, event.reason)
+            is_lost = event.reason != "mailbox-full" and event.sender != event.recipient
+            self.lost_in_shutdown += is_lost and self.is_shutting_down
 
     def call_failed(self, job: Job, error: BaseException) -> None:
         """Note the exception of an `ask` or a `send`."""
@@ -347,4 +363,5 @@ def _siblings(instance: Instance) -> tuple[list[Instance], list[Instance]]:
 
 def _has_asked(instance: Instance) -> bool:
     """A start that waits for a later sibling lets that one start first."""
-    return instance.has_asked_while_starting or any(map(_has_asked, instance.children))
+    below = (*instance.children, *instance.workers)
+    return instance.has_asked_while_starting or any(map(_has_asked, below))

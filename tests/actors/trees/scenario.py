@@ -12,18 +12,20 @@ from collections.abc import Callable
 from contextlib import suppress
 from random import Random
 from typing import Any
+from unittest.mock import patch
 
-from holon_actors import ActorRef, ActorStopped, ActorSystem
+from holon_actors import ActorRef, ActorStopped, ActorSystem, ShutdownReport
+from holon_actors.actors.kernel.inspection.log import KernelLog
 from holon_actors.testing import Simulation
-from tests.actors.trees.members import DELAYS_S, RELEASE_AT_S, Member, Notice, World, spawn
-from tests.actors.trees.plans import Failure, Plan, decide, key, random_tree
+from tests.actors.trees.members import DELAYS_S, RELEASE_AT_S, Notice, World, spawn
+from tests.actors.trees.plans import WORKERS_MAX, Failure, Plan, decide, random_tree
 from tests.actors.trees.referee import Referee
 
 OPTIONS = {"ask_cycles": "ignore", "check_determinism": False}  # of `explore`
 
 DISTURBANCES = ["tell", "ask", "send", "notice", "resize", "stop", "drain", "kill"]
-ROUTINGS = ["round-robin", "least-loaded", "random", "consistent-hash", "first-free", "first-free"]
 SETTLE_S = 1_000.0
+IDLE_ACTORS_S = 1.0  # after the timeout of a drain
 
 
 async def random_trees(sim: Simulation, **parts: Any) -> None:
@@ -45,18 +47,20 @@ async def run_tree(
     world = World(rng, referee, actions)
     for plan in root.children:
         with suppress(Failure):
+            ref = spawn(system, world, plan)
             if plan.kind == "pool":
-                _spawn_pool(world, plan)
-            else:
-                spawn(system, world, plan)
+                world.pool = ref
+                referee.safe_pool = None if plan.strategy.decide is decide else ref
     callers = await _disturb(world, disturbances)
     if rng.randrange(4):
         await _settle(world)
     referee.is_shutting_down = True
     if rng.randrange(3) == 0:
         await _drain(world)
+    elif rng.randrange(3) == 0:
+        await _drain_and_check_warning(referee, rng.choice([10.0, 1.0]))
     else:
-        await system.shutdown(rng.choice([10.0, 1.0]), drain=rng.randrange(4) == 0)
+        await system.shutdown(rng.choice([10.0, 1.0]))
     referee.require(not system.snapshot(), f"left after the shutdown: {system.snapshot()}")
     if not world.is_calm:
         await asyncio.sleep(SETTLE_S)
@@ -73,33 +77,38 @@ async def run_tree(
 async def _drain(world: World) -> None:
     """With enough time, a drain ends by itself. Without faults, it also handles the backlog."""
     referee = world.referee
-    jobs = [world.any_job("tell") for _ in range(30 if world.is_calm else 0)]
-    backlog = [job for job in jobs if job is not None]
-    for job in backlog:
-        job.action = "nothing"
-        job.target.tell(job)
-    report = await referee.system.shutdown(2 * RELEASE_AT_S, drain=True)
+    backlog_start = len(referee.jobs)
+    for _ in range(30 if world.is_calm else 0):
+        if (job := world.any_job("tell")) is not None:
+            job.action = "nothing"
+            job.is_passed_on = True
+            job.target.tell(job)
+    is_calm = world.is_calm
+    report = await _drain_and_check_warning(referee, 2 * RELEASE_AT_S)
     referee.require(not report.abandoned, f"stuck in a drain: {report.abandoned}")
-    for job in backlog:
-        referee.require(job.outcomes in (["handled"], ["mailbox-full"]), f"the drain loses {job}")
+    if is_calm:
+        for job in referee.jobs[backlog_start:]:
+            is_kept = job.outcomes in (["handled"], ["mailbox-full"])
+            referee.require(is_kept, f"the drain loses {job}")
 
 
-def _spawn_pool(world: World, plan: Plan) -> None:
-    (worker,) = plan.children
-    routing = world.rng.choice(ROUTINGS)
-    world.pool = world.referee.system.spawn_pool(
-        Member,
-        world,
-        worker,
-        size=world.rng.randint(1, 3),
-        routing=routing,
-        key=key if routing == "consistent-hash" else None,
-        name=plan.name,
-        mailbox=worker.mailbox,
-        supervision=plan.strategy,
-    )
-    if plan.strategy.decide is not decide:
-        world.referee.safe_pool = world.pool
+async def _drain_and_check_warning(referee: Referee, timeout_s: float) -> ShutdownReport:
+    """Each message is handled, or counted in the drain's one warning."""
+    warnings = []  # The number in each warning, with the referee's number at that moment.
+
+    def note_warning(log: KernelLog, counted: int, *_: object) -> None:
+        warnings.append((counted, referee.lost_in_shutdown))
+
+    referee.order_ends_at = referee.now() + timeout_s + IDLE_ACTORS_S
+    # A simulation writes no log, so the warnings are taken from the methods that would.
+    with patch.multiple(KernelLog, drain_overdue=note_warning, drain_has_lost=note_warning):
+        report = await referee.system.shutdown(timeout_s, drain=True)
+    referee.require(len(warnings) <= 1, f"the drain warns {len(warnings)} times")
+    counted, lost = warnings[0] if warnings else (0, referee.lost_in_shutdown)
+    # After a timeout, the warning also counts asks and the messages that were interrupted.
+    is_right = counted >= lost if report.abandoned else counted == lost
+    referee.require(is_right, f"the drain counts {counted} of {lost} lost messages")
+    return report
 
 
 async def _disturb(world: World, kinds: list[str] | None) -> list[asyncio.Task[None]]:
@@ -117,7 +126,7 @@ async def _disturb(world: World, kinds: list[str] | None) -> list[asyncio.Task[N
                 system.events.publish(Notice([]))
             case "resize" if world.pool is not None:
                 with suppress(ActorStopped, Failure):
-                    world.pool.resize(rng.randint(1, 4))
+                    world.pool.resize(rng.randint(1, WORKERS_MAX))
             case "stop" | "drain" | "kill" if (ref := world.any_actor()) is not None:
                 _stop(world, ref, kind)
         if rng.randrange(3) == 0:
@@ -144,7 +153,7 @@ async def _settle(world: World) -> None:
     referee.check_nothing_is_overdue()
     await asyncio.sleep(SETTLE_S)
     for actor in referee.system.snapshot():
-        if actor.path != "/user/pool":
+        if not actor.path.endswith("/pool"):
             referee.system.lookup(actor.path).tell("release")
     await asyncio.sleep(SETTLE_S)
     referee.check_all_are_idle()

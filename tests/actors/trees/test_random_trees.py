@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from holon_actors.testing import Simulation, explore
-from tests.actors.trees.plans import nested_supervisors, only_a_pool
+from tests.actors.trees.plans import nested_supervisors, only_a_pool, owner_of_a_pool
 from tests.actors.trees.scenario import OPTIONS, random_trees, run_tree
 from tests.support.soak import SOAK, runs
 from tests.support.virtual_time import run_virtual
@@ -31,6 +31,13 @@ def test_random_pools_lose_no_message():
         await random_trees(sim, tree=only_a_pool, disturbances=["tell", "ask", "send", "resize"])
 
     explore(random_pools, runs(1_000, quick=4), shrink_s=SHRINK_S, **OPTIONS)
+
+
+def test_the_pool_of_an_actor_follows_the_rules():
+    async def random_owners(sim):
+        await random_trees(sim, tree=owner_of_a_pool)
+
+    explore(random_owners, runs(1_000, quick=4), shrink_s=SHRINK_S, **OPTIONS)
 
 
 def test_random_trees_follow_the_rules_on_the_event_loop_of_asyncio():
