@@ -68,7 +68,8 @@ class SharedState:
 
     def has_process(self, ref: ActorRef[Any]) -> bool:
         """Return whether `ref` is a living Thespian actor in a process of its own."""
-        adapter = self.adapters.get(ref)
+        # The dict would compare a Thespian address with its key by building both their paths.
+        adapter = self.adapters.get(address_of(ref).ref)
         return adapter is not None and adapter.has_process
 
     def for_event(self, message: Any) -> Any:
