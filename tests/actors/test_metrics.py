@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Any
 
@@ -75,6 +76,30 @@ async def test_messages_behind_a_handler_that_waits_are_counted_once(system: Act
         sometimes.tell(number)
     await sometimes.ask(201)
     assert handled(system, "Sometimes") == 201
+
+
+class Never(Actor, raises=Boom):
+    """Is async, but never waits."""
+
+    async def receive(self, message: int, sender: ActorRef[Any] | None) -> None:
+        if message % 2:
+            raise Boom
+
+
+@pytest.mark.parametrize("burst", [1, 10])
+async def test_an_async_handler_that_returns_or_raises_without_waiting_is_counted_once(
+    system: ActorSystem, burst: int
+) -> None:
+    read_system(system)
+    never = system.spawn(Never)
+    for first in range(0, 20, burst):
+        asks = [never.ask(number) for number in range(first, first + burst)]
+        await asyncio.gather(*asks, return_exceptions=True)
+    for first in range(0, 20, burst):
+        for number in range(first, first + burst):
+            never.tell(number)
+        await iterate_until(lambda: not never.load)
+    assert handled(system, "Never") == 40
 
 
 async def test_restarts_failures_and_dead_letters_are_counted(system: ActorSystem) -> None:

@@ -18,6 +18,7 @@ from threading import get_ident
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.handling import NOT_BEGUN
 from holon_actors.actors.kernel.dispatcher import NO_WATCHDOG, Dispatcher
 from holon_actors.actors.kernel.inspection.simulated import single_turn
 from holon_actors.actors.kernel.mailbox import Envelope
@@ -112,8 +113,11 @@ class SimDispatcher(Dispatcher, TurnGiver):
         recorder.append((recorder.now_ns, "handled", cell, sender, message))
 
     @types.coroutine
-    def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
+    def watched(
+        self, cell: Cell, awaitable: Awaitable[T], awaited: Any = NOT_BEGUN
+    ) -> Generator[Any, Any, T]:
         """Await on behalf of `cell`, so that the recorder attributes each step to that actor."""
+        assert awaited is NOT_BEGUN  # No ask takes the shortcut here.
         steps = awaitable.__await__()
         recorder = self._recorder
         error: BaseException | None = None

@@ -4,6 +4,13 @@ A handler that returns an awaitable gets a task, which keeps its actor BUSY. Tha
 handle the following messages while the flags allow it, so a busy actor does not pay for a task per
 message.
 
+**The shortcut of an ask.** Most asks find their actor idle, and most async handlers never wait.
+`Cell.ask` then has `Dispatcher.run_now` call the handler at once, and passes it an empty list,
+`results`. As `run_now` times the handler's first step, that step needs no `Dispatcher.watched`. If
+the handler returns in it, `_drive` puts the result into the list and frees the cell. The ask's
+future stays untouched, so the next ask can use it. A handler that waits, fails or replies by itself
+continues in the usual way, and so does any handler while metrics or traces are on.
+
 This code runs for every message. It reads items by position instead of calling helpers: an
 envelope is `(message, sender, reply)`, and `mailbox.py` describes the longer tuples.
 
@@ -17,6 +24,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextvars import Context
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, HandlerCancelled, HandlerExited
@@ -36,10 +44,13 @@ from holon_actors.actors.kernel.mailbox import (
     opened,
 )
 from holon_actors.actors.kernel.reasons import KILLED
+from holon_actors.util.loops.asyncio_private import current_task_of
 from holon_actors.util.loops.eager_tasks import cancelled_from_outside
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
+
+NOT_BEGUN: Any = object()  # Stands for what a handler awaits, before its first step.
 
 
 def deliver(cell: Cell, item: Any) -> bool:
@@ -98,21 +109,29 @@ def call_handler(
 def conclude(cell: Cell, item: Any, result: Any) -> None:
     """Deal with a handler that has returned an awaitable, or whose message was an ask."""
     if result is not None and hasattr(result, "__await__"):
-        cell._flags |= BUSY
         cell._started_at = cell._dispatcher.clock()
-        # The task clears the cell's fields itself when it ends, so it needs no callback.
-        task = cell.system._handlers.start(_drive(cell, item, result), cell._next_context())
-        if task is not None:
-            cell._task = task
-            if cell._flags & CONTROL:
-                limit_if_ending(cell)
-        elif cell._queue:
+        if not start_task(cell, item, result, cell._next_context(), None) and cell._queue:
             # The handler has finished without waiting, but `_next_context` has given the cell a new
             # context. This turn still runs in the old context, so it must end before the next
             # message.
             cell.end_batch()
     else:
         reply(cell, enveloped(item), result)
+
+
+def start_task(
+    cell: Cell, item: Any, awaitable: Awaitable[Any], context: Context, results: list[Any] | None
+) -> bool:
+    """Run a handler's awaitable up to its first wait. Return False if it has finished instead."""
+    cell._flags |= BUSY
+    # The task clears the cell's fields itself when it ends, so it needs no callback.
+    task = cell.system._handlers.start(_drive(cell, item, awaitable, results), context)
+    if task is None:
+        return False
+    cell._task = task
+    if cell._flags & CONTROL:
+        limit_if_ending(cell)
+    return True
 
 
 def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
@@ -132,16 +151,37 @@ def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
                 cell.system._log.class_as_reply(cell, result, message)
 
 
-async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
-    """Finish a waiting handler, then handle further messages while the flags allow it."""
-    envelope = enveloped(item)
+async def _drive(cell: Cell, item: Any, awaitable: Any, results: list[Any] | None) -> None:  # noqa: C901
+    """Finish a waiting handler, then handle further messages while the flags allow it.
+
+    Splitting this function would add a coroutine to each message.
+    """
+    envelope = item if type(item) is tuple else (item, None, None)
     error: BaseException | None = None
     # A marker, an own message or a traced message ends the task, and is left to `deliver`.
     special_item: Any = None
-    task = cell._task = asyncio.current_task()
+    task = cell._task = current_task_of(cell.system._loop)
     try:
         dispatcher = cell._dispatcher
-        result = await dispatcher.watched(cell, awaitable)
+        if results is None:
+            result = await dispatcher.watched(cell, awaitable)
+        else:
+            try:
+                later_steps = dispatcher.watched(cell, awaitable, awaitable.send(None))
+            except StopIteration as returned:
+                result = returned.value
+                # Further messages, an own reply and a class as the result need the code below.
+                if not (cell._queue or cell._replied or type(result) is type):
+                    results.append(result)
+                    cell._task = None
+                    cell._flags &= ~BUSY
+                    return
+                dispatcher.end_first_step(cell)
+            except BaseException:
+                dispatcher.end_first_step(cell)
+                raise
+            else:
+                result = await later_steps
         if cell._task is not task:
             return  # The cell has abandoned this task: see `lifecycle.shutdown_limit`.
         reply(cell, envelope, result)

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Generator
 from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
 
 from holon_actors.actors.kernel.cells.flags import BATCH
+from holon_actors.actors.kernel.cells.handling import NOT_BEGUN
 from holon_actors.actors.kernel.dispatcher import Dispatcher, HandlerTimes, MeteredDispatcher
 from holon_actors.actors.kernel.inspection.traced import TracedCell
 from holon_actors.actors.kernel.mailbox import Envelope
@@ -53,17 +54,21 @@ class _TracingDispatcher(Dispatcher):
         tracer.left -= handled
         return handled
 
-    def run_now(self, cell: Cell, envelope: Envelope) -> None:
-        """Handle an ask of an idle actor now. An ask in a trace is queued for a turn instead."""
+    def run_now(self, cell: Cell, envelope: Envelope, results: list[Any] | None = None) -> None:
+        """Handle an ask of an idle actor now, without the shortcut, which skips `watched`. An ask
+        in a trace is queued for a turn instead.
+        """
         if not _starts_traces(cell) or not cell.run_traced(envelope, self.tracer):
             super().run_now(cell, envelope)
 
     @types.coroutine
-    def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
+    def watched(
+        self, cell: Cell, awaitable: Awaitable[T], awaited: Any = NOT_BEGUN
+    ) -> Generator[Any, Any, T]:
         """Await on behalf of `cell`, in a trace if one starts with the message."""
         if _starts_traces(cell):
             awaitable = cell.traced(awaitable, self.tracer)
-        result: T = yield from super().watched(cell, awaitable)
+        result: T = yield from super().watched(cell, awaitable, awaited)
         return result
 
 
