@@ -12,10 +12,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-from benchmarks.work import FREE_THREADED, Entrant
+from benchmarks.work import FREE_THREADED, TORCH, Entrant
 
 ROOT = Path(__file__).resolve().parent.parent
 FREE_THREADED_PYTHON = ROOT / ".venv-3.14t" / "bin" / "python"
+TORCH_PYTHON = ROOT / ".venv-torch" / "bin" / "python"
 
 
 class MeasurementFailed(Exception):
@@ -32,12 +33,17 @@ def measure(work: str, entrant: Entrant, size: int, timeout_s: float | None = No
         MeasurementFailed: it crashed, printed no value, or ran out of time.
     """
     module = f"benchmarks.workers.{entrant.worker}"
-    python = str(FREE_THREADED_PYTHON) if FREE_THREADED in entrant.options else sys.executable
-    command = [python, "-m", module, work, str(size), *entrant.options]
+    command = [_python_of(entrant), "-m", module, work, str(size), *entrant.options]
     output, errors, code = _run(command, timeout_s or entrant.timeout_s)
     if code != 0:
         raise MeasurementFailed(_tail(errors) or f"exit code {code}")
     return value_of(output)
+
+
+def _python_of(entrant: Entrant) -> str:
+    if FREE_THREADED in entrant.options:
+        return str(FREE_THREADED_PYTHON)
+    return str(TORCH_PYTHON) if TORCH in entrant.options else sys.executable
 
 
 def value_of(output: str) -> float:

@@ -30,6 +30,8 @@ TABLES = {
         ),
         Row("map-cpu-1ms", "Processes: the parent's CPU time for an item", ("holon, single",)),
     ),
+    # This table is second, so that a run without PyTorch fails early too.
+    "model": (Row("http-minilm", "A request to MiniLM, in batches of 32", ("LitServe",)),),
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",), is_headline=True),
         Row("ask-actor", "Asks between async actors", ("xoscar",), is_headline=True),

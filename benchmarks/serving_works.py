@@ -1,7 +1,7 @@
 """The part of the table that is about flows over HTTP and gRPC."""
 
-from benchmarks.units import MICROSECONDS
-from benchmarks.work import OURS, Entrant, Relative, Work
+from benchmarks.units import MICROSECONDS, MILLISECONDS
+from benchmarks.work import OURS, TORCH, Entrant, Relative, Work
 
 WORKER = "served_flows"
 AIOHTTP = "bare aiohttp handler"
@@ -20,6 +20,7 @@ OPTIONS = {
     GRPC: ("grpc",),
     GRPC_UVLOOP: ("grpc", "uvloop"),
 }
+LITSERVE = {"LitServe": ("litserve",), "LitServe, fast_queue": ("litserve", "fast_queue")}
 BESIDE_AIOHTTP = Relative(factor=0.6, peers=(AIOHTTP,))
 
 
@@ -57,6 +58,16 @@ SERVING_WORKS = (
     _http("http-call", "add, sync", BESIDE_AIOHTTP, size=1_200, factor=1.3),
     _http("http-order", "20 fields, sync", size=1_000, factor=1.3),
     _http("http-models", "100 models", BESIDE_AIOHTTP, size=300, factor=1.0),
+    Work(
+        name="http-minilm",
+        title="HTTP, CPU per call: MiniLM in batches",
+        unit=MILLISECONDS,
+        entrants=tuple(
+            Entrant(system=system, worker="served_model", size=1_920, options=(TORCH, *options))
+            for system, options in {OURS: (), **LITSERVE}.items()
+        ),
+        targets=(Relative(factor=1.0, peers=tuple(LITSERVE)),),
+    ),
     _grpc("grpc-call-async", "add, async", size=1_200, factor=0.7),
     _grpc("grpc-call", "add, sync", size=1_200, factor=0.55),
 )

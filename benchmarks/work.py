@@ -10,6 +10,7 @@ from benchmarks.units import Unit
 
 OURS = "holon"
 FREE_THREADED = "free-threaded"  # An entrant with this option runs on that build of Python.
+TORCH = "torch"  # An entrant with this option runs in the environment that has PyTorch.
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -34,6 +34,7 @@ jobs:
           - python
           - python 3.14
           - python 3.14t
+          - torch
           - lowest
           - services kafka
           - services redis
@@ -58,8 +59,8 @@ jobs:
             3.11
           cache: pip
           cache-dependency-path: requirements-dev.txt
-      - if: contains(fromJSON('["system", "python", "python 3.14", "python 3.14t", "lowest", "services redis", "services prometheus"]'), matrix.part)
-        uses: mamba-org/setup-micromamba@v2 # for the Pythons and servers from conda-forge
+      - if: contains(fromJSON('["system", "python", "python 3.14", "python 3.14t", "torch", "lowest", "services redis", "services prometheus"]'), matrix.part)
+        uses: mamba-org/setup-micromamba@v2 # for the Pythons, servers and PyTorch from conda-forge
       - if: matrix.part != 'services hosts'
         run: .ci/run $BREADTH ${{ matrix.part }}
       - if: matrix.part == 'services hosts' # network namespaces need root

@@ -34,11 +34,16 @@ Call = Callable[[], Awaitable[None]]
 Client = Callable[[int], AbstractAsyncContextManager[list[Call]]]
 
 
+def holon_command(flows: Path, protocol: str) -> list[str]:
+    """The command that serves a file of flows on a free port."""
+    script = "from holon_actors.cli.main import main; main()"
+    return [sys.executable, "-c", script, "serve", str(flows), f"--{protocol}", "0"]
+
+
 def server_command(protocol: str, peer: Sequence[str]) -> list[str]:
     """The command that starts Holon, or the peer that the options name, on a free port."""
     if not peer:
-        script = "from holon_actors.cli.main import main; main()"
-        return [sys.executable, "-c", script, "serve", str(FLOWS), f"--{protocol}", "0"]
+        return holon_command(FLOWS, protocol)
     if peer[0] in ("aiohttp", "grpc"):
         return [sys.executable, "-m", "benchmarks.workers._served_bare", *peer]
     framework, server = peer[:2]
@@ -106,7 +111,8 @@ async def _send(calls: list[Call], count: int) -> None:
     await asyncio.gather(*(repeat(call, remaining) for call in calls))
 
 
-async def _cpu_per_call(server: Server, client: Client, count: int) -> float:
+async def cpu_per_call(server: Server, client: Client, count: int) -> float:
+    """Seconds of a running server's CPU time per call, after a warm-up."""
     async with client(server.port) as calls:
         await _send(calls, max(warm_up_size(count), IN_FLIGHT))
         before = server.cpu_s()
@@ -117,7 +123,7 @@ async def _cpu_per_call(server: Server, client: Client, count: int) -> float:
 def measured(protocol: str, client: Client, count: int) -> float:
     """Seconds of the server's CPU time per call."""
     with started(server_command(protocol, options())) as server:
-        return asyncio.run(_cpu_per_call(server, client, count))
+        return asyncio.run(cpu_per_call(server, client, count))
 
 
 def _http(path: str, data: object, expected: object) -> Callable[[int], float]:

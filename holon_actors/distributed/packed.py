@@ -15,6 +15,7 @@ from typing import Any
 
 from holon_transports import CodecError
 from holon_transports.codec import Decoder, Encoder
+from holon_transports.codec.adapters import refusing_torch
 
 from holon_actors.actors import message
 from holon_actors.actors.remote.large_messages import UNSPLIT_LIMITS, VALUE_LIMITS
@@ -87,9 +88,13 @@ def pack(value: Any, *, any_class: bool = False) -> Packed:
 
 
 def pack_or_pickle(value: Any) -> Packed:
-    """Encode a value for Dask or Ray. Raises `CodecError` if pickle rejects it too."""
+    """Encode a value for Dask or Ray. Raises `CodecError` if pickle rejects it too.
+
+    A value with a tensor is pickled, which keeps its attributes, its layout and what it shares.
+    """
     try:
-        return pack(value)
+        with refusing_torch():
+            return pack(value)
     except CodecError as codec_error:
         pickler = backend_pickler()()
         try:

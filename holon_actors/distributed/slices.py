@@ -21,6 +21,7 @@ from holon_actors.distributed import table_slices
 from holon_actors.distributed.errors import NotPartitionable
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import Args, parameters_of
+from holon_actors.util.values.tensors import copy_tensor, is_tensor
 
 # The bytes that one step copies. That takes a few milliseconds, or 30 if the memory was never used.
 COPY_BYTES = 4 * 2**20
@@ -52,14 +53,18 @@ def sliced(data: Any, start: int, stop: int) -> Any:
     if table_slices.library_of(data) is not None:
         return table_slices.sliced_table(data, start, stop)
     piece = data[start:stop]
+    if is_tensor(piece):
+        return copy_tensor(piece)  # The pickle of a view would have the whole tensor.
     return list(piece) if isinstance(piece, range) else piece
 
 
 def is_joinable(part: Any) -> bool:
     """Return whether `join` knows how to concatenate values like this one.
 
-    A length is not enough: joining tensors or fitted forests would give a list of their elements.
+    A length is not enough: joining fitted forests would give a list of their trees.
     """
+    if is_tensor(part):
+        return bool(part.ndim)
     is_named_tuple = isinstance(part, tuple) and hasattr(part, "_fields")
     if (
         is_named_tuple
@@ -74,7 +79,7 @@ def is_joinable(part: Any) -> bool:
 
 
 def join(parts: Sequence[Any]) -> Any:
-    """Return consecutive slices as one: lists, tuples, text, bytes, arrays and tables."""
+    """Return consecutive slices as one: lists, tuples, text, bytes, arrays, tensors, tables."""
     steps = joining(parts)
     while True:
         try:
@@ -104,7 +109,7 @@ def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
         return tuple(chain.from_iterable(parts))
     if any(type(part).__module__.startswith("numpy.ma") for part in parts):
         return sys.modules["numpy.ma"].concatenate(parts)
-    if type(first).__module__ == "numpy":
+    if type(first).__module__ == "numpy" or is_tensor(first):
         return (yield from _joining_arrays(parts))
     if isinstance(first, deque):
         return deque(chain.from_iterable(parts), first.maxlen)
@@ -125,13 +130,16 @@ def _joining_bytes(parts: Sequence[Any]) -> Generator[None, None, bytes]:
 
 
 def _joining_arrays(parts: Sequence[Any]) -> Generator[None, None, Any]:
-    import numpy as np  # noqa: PLC0415  # numpy is optional, and loaded if there is an array.
-
+    """Join arrays or tensors. Their libraries have the same names for what that takes."""
+    library = sys.modules["torch" if is_tensor(parts[0]) else "numpy"]
     if sum(part.nbytes for part in parts) <= COPY_BYTES:
-        return np.concatenate(parts)
+        return library.concatenate(parts)
     # Joining no elements gives the dtype and shape of the result, or raises for unfit slices.
-    template = np.concatenate([part[:0] for part in parts])
-    joined = np.empty((sum(map(len, parts)), *template.shape[1:]), template.dtype)
+    template = library.concatenate([part[:0] for part in parts])
+    shape = (sum(map(len, parts)), *template.shape[1:])
+    joined = (
+        template.new_empty(shape) if is_tensor(template) else library.empty(shape, template.dtype)
+    )
     offset = 0
     copied = 0
     for part in parts:

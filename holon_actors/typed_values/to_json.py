@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Generator, Iterable, Iterator, Mapping
 from dataclasses import is_dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -151,7 +151,10 @@ def _by_method(value: Any) -> Any:
             return str(value)
         if callable(getattr(value, "tolist", None)):
             return _instead(value.tolist())
-    raise NoJsonForm(f"{type(value).__name__} cannot be serialized as JSON")
+    reason = f"{type(value).__name__} cannot be serialized as JSON"
+    if isinstance(value, Iterator) and not isinstance(value, Generator):
+        reason += ": stream it from the flow with `yield from`, or convert it with list()"
+    raise NoJsonForm(reason)
 
 
 def _table(value: Any) -> Any:

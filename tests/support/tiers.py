@@ -41,6 +41,7 @@ SYSTEM_DIRECTORIES = (
     "actors/process",
     "deploy",
     "distributed/consensus/processes",
+    "models",
     "planted",
     "soak",
     "transports/zeromq",

@@ -22,6 +22,7 @@ from types import MemberDescriptorType
 from typing import Any, NoReturn
 
 from holon_transports import CodecError
+from holon_transports.codec.adapters import refusing_torch
 from holon_transports.codec.stored import Classes, Extensions, decode, encode, extension
 
 from holon_actors.actors.remote import error_classes
@@ -119,7 +120,8 @@ class Writer:
     def _encoded(self, value: Any) -> bytes | None:
         """Return a value as bytes and count its size, or None if it is too large or unsupported."""
         try:
-            data = encode(value, self._extensions, min(self._bytes_left, _PART_BYTES_MAX))
+            with refusing_torch():  # A tensor stays text, as reading an error imports nothing.
+                data = encode(value, self._extensions, min(self._bytes_left, _PART_BYTES_MAX))
         except CodecError:
             return None
         self._bytes_left -= len(data or b"")

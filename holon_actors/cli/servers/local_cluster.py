@@ -324,7 +324,10 @@ class LocalCluster:
             if not was_alive:
                 raise ClusterNotStarted(f"{member.name} failed to start: {self._why(member)}")
             if time.monotonic() > deadline:
-                raise ClusterNotStarted(f"{member.name} did not start before the timeout")
+                raise ClusterNotStarted(
+                    f"{member.name} did not start before the timeout: if it takes long to load,"
+                    " as with a model, raise --timeout"
+                )
             time.sleep(_POLL_S)
 
     def _announcement_of(self, member: ClusterProcess) -> dict[str, Any] | None:

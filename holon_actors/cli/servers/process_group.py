@@ -174,6 +174,8 @@ class Distributor:
             if self._held is None or not self._pass_on(self._held):
                 # Pause accepting. Further connections wait in the listener's backlog meanwhile.
                 self._loop.remove_reader(self._listener)
+                if self._timer is not None:  # `close` also accepts during a pause.
+                    self._timer.cancel()
                 self._timer = self._loop.call_later(_RETRY_S, self._resume)
                 return
             self._held.close()

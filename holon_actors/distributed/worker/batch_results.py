@@ -14,12 +14,14 @@ in one message.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from contextvars import copy_context
 from itertools import groupby
 from traceback import format_exception_only
 from typing import Any, NamedTuple
 
 from holon_transports import CodecError
+from holon_transports.codec.adapters import refusing_torch
 from holon_transports.codec.lists import ListEncoder
 
 from holon_actors.distributed.packed import (
@@ -104,11 +106,10 @@ class BatchResults:
             return _EncodedResult(part, error, failure)
 
     def _data_of(self, result: Any, part: ListEncoder) -> bytes | Packed:
-        try:
+        if not self._may_pickle:
             return part.encode(result)
-        except CodecError:
-            if not self._may_pickle:
-                raise
+        with suppress(CodecError), refusing_torch():
+            return part.encode(result)
         return pack_or_pickle([result])
 
     def record_slice(self, result: Any) -> _EncodedSlice:

@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import inspect
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import lru_cache
 from importlib import import_module
 from typing import Any
@@ -27,6 +29,8 @@ __all__ = [
     "adapter_named",
     "check_table",
     "imported",
+    "raise_if_torch_is_refused",
+    "refusing_torch",
     "sent_name",
     "shape_of",
 ]
@@ -55,6 +59,8 @@ _PROVIDERS = {
     **dict.fromkeys(_STANDARD, "holon_transports.codec._adapters.standard"),
     "holon_transports.codec._packing.arrays": "holon_transports.codec._adapters.numpy",
     **{name: f"holon_transports.codec._adapters.{name}" for name in LIBRARIES},
+    # torch is none of the `LIBRARIES`, because most of its classes are no data.
+    "torch": "holon_transports.codec._adapters.torch",
     # An `Err` needs the errors of actors, which are in a layer above the transports.
     _OUTCOMES: "holon_actors.runtime.outcome_adapters",
     "holon_actors.flows.inputs": "holon_actors.runtime.outcome_adapters",
@@ -65,6 +71,8 @@ _PROVIDERS = {
 
 # What to pass to `pip install` for a missing package, if that is not just its name.
 _INSTALL = {"pyarrow": "'holon-actors[tables]'"}
+
+_is_torch_refused = ContextVar("holon_is_torch_refused", default=False)
 
 
 def adapter(
@@ -120,6 +128,24 @@ def check_table(value: Any) -> None:
     shape = adapter_for(cls)
     if shape is not None and shape.name in ("pandas.DataFrame", "pandas.Series"):
         import_module(_PROVIDERS["pandas"]).check_columns(value)
+
+
+@contextmanager
+def refusing_torch() -> Iterator[None]:
+    """Within the block, reading a value of torch raises `CodecError`. This is for callers with a
+    fallback that suits such values better, such as pickle, which keeps their attributes.
+    """
+    token = _is_torch_refused.set(True)
+    try:
+        yield
+    finally:
+        _is_torch_refused.reset(token)
+
+
+def raise_if_torch_is_refused() -> None:
+    """Raise `CodecError` within `refusing_torch`."""
+    if _is_torch_refused.get():
+        raise CodecError("a value of torch is not encoded here")
 
 
 def sent_name(shape: Shape) -> str:

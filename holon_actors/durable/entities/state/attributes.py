@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
+from holon_transports.codec.adapters import refusing_torch
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import value_digest, wire_digest
@@ -135,9 +136,13 @@ class _Digests:
 
 
 def digest_or_none(value: Any, digest: Callable[[Any], bytes] = wire_digest) -> bytes | None:
-    """Return the digest of a value, or None if it has none, such as a lock."""
+    """Return the digest of a value, or None if it has none, such as a lock.
+
+    A tensor has none either: one that turns keep up to date is rounded otherwise than after a load.
+    """
     try:
-        return digest(value)
+        with refusing_torch():
+            return digest(value)
     except CodecError:
         return None
 

@@ -11,5 +11,6 @@ received. Do not import them here, or from the rest of the codec.
       pandas_times      time zones and frequencies
     polars, pyarrow     their tables and columns, as Arrow streams
       arrow_stream      checks a stream before a library reads it
+    torch               tensors, with their shapes and dtypes
     pydantic            URLs
 """

@@ -1,5 +1,5 @@
-"""Adapters for the numpy values that `_packing.arrays` has no mark for: arrays of records, objects
-and variable-width strings, masked arrays, and dtypes.
+"""Adapters for the numpy values that `_packing.arrays` has no mark for: arrays of records, objects,
+variable-width strings and the numbers of `ml_dtypes`, masked arrays, and dtypes.
 
 An *adapter* tells the codec how to send a class that is not the user's: one function reads a value
 as a list of fields, and another builds the value from these fields. `_packing.arrays` itself
@@ -13,12 +13,18 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from holon_transports.codec._packing.arrays import SpecialArray, is_simple, simple_dtype
-from holon_transports.codec.adapters import adapter
+from holon_transports.codec._packing.arrays import (
+    SpecialArray,
+    is_of_numpy,
+    is_simple,
+    simple_dtype,
+)
+from holon_transports.codec.adapters import adapter, imported
 from holon_transports.errors import CodecError
 
 _OBJECTS = "object"
 _STRINGS = "string"
+_ML_DTYPES = "ml_dtypes"  # the package from which JAX, Keras and ONNX have bfloat16 and float8
 _RECORD_KEYS = ("names", "offsets", "titles", "itemsize", "aligned")
 _STRING_KEYS = ("na_object", "coerce")
 
@@ -39,12 +45,16 @@ def object_array(items: list[Any]) -> Any:
 def _describe_dtype(dtype: Any) -> Any:
     """Describe a dtype with values that the codec can send. It must not contain objects.
 
-    The description is a string for a simple dtype, a tuple for a subarray, an integer for raw
-    bytes, and a dict for a record.
+    The description is a string for a simple dtype or one of `ml_dtypes`, a tuple for a subarray, an
+    integer for raw bytes, and a dict for a record.
     """
     if is_simple(dtype):
         return dtype.str
-    if dtype.hasobject or dtype.metadata or dtype.kind != "V":
+    if dtype.type.__module__ == _ML_DTYPES and not dtype.metadata:
+        if not dtype.isnative:
+            raise CodecError(f"an array of {dtype.name} in a swapped byte order cannot be sent")
+        return f"{_ML_DTYPES}.{dtype.name}"
+    if dtype.hasobject or dtype.metadata or dtype.kind != "V" or not is_of_numpy(dtype):
         raise CodecError(f"a numpy dtype of {dtype!s} cannot be serialized")
     if dtype.subdtype is not None:
         return _describe_dtype(dtype.base), dtype.shape
@@ -72,7 +82,17 @@ def _dtype_of(described: Any) -> Any:
         parts: Any = {key: described[key] for key in _RECORD_KEYS}
         parts["formats"] = list(map(_dtype_of, described["formats"]))
         return np.dtype(parts)
+    if type(described) is str and described.startswith(f"{_ML_DTYPES}."):
+        return _ml_dtype_named(described.removeprefix(f"{_ML_DTYPES}."))
     return simple_dtype(described)
+
+
+def _ml_dtype_named(name: str) -> Any:
+    package = imported(_ML_DTYPES, f"receiving an array of {name[:64]}")
+    scalar_type = vars(package).get(name)
+    if not (isinstance(scalar_type, type) and issubclass(scalar_type, np.generic)):
+        raise CodecError(f"this version of {_ML_DTYPES} has no dtype {name[:64]!r}: upgrade it")
+    return np.dtype(scalar_type)
 
 
 def _read_special(special: SpecialArray) -> list[Any]:

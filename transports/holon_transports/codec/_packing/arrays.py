@@ -27,6 +27,7 @@ _DTYPE = re.compile(r"[<>|][biufcSUmM][1-9][0-9]{0,8}(\[[0-9]{0,9}[A-Za-z]{1,8}\
 # The Python types of numpy's string scalars, by the kind of their dtype.
 _TEXTS: dict[str, type] = {"S": bytes, "U": str}
 _AXES_MAX = 64  # the maximum of numpy 2; numpy 1 allows half as many
+_NPY_USERDEF = 256  # the first number that numpy gives to a dtype of another package
 
 
 class SpecialArray(NamedTuple):
@@ -37,7 +38,12 @@ class SpecialArray(NamedTuple):
 
 def is_simple(dtype: Any) -> bool:
     """Return whether a dtype is one of numbers, bools, times or fixed-width strings."""
-    return _DTYPE.fullmatch(dtype.str) is not None and not dtype.metadata
+    return _DTYPE.fullmatch(dtype.str) is not None and not dtype.metadata and is_of_numpy(dtype)
+
+
+def is_of_numpy(dtype: Any) -> bool:
+    """Return False for a dtype that another package defines. Its `str` names a different one."""
+    return bool(0 <= dtype.num < _NPY_USERDEF)
 
 
 def simple_dtype(text: Any) -> Any:

@@ -17,7 +17,7 @@ import decimal
 import enum
 import sys
 import uuid
-from collections.abc import Callable, Iterator, MappingView
+from collections.abc import Callable, Iterator, Mapping, MappingView
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_actors.util.libraries import is_installed
@@ -232,6 +232,11 @@ def _reason_against(cls: type) -> str:
     advice = advice_for(cls)
     if advice is not None:
         return f"a value of {name} cannot be serialized: {advice}"
+    reason = f"a value of {name} cannot be serialized"
+    file = getattr(sys.modules.get(cls.__module__), "__file__", None)
+    is_of_library = file is not None and is_installed(file)  # The user cannot edit such a class.
+    if is_of_library and issubclass(cls, Mapping):
+        return f"{reason}: convert it with dict()"
     if dataclasses.is_dataclass(cls) or issubclass(cls, enum.Enum) or hasattr(cls, "_fields"):
         return (
             f"{name} is not a message class here: write @message above it, or call "
@@ -240,14 +245,16 @@ def _reason_against(cls: type) -> str:
     base = next((base for base in cls.__mro__ if _is_supported(base)), None)
     if base is not None:
         return f"{name} would arrive as a plain {base.__name__}: convert it before sending"
-    reason = f"a value of {name} cannot be serialized"
     package = cls.__module__.partition(".")[0]
     if issubclass(cls, Iterator | MappingView):
         return f"{reason}: convert it with list()"
     if package in (*sys.stdlib_module_names, *LIBRARIES) or issubclass(cls, BaseException):
         return reason
-    file = getattr(sys.modules.get(cls.__module__), "__file__", None)
-    if file is not None and is_installed(file):  # The user cannot edit the class of a library.
+    if issubclass(cls, Mapping):
+        return f"{reason}: convert it with dict()"
+    if hasattr(cls, "__array__") or hasattr(cls, "__array_interface__"):
+        return f"{reason}: convert it with numpy.asarray()"
+    if is_of_library:
         return (
             f"{reason}: convert it to bytes or plain data, or save it to a file and send the path"
         )
