@@ -118,6 +118,7 @@ nav:
           - how-to/change-code.md
       - Scale:
           - how-to/cpu-bound-work.md
+          - how-to/serve-a-model.md
           - how-to/spread-a-map.md
           - how-to/score-a-table.md
           - how-to/add-a-machine.md

@@ -161,13 +161,16 @@ def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit])
 
 
 class PermitWatcher(Protocol):
-    """Follows the stages of one call at their limits. An engine calls it on its event loop."""
+    """Follows the stages of one call at their limits. An engine calls it, from any thread."""
 
     def waiting(self) -> AbstractContextManager[None]:
         """Return the block within which a stage waits for a permit."""
 
     def note_permit(self) -> None:
         """Note that a stage has got its permits."""
+
+    def keep(self, limits: Collection[Limit], result: Any) -> Any:
+        """Return what to pass on as the result of a stage, which still has its permits."""
 
 
 permit_watcher: ContextVar[PermitWatcher | None] = ContextVar("holon_permit_watcher", default=None)

@@ -15,8 +15,10 @@ import aiohttp
 import psutil
 import pytest
 
+from holon_actors.cli.servers import process_group
 from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient
+from tests.runtime.patience import LoopClock
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
@@ -368,3 +370,18 @@ async def test_new_connections_avoid_a_process_that_is_blocked(serve) -> None:
     finally:
         os.kill(blocked, signal.SIGCONT)
     assert [each["pid"] for each in await asyncio.gather(*calls)][-4:] == [other] * 4
+
+
+async def test_a_stop_while_a_connection_waits_for_the_first_process_leaves_no_timer(monkeypatch):
+    monkeypatch.setattr(process_group, "_RETRY_S", 3600.0)
+    clock = LoopClock()
+    errors = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        distributor = process_group.Distributor(listener)
+        with socket.create_connection(listener.getsockname()):
+            await until(lambda: distributor._held)
+            distributor.close()
+    clock.skip(3600)
+    await asyncio.sleep(0.001)
+    assert errors == []

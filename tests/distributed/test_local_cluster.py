@@ -73,3 +73,16 @@ async def test_a_cluster_outlives_a_task_that_kills_its_workers(
     finally:
         code, _, _ = await holon("cluster", "down")
     assert code == 0
+
+
+@pytest.mark.full
+@pytest.mark.system
+async def test_a_start_that_takes_too_long_names_the_option_for_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    file = tmp_path / "slow.py"
+    file.write_text(FLOWS)
+    code, _, errors = await holon("cluster", "up", str(file), "--workers=1", "--timeout=1ms")
+    assert code != 0
+    assert "raise --timeout" in errors

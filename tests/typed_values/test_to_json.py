@@ -106,6 +106,11 @@ def test_a_value_without_a_json_form_is_named_with_its_place(value, names):
         assert name in str(caught.value)
 
 
+def test_an_iterator_that_is_no_generator_is_refused_with_its_remedy():
+    with pytest.raises(ResultNotJson, match="yield from"):
+        plain(iter(["green", "tea"]))
+
+
 def test_a_value_that_contains_itself_is_refused():
     value = []
     value.append(value)

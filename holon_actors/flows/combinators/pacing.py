@@ -14,7 +14,7 @@ flow's `max_concurrency`. An *execution* is one call of a flow on an engine.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field, replace
@@ -24,7 +24,11 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows.calling.body import AsyncCall, Body, Wiring, WrappingBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
-from holon_actors.flows.combinators.batch_results import split_results
+from holon_actors.flows.combinators.batch_results import (
+    copy_if_array,
+    limits_of_results,
+    split_results,
+)
 from holon_actors.flows.combinators.cache import is_read_once
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
@@ -32,7 +36,7 @@ from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.read_once.readers import branches_of
 from holon_actors.flows.running import current_caller, current_execution
-from holon_actors.flows.stages import permit_watcher, start_waiting, summary_of, waiting_for
+from holon_actors.flows.stages import Limit, permit_watcher, start_waiting, summary_of, waiting_for
 from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
@@ -419,9 +423,16 @@ class _Batches:
 class _BatchWatcher:
     """The `PermitWatcher` of a running batch, which may be on another loop than its engine."""
 
-    __slots__ = ("_batch", "_batches", "_loop")
+    __slots__ = ("_batch", "_batches", "_limits_of_results", "_loop")
 
-    def __init__(self, batches: _Batches, batch: _Batch, loop: AbstractEventLoop) -> None:
+    def __init__(
+        self,
+        batches: _Batches,
+        batch: _Batch,
+        loop: AbstractEventLoop,
+        of_results: frozenset[Limit],
+    ) -> None:
+        self._limits_of_results = of_results
         self._batches = batches
         self._batch = batch
         self._loop = loop
@@ -436,6 +447,12 @@ class _BatchWatcher:
 
     def note_permit(self) -> None:
         self._call_soon(self._batches.on_permit)
+
+    def keep(self, limits: Collection[Limit], result: Any) -> Any:
+        """Copy the array that the batch will return. Once the stage has given up its permit, the
+        next batch may refill that array, before this one has been split.
+        """
+        return result if self._limits_of_results.isdisjoint(limits) else copy_if_array(result)
 
     def _call_soon(self, method: Callable[..., None], *arguments: int) -> None:
         with suppress(RuntimeError):  # The loop has closed, so no batch is left to start.
@@ -476,6 +493,7 @@ class BatchBody(PacedBody):
         states: PerLoop[_Batches] = self._states
         limit = self.flow.settings.limit
         has_limits = bool(summary_of(self.flow).limits)
+        of_results = limits_of_results(self.flow)
 
         async def call_for(batches: _Batches, batch: _Batch) -> dict[object, Any]:
             inputs: list[Any] = []
@@ -487,7 +505,8 @@ class BatchBody(PacedBody):
             on_permit = execution.host.shared_runs.on_permit if execution and limit else {}
             on_permit[id(inputs)] = partial(batch.take_inputs, inputs)
             if has_limits and limit is None:
-                permit_watcher.set(_BatchWatcher(batches, batch, asyncio.get_running_loop()))
+                loop = asyncio.get_running_loop()
+                permit_watcher.set(_BatchWatcher(batches, batch, loop, of_results))
             try:
                 outputs = await call(inputs) if inputs else []
             finally:

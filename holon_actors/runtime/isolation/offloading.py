@@ -228,7 +228,9 @@ class Offloader:
             with waiting_for(limits, StageCancelled):
                 self.blocking(partial(self._acquire, limits), permits)
             raise_if_stopped()
-            return call(value)
+            result = call(value)
+            watcher = permit_watcher.get()
+            return result if watcher is None else watcher.keep(limits, result)
         finally:
             self._release(permits)
             held_permits.reset(token)
@@ -246,7 +248,9 @@ class Offloader:
             if on_permit is not None:
                 on_permit()
             raise_if_stopped()
-            return await call(value)
+            result = await call(value)
+            watcher = permit_watcher.get()
+            return result if watcher is None else watcher.keep(limits, result)
         finally:
             self._release(permits)
             held_permits.set(outer)

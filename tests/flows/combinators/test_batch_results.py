@@ -5,7 +5,7 @@ import asyncio
 import numpy as np
 import pytest
 
-from holon_actors import FlowOutputError, flows
+from holon_actors import Engine, FlowOutputError, flow, flows
 
 
 async def results_of(outputs):
@@ -30,6 +30,30 @@ async def test_each_caller_keeps_its_row_when_the_model_refills_its_buffer(array
     rows = await results_of(buffer)
     buffer[...] = 0
     assert [row.tolist() for row in rows] == array.tolist()
+
+
+@pytest.mark.parametrize(
+    "wrapped",
+    [
+        lambda model: model,
+        lambda model: flow(model, timeout=60),
+        lambda model: flow(list) | model.timeout(60).fallback(model),
+        flows.shield,
+    ],
+    ids=["alone", "timeout", "composition", "shield"],
+)
+async def test_the_next_batch_does_not_refill_an_array_before_it_is_split(wrapped):
+    buffer = np.zeros((2, 1))
+
+    @flow(isolation="thread", max_concurrency=1)
+    def model(numbers):
+        buffer[:, 0] = numbers
+        return buffer
+
+    batched = wrapped(model).batch(2, "1h")
+    async with Engine() as engine:
+        rows = await asyncio.gather(*(engine.submit(batched, number) for number in range(40)))
+    assert [row.item() for row in rows] == list(range(40))
 
 
 async def test_the_elements_of_an_array_of_objects_arrive_as_they_are():

@@ -62,7 +62,7 @@ def embedder(settings: Settings = needs(settings)) -> Embedder:
     return MiniLM(settings.model, threads=max(1, (os.cpu_count() or 1) // PROCESSES))
 
 
-@flow(isolation="process", max_concurrency=PROCESSES)
+@flow(isolation="process", max_concurrency=PROCESSES, cancel_grace="30s")
 def embed_all(texts: list[str], *, model: Embedder = needs(embedder)) -> list[bytes]:
     """Return the vector of each text, as 32-bit floats."""
     vectors = model(texts)
