@@ -3,7 +3,7 @@
 The top-level actors stop one after the other, the newest first, each after its queued messages and
 then its children in the same way. One stuck actor must not cost the idle ones their order, or what
 their last hooks send. So at the timeout only the busy actors are killed, and the others get one
-more second. The rest of the shutdown then stops at once whatever is left.
+more second. Whatever is left then stops at once.
 
 A tell that is never handled becomes a dead letter, so those are counted until all actors are gone.
 A kill also loses work that makes no dead letter: asks, and messages whose handling has begun.
@@ -98,9 +98,9 @@ class SystemDrain:
         # A handler that has begun meanwhile must not use up the time of its actor's last hook.
         survivors = [cell for cell in self._list_all() if cell not in self._killed]
         self._kill([cell for cell in survivors if cell.is_alive and _may_be_busy(cell)])
-        for cell in filter(drains_children, survivors):
-            for child in youngest_first(cell):
-                transitions.stop(child, STOPPED)
+        # No time is left for an order. Parents come first here, so that none replaces a child.
+        for cell in survivors:
+            transitions.stop(cell, STOPPED)
 
     def _kill(self, roots: Collection[Cell]) -> None:
         for root in roots:

@@ -148,6 +148,24 @@ async def test_after_the_timeout_the_idle_actors_still_stop_in_order(parent, cap
 
 
 @virtual
+async def test_the_actors_that_an_overdue_drain_has_not_reached_save_their_state_at_once():
+    saved = []
+
+    class Saver(Actor):
+        async def stopped(self):
+            await asyncio.sleep(0.8)
+            saved.append(self.address.name)
+
+    async with ActorSystem() as system:
+        system.spawn(Supervisor, [Child(Saver, name=name) for name in "abcd"])
+        for name in "ef":
+            system.spawn(Saver, name=name)
+        system.spawn(Writer, []).tell("hang")
+        await system.shutdown(3, drain=True)
+    assert sorted(saved) == list("abcdef")
+
+
+@virtual
 async def test_the_warning_at_the_timeout_counts_stashes_and_what_last_hooks_send(caplog):
     async with ActorSystem("app") as system:
         system.spawn(Writer, [], name="stuck").tell("hang")
