@@ -441,7 +441,7 @@ class Member(Actor, raises=Refusal):
             case "hang" | "ignore cancel":
                 await asyncio.sleep(RELEASE_AT_S - self.referee.now())
             case "ask" | "send" if (job := self.world.any_job(action)) is not None:
-                self.instance.has_asked_while_starting |= self.instance.is_starting
+                self.instance.has_asked_while_starting |= self.instance.is_below_a_start
                 with suppress(TimeoutError):  # actors may wait for each other in a cycle
                     async with asyncio.timeout_at(RELEASE_AT_S):
                         await self.world.call(job, self.ref)

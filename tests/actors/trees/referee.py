@@ -82,6 +82,7 @@ class Instance:
     children: list[Instance] = field(default_factory=list)
     pool: ActorRef[Any] | None = None  # a child that has no instance of its own
     workers: list[Instance] = field(default_factory=list)  # of that pool
+    owner: Instance | None = None  # of the pool of a worker
     is_starting: bool = True
     has_asked_while_starting: bool = False
     is_ending: bool = False  # its last hook was called
@@ -93,6 +94,12 @@ class Instance:
     def child_refs(self) -> list[ActorRef[Any]]:
         refs = [child.ref for child in self.children]
         return refs if self.pool is None else [*refs, self.pool]
+
+    @property
+    def is_below_a_start(self) -> bool:
+        """True if this instance or an ancestor is starting."""
+        above = self.parent or self.owner
+        return self.is_starting or (above is not None and above.is_below_a_start)
 
     @property
     def is_gone(self) -> bool:
@@ -149,6 +156,7 @@ class Referee:
             self._check_start_order(instance, parent)
         elif (owner := self.current.get(parent_ref.parent_cell)) is not None:
             owner.workers.append(instance)
+            instance.owner = owner
         siblings.append(instance)
         self.strategy_rules.built(instance, siblings)
         self.current[ref] = instance
