@@ -35,9 +35,13 @@ TABLES = {
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",), is_headline=True),
         Row("ask-actor", "Asks between async actors", ("xoscar",), is_headline=True),
+        Row("ask-actor-3.14", "The same on Python 3.14", ("xoscar",)),
+        Row("ask-actor-typed", "Asks of an async `@handler` method", ("xoscar",)),
+        Row("ask-actor-waits", "Asks of an async handler that waits", ("xoscar",)),
         Row("thread-ask", "Asks of a thread actor", ("Pykka",)),
         Row("thread-ping-pong", "Ping-pong between thread actors", ("Pykka",)),
         Row("process-ask", "Asks of a process actor", ("xoscar",)),
+        Row("process-stream", "Items of a stream from a process actor", ("xoscar",)),
         Row("remote-ask-order", "Remote asks with an order", ("xoscar",)),
     ),
     "clusters": (

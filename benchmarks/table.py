@@ -16,7 +16,7 @@ from benchmarks.units import (
     THOUSANDS_PER_S,
     VIRTUAL_SECONDS,
 )
-from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
+from benchmarks.work import OURS, PYTHON_3_14, Absolute, Entrant, Relative, Work
 
 # Threads that hand over on every message are faster when they cannot land on two cores.
 PYKKA_PINNED = "Pykka, one core"
@@ -146,6 +146,30 @@ WORKS: tuple[Work, ...] = (
         title="ask actor to actor, async handler",
         unit=THOUSANDS_PER_S,
         entrants=(_ours(100_000), _peer("xoscar direct", "xoscar_local", 200_000)),
+        targets=(Relative(factor=0.6, peers=("xoscar direct",)),),
+    ),
+    Work(
+        name="ask-actor-3.14",
+        title="ask actor to actor on Python 3.14",
+        unit=THOUSANDS_PER_S,
+        entrants=(
+            _peer(OURS, "holon_kernel", 200_000, PYTHON_3_14),
+            _peer("xoscar direct", "xoscar_local", 200_000, PYTHON_3_14),
+        ),
+        targets=(Relative(factor=0.9, peers=("xoscar direct",)),),
+    ),
+    Work(
+        name="ask-actor-typed",
+        title="ask actor to actor, @handler method",
+        unit=THOUSANDS_PER_S,
+        entrants=(_ours(100_000), _peer("xoscar direct", "xoscar_local", 200_000)),
+        targets=(Relative(factor=0.5, peers=("xoscar direct",)),),
+    ),
+    Work(
+        name="ask-actor-waits",
+        title="ask actor to actor, handler that waits",
+        unit=THOUSANDS_PER_S,
+        entrants=(_ours(30_000), _peer("xoscar direct", "xoscar_local", 80_000)),
         targets=(Relative(factor=0.4, peers=("xoscar direct",)),),
     ),
     Work(
@@ -310,6 +334,13 @@ WORKS: tuple[Work, ...] = (
         unit=THOUSANDS_PER_S,
         entrants=(_ours(4_000, "holon_process"), _peer("xoscar", "xoscar_remote", 4_000)),
         targets=(Relative(factor=1, peers=("xoscar",)),),
+    ),
+    Work(
+        name="process-stream",
+        title="process actor, items of a stream",
+        unit=THOUSANDS_PER_S,
+        entrants=(_ours(40_000, "holon_process"), _peer("xoscar", "xoscar_remote", 2_000)),
+        targets=(Relative(factor=2, peers=("xoscar",)),),
     ),
     Work(
         name="process-actor",

@@ -10,6 +10,7 @@ from benchmarks.units import Unit
 
 OURS = "holon"
 FREE_THREADED = "free-threaded"  # An entrant with this option runs on that build of Python.
+PYTHON_3_14 = "python-3.14"  # An entrant with this option runs on that version, with the GIL.
 TORCH = "torch"  # An entrant with this option runs in the environment that has PyTorch.
 
 

@@ -1,6 +1,6 @@
 """Holon's kernel, by its public face alone, with supervision and metrics as default.
 
-Handlers are plain `receive` methods; only the actor-to-actor ask is async on both sides.
+Handlers are plain `receive` methods; only the actor-to-actor asks are async on both sides.
 """
 
 import asyncio
@@ -8,7 +8,7 @@ from time import perf_counter
 from typing import Any
 
 from benchmarks.workers._serve import on_loop, options, resident_bytes, serve, warm_up_size
-from holon_actors import Actor, ActorRef, ActorSystem, Request, message
+from holon_actors import Actor, ActorRef, ActorSystem, Request, handler, message
 
 
 @message
@@ -75,6 +75,29 @@ class AsyncEcho(Actor):
         return 1
 
 
+class WaitingEcho(Actor):
+    """Gives way to the event loop once before it answers."""
+
+    async def receive(self, message: Any, sender: Any) -> int:
+        await asyncio.sleep(0)
+        return 1
+
+
+class TypedEcho(Actor):
+    """Answers, and asks another of its kind, with `@handler` methods."""
+
+    @handler
+    async def echo(self, number: int) -> int:
+        return number
+
+    @handler
+    async def ask_all(self, other: ActorRef[Any], count: int) -> float:
+        started = perf_counter()
+        for _ in range(count):
+            await self.ask(other, TypedEcho.echo(1))
+        return perf_counter() - started
+
+
 class Caller(Actor):
     """Asks another actor, one question after another, inside its own async handler."""
 
@@ -84,10 +107,10 @@ class Caller(Actor):
 
     async def receive(self, message: int, sender: Any) -> None:
         for _ in range(warm_up_size(message)):
-            await self.ask(self.other, Question())
+            await self.ask(self.other, 1)
         started = perf_counter()
         for _ in range(message):
-            await self.ask(self.other, Question())
+            await self.ask(self.other, 1)
         self.elapsed.set_result(perf_counter() - started)
 
 
@@ -183,12 +206,26 @@ async def ask(count: int) -> float:
         return count / (perf_counter() - started)
 
 
-async def ask_actor(count: int) -> float:
+async def ask_actor(count: int, echo: type[Actor] = AsyncEcho) -> float:
     """Questions answered per second from one actor to another, async handlers on both sides."""
     async with ActorSystem("bench") as system:
         elapsed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
-        system.spawn(Caller, system.spawn(AsyncEcho), elapsed).tell(count)
+        system.spawn(Caller, system.spawn(echo), elapsed).tell(count)
         return count / await elapsed
+
+
+async def ask_waiting_actor(count: int) -> float:
+    """`ask_actor` with a handler that waits."""
+    return await ask_actor(count, WaitingEcho)
+
+
+async def ask_typed_actor(count: int) -> float:
+    """`ask_actor` with `@handler` methods."""
+    async with ActorSystem("bench") as system:
+        caller = system.spawn(TypedEcho)
+        echo = system.spawn(TypedEcho)
+        await caller.ask(TypedEcho.ask_all(echo, warm_up_size(count)), timeout=120)
+        return count / await caller.ask(TypedEcho.ask_all(echo, count), timeout=120)
 
 
 async def spawn(count: int) -> float:
@@ -243,6 +280,9 @@ if __name__ == "__main__":
             "ping-pong": on_loop(ping_pong),
             "ask": on_loop(ask),
             "ask-actor": on_loop(ask_actor),
+            "ask-actor-3.14": on_loop(ask_actor),
+            "ask-actor-typed": on_loop(ask_typed_actor),
+            "ask-actor-waits": on_loop(ask_waiting_actor),
             "spawn": on_loop(spawn),
             "memory": on_loop(memory),
             "skynet": on_loop(skynet),

@@ -1,14 +1,15 @@
-"""Actors in processes of their own: the time from `spawn` to the first reply, and the rate of asks.
+"""Actors in processes of their own: the time from `spawn` to the first reply, asks, and streams.
 
 For the first reply, the system has had one such actor before, so what starts the processes is up.
 With the option `first`, each actor is the first of its system.
 """
 
 import statistics
+from collections.abc import AsyncIterator
 from time import perf_counter
 
 from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
-from holon_actors import Actor, ActorSystem
+from holon_actors import Actor, ActorSystem, handler
 
 
 class Echo(Actor):
@@ -16,6 +17,15 @@ class Echo(Actor):
 
     def receive(self, message: bytes, sender: object) -> bytes:
         return message
+
+
+class Model(Actor):
+    """Yields short strings, as a language model does."""
+
+    @handler
+    async def tokens(self, count: int) -> AsyncIterator[str]:
+        for number in range(count):
+            yield f"token {number}"
 
 
 async def _first_answer(system: ActorSystem) -> float:
@@ -54,5 +64,23 @@ async def ask(count: int) -> float:
         return count / (perf_counter() - started)
 
 
+async def stream(count: int) -> float:
+    """Items of one stream per second."""
+    async with ActorSystem("bench") as system:
+        model = system.spawn(Model, dispatcher="process")
+        async for _ in model.stream(Model.tokens(warm_up_size(count)), timeout=30.0):
+            pass
+        started = perf_counter()
+        async for _ in model.stream(Model.tokens(count)):
+            pass
+        return count / (perf_counter() - started)
+
+
 if __name__ == "__main__":
-    serve({"process-actor": on_loop(first_answers), "process-ask": on_loop(ask)})
+    serve(
+        {
+            "process-actor": on_loop(first_answers),
+            "process-ask": on_loop(ask),
+            "process-stream": on_loop(stream),
+        }
+    )

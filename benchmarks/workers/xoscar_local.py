@@ -58,6 +58,14 @@ class Echo(xoscar.Actor):  # type: ignore[misc]
         return message
 
 
+class WaitingEcho(xoscar.Actor):  # type: ignore[misc]
+    """Gives way to the event loop once before it answers."""
+
+    async def receive(self, message: Any) -> Any:
+        await asyncio.sleep(0)
+        return message
+
+
 class Caller(xoscar.Actor):  # type: ignore[misc]
     """Asks another actor, one question after another."""
 
@@ -130,14 +138,19 @@ async def ask(count: int) -> float:
         return count / (perf_counter() - started)
 
 
-async def ask_actor(count: int) -> float:
+async def ask_actor(count: int, actor: type[xoscar.Actor] = Echo) -> float:
     """Questions answered per second from one actor to another, by the compiled direct call."""
     async with await xoscar.create_actor_pool(ADDRESS, n_process=0) as pool:
-        echo = await _direct(Echo, pool.external_address)
+        echo = await _direct(actor, pool.external_address)
         caller = await _direct(Caller, pool.external_address)
         await caller.ask_all(echo, warm_up_size(count))
         elapsed: float = await caller.ask_all(echo, count)
         return count / elapsed
+
+
+async def ask_waiting_actor(count: int) -> float:
+    """`ask_actor` with a method that waits."""
+    return await ask_actor(count, WaitingEcho)
 
 
 async def spawn(count: int) -> float:
@@ -174,6 +187,9 @@ if __name__ == "__main__":
             "ping-pong": on_loop(ping_pong),
             "ask": on_loop(ask),
             "ask-actor": on_loop(ask_actor),
+            "ask-actor-3.14": on_loop(ask_actor),
+            "ask-actor-typed": on_loop(ask_actor),
+            "ask-actor-waits": on_loop(ask_waiting_actor),
             "spawn": on_loop(spawn),
             "memory": on_loop(memory),
         }

@@ -44,6 +44,11 @@ class Peer(xoscar.Actor):  # type: ignore[misc]
     async def echo(self, message: Any) -> Any:
         return message
 
+    @xoscar.generator
+    async def tokens(self, count: int) -> AsyncIterator[str]:
+        for number in range(count):
+            yield f"token {number}"
+
     async def send(self, counter: Any, count: int, arrays: bool) -> None:
         content: Any = np.ones(ARRAY_BYTES // 8) if arrays else bytes(100)
         tell = counter.receive.tell
@@ -111,6 +116,17 @@ async def ask_order(count: int) -> float:
         return count / (perf_counter() - started)
 
 
+async def stream(count: int) -> float:
+    """Items of one generator per second."""
+    async with _pair() as (_, _, peer):
+        async for _ in await peer.tokens(warm_up_size(count)):
+            pass
+        started = perf_counter()
+        async for _ in await peer.tokens(count):
+            pass
+        return count / (perf_counter() - started)
+
+
 async def ask_64(count: int) -> float:
     """Questions answered per second, 64 at a time."""
     return await _ask(count, 64)
@@ -145,6 +161,7 @@ if __name__ == "__main__":
             "remote-ask": on_loop(ask),
             "remote-ask-order": on_loop(ask_order),
             "process-ask": on_loop(ask),
+            "process-stream": on_loop(stream),
             "remote-ask-64": on_loop(ask_64),
             "remote-ask-1000": on_loop(ask_1000),
             "remote-array": on_loop(array),
