@@ -1,7 +1,7 @@
 """Who may import which part of `durable`. `make imports` checks the order of its layers."""
 
 import ast
-import tomllib
+import configparser
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -66,8 +66,9 @@ def test_a_part_imports_another_part_through_its_init(imports):
 
 @pytest.mark.slow
 def test_imports_for_typing_follow_the_layers_too(imports):
-    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]
-    (layers,) = (c["layers"] for c in contracts["contracts"] if c.get("containers") == [DURABLE])
+    contracts = configparser.ConfigParser()
+    contracts.read(ROOT / ".importlinter")
+    layers = contracts["importlinter:contract:durable"]["layers"].strip().splitlines()
     depth = {part: at for at, layer in enumerate(layers) for part in layer.split(" | ")}
     wrong = {
         (name, module)
