@@ -86,6 +86,7 @@ nav:
           - how-to/mount-in-fastapi.md
           - how-to/every-call.md
           - how-to/several-files.md
+          - how-to/chat.md
       - Jobs:
           - how-to/enqueue.md
           - how-to/schedule.md
@@ -180,6 +181,7 @@ nav:
           - Redis: redis.md
       - Actors and clusters:
           - Actors: actors.md
+          - dispatchers.md
           - Nodes and membership: nodes.md
           - remote-children.md
           - Coordinators and workers: cluster.md

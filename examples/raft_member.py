@@ -4,7 +4,7 @@ python examples/raft_member.py a
 
 A member that you add later starts with no data, and needs its own address:
 
-python examples/raft_member.py d --join tcp://127.0.0.1:7504
+python examples/raft_member.py d --new-at tcp://127.0.0.1:7504
 """
 
 import asyncio
@@ -38,10 +38,10 @@ def main() -> None:
     match sys.argv[1:]:
         case [name] if name in MEMBERS:
             member = serve(name, MEMBERS, join=False)
-        case [name, "--join", address]:
+        case [name, "--new-at" | "--join", address]:
             member = serve(name, {name: address}, join=True)
         case _:
-            sys.exit(f"which member is it? {', '.join(MEMBERS)}, or NAME --join ADDRESS")
+            sys.exit(f"which member is it? {', '.join(MEMBERS)}, or NAME --new-at ADDRESS")
     with suppress(KeyboardInterrupt, asyncio.CancelledError):
         asyncio.run(member)
 

@@ -1,4 +1,4 @@
-"""The rows of the table in docs/differences.md. Each changes what a way is expected to give.
+"""The items of the list in docs/differences.md. Each changes what a way is expected to give.
 
 A row is a function of a call's name and of the ending that is expected so far. It returns the
 ending to expect instead, `CANNOT` for a call that the way cannot be given, or None to leave it.
@@ -22,7 +22,7 @@ from tests.conformance.ways import streams
 CANNOT = Ending("the way has no means to make this call")
 Change = Callable[[str, Ending], Ending | None]
 
-# In the order of the table: the title, the kinds of ways, and the change.
+# In the order of that list: the title, the kinds of ways, and the change.
 ROWS: list[tuple[str, tuple[str, ...], Change]] = []
 _NODES = ("routers", "mesh.call", "clusters")
 _COMMANDS = ("holon run", "holon call")

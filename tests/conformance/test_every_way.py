@@ -31,10 +31,10 @@ async def test_each_call_ends_as_on_a_plain_engine(mismatches):
 
 def test_the_manual_has_exactly_the_expected_differences():
     page = PAGE.read_text()
-    rows = re.findall(r"^\| (.+) \| (.+) \|$", page, re.MULTILINE)[1:]
-    written = [(title, tuple(kinds.replace("`", "").split(", "))) for title, kinds in rows]
+    item = r"^- \*\*(.+?)\.\*\*.+?^  \*Applies to:\* ([^\n]+)\.$"
+    items = re.findall(item, page, re.MULTILINE | re.DOTALL)
+    written = [(title, tuple(kinds.replace("`", "").split(", "))) for title, kinds in items]
     assert written == [(title, kinds) for title, kinds, _ in ROWS]
-    assert re.findall(r"^- \*\*(.+?)\.\*\*", page, re.MULTILINE) == [title for title, _ in rows]
 
 
 def test_each_difference_shows_in_each_kind_of_way_that_it_names(on_engine):

@@ -127,7 +127,7 @@ def test_a_member_has_to_have_a_name():
         [sys.executable, "examples/raft_member.py"], capture_output=True, text=True, cwd=REPOSITORY
     )
     assert ended.returncode == 1
-    assert ended.stderr == "which member is it? a, b, c, or NAME --join ADDRESS\n"
+    assert ended.stderr == "which member is it? a, b, c, or NAME --new-at ADDRESS\n"
 
 
 @pytest.mark.parametrize("path", sorted(EXAMPLES.glob("*.py")), ids=lambda path: path.name)

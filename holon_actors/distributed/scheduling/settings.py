@@ -19,7 +19,10 @@ class SchedulingSettings:
     - `batch`: the work that is sent to a worker at once. `batch_max` limits its tasks, and
       `batch_bytes_max` its input.
     - `slice`: the work in one slice of a job with `partition`.
-    - `poison_threshold`: a task that has killed this many workers is not retried.
+    - `poison_threshold`: a task that has killed this many workers is not retried. A lost worker may
+      return within 30 seconds, so `PoisonTask` waits for that time, unless the worker is known to
+      have exited. If the task of a worker that has returned fails, the loss counts after all, and
+      the task runs again. On the last attempt, the job fails with the task's own error.
     - `straggler_factor`: when a batch has taken this many times its usual time, another worker gets
       a copy. That never happens before `straggler_min`.
     - `keep`: how long the result of a submitted job can be read. Beyond `keep_max` results or
