@@ -43,7 +43,6 @@ class StreamedRun:
         self._show = show
         self._items: list[Any] = []
         self._attempt = 1  # the attempt that has produced `_items`
-        self._may_retry = False
         self._execution: Execution[Any]
 
     async def submit(
@@ -51,11 +50,12 @@ class StreamedRun:
     ) -> Execution[Any]:
         """Queue the flow, with the options and errors of `Engine.submit`."""
         submitter = submitter_of(engine)
-        self._may_retry = submitter.retries
         # The placement says where the flow runs. `is_in_process` is true for a worker process.
         placement = submitter.isolations.placement_of(streamed, options.get("isolation"), True)
         if not is_in_process(streamed, placement):
-            self._execution = submit_stream(engine, streamed, value, self._put, **options)
+            self._execution = submit_stream(
+                engine, streamed, value, self._put, may_repeat_items=True, **options
+            )
             return self._execution
 
         address = None if self._show is None else await self._listen(stack)
@@ -65,10 +65,9 @@ class StreamedRun:
         timeout = options.get("timeout")
         trace = options["trace"]
         execution = submitter.make_execution(
-            reader, reader_input, timeout, trace=trace, placement=placement
+            reader, reader_input, timeout, trace=trace, placement=placement, called=streamed
         )
         self._execution = execution
-        execution.called = streamed
         submitter.enqueue(execution)
         return execution
 
@@ -84,7 +83,8 @@ class StreamedRun:
             self._attempt = attempt
             self._items = []
         # A list can start again, but an item that was shown cannot be taken back.
-        self._execution.may_retry = self._may_retry and self._show is None
+        if self._show is not None and self._execution.may_retry:
+            self._execution._forbid_retries()
         try:
             if self._show is None:
                 self._items.append(_copy_of(item))

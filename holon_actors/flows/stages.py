@@ -12,7 +12,7 @@ engine runs it, and its concurrency limit. An *execution* is one call of a flow 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -179,7 +179,7 @@ permit_watcher: ContextVar[PermitWatcher | None] = ContextVar("holon_permit_watc
 # --- calls that wait before they have begun ---
 
 
-def _first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
+def first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
     """Yield the bodies and limits for which a call may have to wait before any function runs.
 
     Within a combinator such as `fallback`, the list ends at the first wait that can fail. After
@@ -199,35 +199,13 @@ def _first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
         yield flow.body  # This may be a `batch`, for which calls wait too.
 
 
-def start_waiting(limits: Collection[object]) -> Callable[[], bool]:
-    """Note that the running call waits for `limits`, if none of its functions has run yet.
-
-    A caller that gives up during such a wait is told that the call had no effect. Returns a
-    function to call when the wait ends. It returns False if the caller has given up, and the call
-    must not go on.
-    """
-    execution = current_execution.get()
-    if execution is None or execution.has_begun:
-        return lambda: True
-    if set(map(id, limits)).isdisjoint(map(id, _first_limits(execution.flow))):
-        return lambda: True
-    # `has_begun` is tested again, because the thread of an abandoned attempt may just have set it
-    # to True, which must not be undone.
-    if execution.has_begun is None:
-        execution.has_begun = False
-
-    def end() -> bool:
-        execution.begun_at = execution.host.loop.time()
-        execution.has_begun = True
-        return not (execution.withdrawn or execution.done())
-
-    return end
-
-
 @contextmanager
 def waiting_for(limits: Collection[object], cancellation: type[BaseException]) -> Iterator[None]:
-    """Like `start_waiting`, for a call that waits for a limit or a rate within the block."""
-    may_go_on = start_waiting(limits)
+    """Note that the running call waits for a limit or a rate within the block. Raises
+    `cancellation` if its caller has given up meanwhile. See `Execution._start_waiting`.
+    """
+    execution = current_execution.get()
+    may_go_on = None if execution is None else execution._start_waiting(limits)
     yield
-    if not may_go_on():
+    if may_go_on is not None and not may_go_on():
         raise cancellation

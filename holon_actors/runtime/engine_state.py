@@ -202,15 +202,13 @@ class EngineState:
         if grant is not None:
             self.recover(grant, executor.path, "it was stopped")
 
-    def grant_over(
-        self, executor: ActorRef[Any], grant: AnyGrant, ended: int, *, is_planned: bool
-    ) -> None:
+    def grant_over(self, executor: ActorRef[Any], grant: AnyGrant, ended: int) -> None:
         """Free the slot of a grant that an executor has finished. A direct call, as a lost message
         would lose the slot.
         """
         # `finished` returns False after a crash, when `recover` has already settled the grant.
         if self.executor_pool.finished(executor, grant):
-            self.workload.finish(grant, ended, is_planned=is_planned)
+            self.workload.finish(grant, ended)
 
     def recover(self, grant: AnyGrant, executor: str, reason: str) -> None:
         """Settle a grant whose executor ended: fail or retry its current execution and free the
@@ -231,8 +229,8 @@ class EngineState:
             flow = execution.flow.meta.name
             if execution.isolation == "thread" and execution.stop is not None:
                 execution.stop()  # its thread may be waiting for a stage
+            # This takes the execution's grant away, so a later report from its thread is ignored.
             workload.failed(execution, ExecutorCrashed(flow, executor, reason))
-            execution.grant = None  # a later report from its thread is ignored
         self.wake()
 
     def settle(self, execution: Execution[Any], succeeded: bool, outcome: Any) -> None:

@@ -16,7 +16,7 @@ that a running flow, its *parent*, has submitted to the same engine.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar
 
 from holon_actors.flows.calling.engine_hooks import PLAIN_CALLS, running_function
 from holon_actors.flows.calling.stopping import Stop, main_task, stops
+from holon_actors.flows.stages import first_limits
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.runtime.trace import SpanRecorder, Trace
@@ -204,75 +205,83 @@ class Execution(asyncio.Future[T]):
         loop: asyncio.AbstractEventLoop,
     ) -> None:
         _init(self, loop=loop)
+        # The fields are grouped by their owner, the one other module that may assign them.
+
+        # --- Fixed ---
         # `host` is the engine's workload. The name is public, so it stays.
         self.host = host
         self.number = number
         self.flow = flow
+        self.isolation = isolation
+        self.submitted = submitted  # loop time
+
+        # --- `submission.py`: what the caller has asked for ---
         # The flow that the caller asked for. For a stream, `flow` is a wrapper that reads its
         # items.
         self.called: Flow[Any, Any] = flow
-        self.value = value
-        self.isolation = isolation
-        self.context = context
-        self.submitted = submitted  # loop time
-        # The time of submission on the clock of the `CallLog`, which is more precise.
-        self.timed_from = submitted
-
+        # Where and how the flow runs. None if this object stands for work that several executions
+        # share, such as a batch.
+        self.placement: Placement | None = None
+        self.limits: ExecutionLimits | None = None  # the limits of the flow and of its stages
         self.level = 0  # the priority; a higher level starts earlier
         # True if the flow's last runs in a thread were so short that several may share a grant.
         self.is_quick = False
         self.is_served = False  # True for a server's call, which `OverloadRule` may reject
-        self.rank: tuple[float, int] | None = None  # the position in the queue; lowest starts first
-        self.waiting = False  # True while the execution is in the queue
-        # Where and how the flow runs. None if this object stands for work that several executions
-        # share, such as a batch.
-        self.placement: Placement | None = None
-
-        self.limits: ExecutionLimits | None = None  # the limits of the flow and of its stages
-        self.permits: tuple[Permit, ...] = ()  # requested so far; they pass to the grant
-        self.parked = False  # True while a limit keeps the execution out of the queue
-        # Set while the execution waits at a stage without a slot: see `SharedRuns.wait`.
-        self.pause: OutsideWait | None = None
-
+        # Submitted by a flow that runs in the same engine. It needs its own grant, as the parent
+        # takes its slot back as soon as the child ends.
+        self.nested = False
         self.timeout: float | None = None  # the time limit in seconds
         self.deadline: float | None = None  # the end of the time limit, as loop time
+        self.may_retry = False  # False without error recovery, or if an outer execution retries
+        self.retried_above = False  # an engine retries this execution or an outer one
+        # Set if the input can be read only once, so that a retry can read it again.
+        self.readers: Readers | None = None
 
-        # True once an executor has started the current attempt.
-        self.started = False
+        # --- `planner.py`: its place in the queue ---
+        self.rank: tuple[float, int] | None = None  # the position in the queue; lowest starts first
+        self.waiting = False  # True while the execution is in the queue
+        self.permits: tuple[Permit, ...] = ()  # requested so far; they pass to the grant
+        self.parked = False  # True while a limit keeps the execution out of the queue
+
+        # --- `workload.py`: its attempts, its waits and its end ---
+        self.value = value
+        self.context = context
+        self.grant: SlotGrant[Execution[Any]] | None = None  # the grant of the current attempt
+        self.started = False  # True once an executor has started the current attempt
+        self.crashes = 0  # number of worker processes that died while they ran the flow
+        self.timer: asyncio.TimerHandle | None = None  # for the deadline
+        self.retry_timer: asyncio.TimerHandle | None = None  # for the next attempt
+        # Set while the execution waits at a stage without a slot: see `SharedRuns.wait`.
+        self.pause: OutsideWait | None = None
+        # The nested executions that this one waits for, and waits outside of the engine.
+        self.waits_for: tuple[Execution[Any] | OutsideWait, ...] = ()
+        # The executions that wait for this one.
+        self.waiters: tuple[Execution[Any], ...] = ()
         # No caller waits for the outcome any more. An attempt that has not started is dropped.
         self.withdrawn = False
+        # The final status that an "abandoned" execution gets when its thread returns.
+        self.end: Status = "queued"
+
+        # --- `monitoring/` ---
+        # The time of submission on the clock of the `CallLog`, which is more precise.
+        self.timed_from = submitted
+        self.trace: Trace | None = None  # spans, when submitted with trace=True
+
+        # --- Only this module ---
+        self._status: Status = "queued"
+        self.attempts = 0  # number of starts
+        # False if the execution has so far only waited for a limit or a rate, and has run none of
+        # its code. None before any such wait. See `_start_waiting`.
+        self.has_begun: bool | None = None
+        self.begun_at = submitted  # the end of such a wait, as loop time
         # While it is stopping, the execution starts no further stage, but is done only when its
         # flow has ended.
         self.is_stopping = False
         # The execution is stopping, and no caller needs the result of its function.
         self.is_abandoned = False
-        self.attempts = 0  # number of starts
-        # False if the execution has so far only waited for a limit or a rate, and has run none of
-        # its code. None before any such wait. See `flows.stages.waiting_for`.
-        self.has_begun: bool | None = None
-        self.begun_at = submitted  # the end of such a wait, as loop time
-        self.crashes = 0  # number of worker processes that died while they ran the flow
-        self.may_retry = False  # False without error recovery, or if an outer execution retries
-        # Set if the input can be read only once, so that a retry can read it again.
-        self.readers: Readers | None = None
-        self.retried_above = False  # an engine retries this execution or an outer one
 
-        # Submitted by a flow that runs in the same engine. It needs its own grant, as the parent
-        # takes its slot back as soon as the child ends.
-        self.nested = False
-        # The nested executions that this one waits for, and waits outside of the engine.
-        self.waits_for: tuple[Execution[Any] | OutsideWait, ...] = ()
-        # The executions that wait for this one.
-        self.waiters: tuple[Execution[Any], ...] = ()
-
-        self.grant: SlotGrant[Execution[Any]] | None = None  # the grant of the current attempt
-        self.stop: Callable[[], object] | None = None  # ends the current attempt, where possible
-        self.timer: asyncio.TimerHandle | None = None  # for the deadline
-        self.retry_timer: asyncio.TimerHandle | None = None  # for the next attempt
-        self.trace: Trace | None = None  # spans, when submitted with trace=True
-        # The final status that an "abandoned" execution gets when its thread returns.
-        self.end: Status = "queued"
-        self._status: Status = "queued"
+        # --- Whatever runs the current attempt; the workload clears it afterwards ---
+        self.stop: Callable[[], object] | None = None  # ends that attempt, where possible
 
     @property
     def id(self) -> str:
@@ -306,12 +315,42 @@ class Execution(asyncio.Future[T]):
         super().cancel()
 
     def _cancel_after_cleanup(self) -> None:
-        """Cancel the task of the flow. The execution is done only when the flow has ended, and has
-        the flow's outcome if that is not the cancellation.
+        """Stop a flow that runs in a task or a thread. The execution is done only when the flow has
+        ended, and has the flow's outcome if that is not the cancellation.
         """
-        assert self.stop is not None
         self.is_stopping = self.is_abandoned = True
-        self.stop()
+        if self.isolation == "loop":  # A thread cannot be cancelled, but its code reads the flags.
+            assert self.stop is not None
+            self.stop()
+
+    def _stop_between_stages(self) -> None:
+        """Let the running functions return, and start no further stage or attempt."""
+        self.is_stopping = True
+
+    def _forbid_retries(self) -> None:
+        """Make this attempt the last, as when a retry would repeat an item for its reader."""
+        self.may_retry = False
+
+    def _start_waiting(self, limits: Collection[object]) -> Callable[[], bool]:
+        """Note that the execution waits for `limits`, if none of its functions has run yet.
+
+        A caller that gives up during such a wait is told that the call had no effect. Returns a new
+        function to call when the wait ends. It returns False if the caller has given up, and the
+        call must not go on.
+        """
+        if self.has_begun or set(map(id, limits)).isdisjoint(map(id, first_limits(self.flow))):
+            return lambda: True
+        # `has_begun` is tested again, because the thread of an abandoned attempt may just have set
+        # it to True, which must not be undone.
+        if self.has_begun is None:
+            self.has_begun = False
+
+        def end() -> bool:
+            self.begun_at = self.host.loop.time()
+            self.has_begun = True
+            return not (self.withdrawn or self.done())
+
+        return end
 
     def cancel(self, msg: Any | None = None) -> bool:
         """Cancel the execution. A running flow is stopped, as far as its isolation allows.
@@ -379,6 +418,33 @@ class Execution(asyncio.Future[T]):
     def drop(self) -> None:
         """End as cancelled."""
         self._drop()
+
+
+def new_shared_run(
+    host: Workload,
+    first: Execution[Any],
+    callers: Sequence[Execution[Any] | None],
+    *,
+    open_ended: bool,
+) -> Execution[None]:
+    """Return a started execution for work that several callers share. See `SharedRuns.run`."""
+    run: Execution[None] = Execution(
+        host, first.number, first.flow, None, "loop", Context(), first.submitted, host.loop
+    )
+    run.trace = first.trace
+    run.attempts = first.attempts
+    run.started = True
+    run.has_begun = True
+    run.retried_above = True
+    deadlines = []
+    for caller in callers:
+        if caller is None or not caller.retried_above:
+            run.retried_above = False
+        if caller is not None and caller.deadline is not None:
+            deadlines.append(caller.deadline)
+    if len(deadlines) == len(callers) and not open_ended:
+        run.deadline = max(deadlines)
+    return run
 
 
 def level_of(priority: PriorityLevel) -> int:

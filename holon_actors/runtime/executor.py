@@ -46,7 +46,6 @@ class Executor(Actor):
     def __init__(self, engine_state: EngineState) -> None:
         self._engine_state = engine_state
         self._grant: AnyGrant | None = None
-        self._is_direct = False  # the grant came through `start_in_thread`, without a message
         self._thread: WorkerThread | None = None
         # Set while this executor uses a worker process.
         self._slot: tuple[ProcessPool, WorkerSlot] | None = None
@@ -81,7 +80,7 @@ class Executor(Actor):
         assert self._thread is not None
         if self._cell.stop_reason is None:
             self._grant = grant
-            self._is_direct = True
+            grant.is_direct = True
             self._thread.work(grant, partial(self._finished, grant))
         # Otherwise this executor is about to stop, and will return the executions to the queue.
 
@@ -95,7 +94,7 @@ class Executor(Actor):
         grant = self._grant
         is_killed = self._cell.stop_reason == KILLED
         try:
-            if grant and thread and thread.is_busy and self._is_direct and not is_killed:
+            if grant and thread and thread.is_busy and grant.is_direct and not is_killed:
                 freed = self._engine_state.workload.loop.create_future()
                 thread.on_free = partial(_set_unless_cancelled, freed)
                 self._finished(grant, await freed)
@@ -139,10 +138,8 @@ class Executor(Actor):
 
     def _finished(self, grant: AnyGrant, ended: int) -> None:
         """Give up a grant, of which `ended` executions have finished."""
-        is_planned = not self._is_direct
         self._grant = None
-        self._is_direct = False
-        self._engine_state.grant_over(self.ref, grant, ended, is_planned=is_planned)
+        self._engine_state.grant_over(self.ref, grant, ended)
 
     # --- ways to run ---
 

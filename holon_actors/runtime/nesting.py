@@ -69,20 +69,3 @@ def time_remaining(now: float) -> float | None:
     execution = current_execution.get()
     deadline = inherited_deadline.get() if execution is None else execution.deadline
     return None if deadline is None else max(deadline - now, 0.0)
-
-
-def inherit(execution: Execution[Any], parent: Execution[Any] | None, now: float) -> None:
-    """Give an execution the deadline of the submitting flow, if that is earlier than its own. If
-    that flow or one around it is retried, turn off the retries of the execution.
-    """
-    if parent is not None:
-        execution.nested = parent.host is execution.host
-        if parent.retried_above:
-            execution.may_retry = False
-            execution.retried_above = True
-    deadline = inherited_deadline.get() if parent is None else parent.deadline
-    if deadline is None:
-        return
-    if execution.deadline is None or deadline < execution.deadline:
-        execution.deadline = deadline
-        execution.timeout = max(deadline - now, 0.0)

@@ -6,7 +6,8 @@ first:
 
 - A flow for the event loop starts in its caller. If it ends without waiting, it has its result when
   `submit_now` returns. If it waits, an executor takes over the rest.
-- On an idle engine, a flow for a thread goes straight to the thread of an executor.
+- On an idle engine, a flow for a thread goes straight to the thread of an executor. Such a call
+  takes about half of the CPU time that it would take by way of the scheduler.
 
 Every call and step passes through here, so the code avoids helper calls.
 
@@ -20,7 +21,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from contextvars import Context, copy_context
+from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.flows import Flow, Isolation, coerce_input
@@ -43,12 +44,10 @@ from holon_actors.runtime.monitoring.flow_spans import trace_execution
 from holon_actors.runtime.nesting import (
     current_execution,
     find_calling_execution,
-    inherit,
     inherited_deadline,
     retried_elsewhere,
 )
 from holon_actors.runtime.planner import SLICE_S
-from holon_actors.runtime.trace import Trace
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.interrupts import is_from_user
@@ -57,6 +56,7 @@ from holon_actors.util.loops.eager_tasks import steps_in
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
+    from holon_actors.flows.read_once.readers import Readers
     from holon_actors.runtime.engine import Engine
     from holon_actors.runtime.engine_state import EngineState
     from holon_actors.runtime.isolation.resolver import IsolationResolver, Placement
@@ -66,8 +66,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Replaces the context of an execution that has ended.
-_NO_CONTEXT = Context()
 # The priority of a job's step. Its start is already recorded, so it goes ahead of calls.
 _STEP_LEVEL = 1_000_000
 
@@ -142,9 +140,14 @@ class Submitter:
         isolation: Isolation | None = None,
         trace: bool = False,
         placement: Placement | None = None,
+        *,
+        called: Flow[Any, Any] | None = None,
+        readers: Readers | None = None,
+        is_served: bool = False,
     ) -> Execution[T]:
         """Check what `Engine.submit` was given, and return the execution, which is in no queue
-        yet. A flow that stands for another one comes with its `placement`.
+        yet. A flow that stands for another one comes with its `placement`. If it reads the items of
+        that flow, it also comes with that flow as `called`, and with the `readers` of its input.
         """
         placement = placement or self.isolations.placement_of(flow, isolation)
         if timeout is not None:
@@ -157,16 +160,18 @@ class Submitter:
             raise
         value = coerce_input(flow, value)
         now = self._loop.time()
-        execution = self._new(flow, value, placement, now, timeout)
+        execution = self._new(flow, value, placement, now, timeout, trace)
         if priority != "normal":
             execution.level = level_of(priority)
-        if trace and type(execution.trace) is not Trace:  # `NodeTimings` keep only some spans
-            execution.trace = Trace(flow.meta.name)
+        if called is not None:
+            execution.called = called
+            execution.readers = readers
+        execution.is_served = is_served
         parent = current_execution.get()
         if parent is not None:  # Most calls have no parent, and save the further call.
             parent = find_calling_execution()
         if parent is not None or inherited_deadline.get() is not None:
-            inherit(execution, parent, now)
+            _inherit(execution, parent, now)
         return execution
 
     def _new(
@@ -176,15 +181,28 @@ class Submitter:
         placement: Placement,
         now: float,
         timeout: float | None,
+        trace: bool = False,
     ) -> Execution[T]:
         """Return a new execution for a checked input, set up for retries and for monitoring."""
         self._number += 1
         isolation = placement.isolation
+        is_retried_elsewhere = retried_elsewhere.get()
+        may_retry = self.retries and not is_retried_elsewhere
+        readers = None
+        # A worker process reads a copy of the input, so its retries need no readers.
+        if may_retry and isolation != "process":
+            readers = readers_of(value, flow.label, flow)
+            if readers is not None:
+                value = readers.next()
+
         execution: Execution[T] = Execution(
             self._workload, self._number, flow, value, isolation, copy_context(), now, self._loop
         )
         execution.placement = placement
         execution.limits = placement.limits
+        execution.readers = readers
+        execution.may_retry = may_retry
+        execution.retried_above = self.retries or is_retried_elsewhere
         if timeout is not None:
             execution.timeout = timeout
             execution.deadline = now + timeout
@@ -192,17 +210,7 @@ class Submitter:
             if isolation == "thread" and not self._monitor.servers:
                 self.isolations.warn_unstoppable(flow)
 
-        execution.may_retry = execution.retried_above = self.retries
-        if retried_elsewhere.get():
-            execution.may_retry = False
-            execution.retried_above = True
-        # A worker process reads a copy of the input, so its retries need no readers.
-        if execution.may_retry and isolation != "process":
-            execution.readers = readers_of(value, flow.label, flow)
-            if execution.readers is not None:
-                execution.value = execution.readers.next()
-
-        self._monitor.note_new(execution)
+        self._monitor.note_new(execution, trace)
         tracer = self._system._tracer
         if tracer is not None:
             trace_execution(execution, tracer)
@@ -216,6 +224,7 @@ class Submitter:
         timeout: float | None = None,
         priority: PriorityLevel = "normal",
         placement: Placement | None = None,
+        is_served: bool = False,
     ) -> Execution[T]:
         """Like `Engine.submit`, but the flow may have started, and ended, when this returns."""
         placement = placement or self.isolations.placement_of(flow, None)
@@ -232,6 +241,7 @@ class Submitter:
             execution = self.make_execution(flow, value, timeout, priority, placement=placement)
             execution.is_quick = placement.pace.is_quick
             self._workload.accept(execution, execution.submitted)
+        execution.is_served = is_served
         return execution
 
     def submit_valid(
@@ -347,10 +357,6 @@ class Submitter:
 
         if not execution.done():
             workload.watch_deadline(execution)  # it waits, or will be retried
-        elif task is None:
-            # The execution and its context refer to each other, so only the garbage collector would
-            # free them.
-            execution.context = _NO_CONTEXT
         if task is not None:
             _hand_over(state, execution, grant, task)
 
@@ -359,6 +365,23 @@ class Submitter:
         such as encoding the result. That part must not send the next calls through the planner.
         """
         self._at_once_until -= 2 * seconds
+
+
+def _inherit(execution: Execution[Any], parent: Execution[Any] | None, now: float) -> None:
+    """Give an execution the deadline of the submitting flow, if that is earlier than its own. If
+    that flow or one around it is retried, turn off the retries of the execution.
+    """
+    if parent is not None:
+        execution.nested = parent.host is execution.host
+        if parent.retried_above:
+            execution.may_retry = False
+            execution.retried_above = True
+    deadline = inherited_deadline.get() if parent is None else parent.deadline
+    if deadline is None:
+        return
+    if execution.deadline is None or deadline < execution.deadline:
+        execution.deadline = deadline
+        execution.timeout = max(deadline - now, 0.0)
 
 
 def _has_timeout(flow: object) -> bool:

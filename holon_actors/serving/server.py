@@ -519,7 +519,6 @@ class FlowServer:
             if call.on_span is not None:
                 call.on_span(trace)
         if not execution.done():
-            execution.is_served = True
             self._running[execution] = None
         return execution
 
@@ -594,7 +593,7 @@ class FlowServer:
             placement = submitter.isolations.placement_of(flow, None)
             placement = placement.with_recorder(call._record, is_async=flow.is_async)
         return submitter.submit_now(
-            flow, data, timeout=timeout, priority=call.priority, placement=placement
+            flow, data, timeout=timeout, priority=call.priority, placement=placement, is_served=True
         )
 
     def _input_of(self, call: Call, served: ServedFlow) -> Any:
@@ -610,7 +609,9 @@ class FlowServer:
     ) -> Execution[Any]:
         """Start a stream. It may stay open for hours, so streams have a limit apart from slots."""
         self._streams.check_admits(caller)
-        execution = submit_stream(self.engine, flow, data, put, timeout=timeout, keeps_slot=False)
+        execution = submit_stream(
+            self.engine, flow, data, put, timeout=timeout, keeps_slot=False, is_served=True
+        )
         self._streams.add(execution, caller)
         execution.add_done_callback(self._streams.discard, context=VariableContext())
         excess = self._streams.pop_excess()

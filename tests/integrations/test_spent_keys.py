@@ -6,7 +6,6 @@ import asyncio
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from contextvars import copy_context
 from types import SimpleNamespace
 from typing import Any
 
@@ -15,12 +14,11 @@ import pytest
 from holon_actors import Engine, NotFound, flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.served import ServedJobs
-from holon_actors.flows.running import current_execution
-from holon_actors.flows.stages import start_waiting
 from holon_actors.integrations.consuming.disposition import without_blame
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Message, exact_key
 from holon_actors.integrations.kafka.letters import texts_of
+from holon_actors.runtime import Execution
 from holon_actors.serving import Call, Catalog, Code, FlowServer, MemoryStore
 from tests.actors.kit import virtual
 from tests.durable.kit import simulated
@@ -263,9 +261,7 @@ def test_a_call_whose_caller_has_seen_it_end_in_a_wait_does_not_go_on(is_over: b
     made = flows.throttle(passed_on, 10)
     execution = SimpleNamespace(flow=made, has_begun=None, withdrawn=False, done=lambda: is_over)
     execution.host = SimpleNamespace(loop=SimpleNamespace(time=lambda: 0.0))
-    variables = copy_context()
-    variables.run(current_execution.set, execution)
-    may_go_on = variables.run(start_waiting, [made.body])
+    may_go_on = Execution._start_waiting(execution, [made.body])
     assert execution.has_begun is False
     assert may_go_on() is not is_over
 

@@ -36,7 +36,7 @@ from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.read_once.readers import branches_of
 from holon_actors.flows.running import current_caller, current_execution
-from holon_actors.flows.stages import Limit, permit_watcher, start_waiting, summary_of, waiting_for
+from holon_actors.flows.stages import Limit, permit_watcher, summary_of, waiting_for
 from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
@@ -308,8 +308,8 @@ def throttle(f: Callable[..., Any], seconds: Duration) -> Any:
 class _Batch:
     """The inputs of one batch.
 
-    Each caller is known by its *ticket*, the function that `start_waiting` has returned for it.
-    Calling the ticket tells whether the caller is still there.
+    Each caller is known by its *ticket*, a function from `Execution._start_waiting`. Calling
+    the ticket tells whether the caller is still there.
     """
 
     __slots__ = ("inputs", "is_due", "is_recursive", "ready", "run", "running_max", "tickets")
@@ -538,11 +538,12 @@ class BatchBody(PacedBody):
             item = check(single(value, label))
             batches = states.of_engine()
             batch = batches.open or open_batch(batches)
-            ticket = start_waiting([self])
+            execution = current_execution.get()
+            ticket = (lambda: True) if execution is None else execution._start_waiting([self])
             batch.inputs[ticket] = item, copy_context()
             if len(batch.inputs) == self.size:
                 batches.start(batch)
-            elif has_limits and current_execution.get() in batches.executions:
+            elif has_limits and execution in batches.executions:
                 batches.lift_limit(batch)
             return await batch.result_for(ticket)
 

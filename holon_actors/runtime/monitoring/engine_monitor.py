@@ -13,6 +13,7 @@ from weakref import WeakSet
 
 from holon_actors.runtime.monitoring.call_log import CallLog
 from holon_actors.runtime.monitoring.flow_watch import FlowWatch
+from holon_actors.runtime.trace import Trace
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -49,8 +50,10 @@ class EngineMonitor:
         calls.watch.keep()
         return calls.watch
 
-    def note_new(self, execution: Execution[Any]) -> None:
-        """Start to measure a new execution, as far as anybody wants that."""
+    def note_new(self, execution: Execution[Any], trace: bool) -> None:
+        """Start to measure a new execution, as far as anybody wants that. With `trace`, its
+        caller wants all its spans.
+        """
         calls = self.calls
         if calls.is_on:
             execution.timed_from = calls.clock()
@@ -61,6 +64,8 @@ class EngineMonitor:
             calls.watch = None
         else:
             calls.watch.begins(execution)
+        if trace:  # This replaces any `NodeTimings`, which keep only some spans.
+            execution.trace = Trace(execution.flow.meta.name)
 
 
 class BlockingFlows:
