@@ -214,10 +214,10 @@ class EngineState:
         """Settle a grant whose executor ended: fail or retry its current execution and free the
         slot.
         """
-        self.recover_jobs(grant, executor, reason)
+        self.recover_executions(grant, executor, reason)
         self.workload.finish(grant, 0)
 
-    def recover_jobs(self, grant: AnyGrant, executor: str, reason: str) -> None:
+    def recover_executions(self, grant: AnyGrant, executor: str, reason: str) -> None:
         """Fail or retry the current execution of a grant whose executor ended, and return the
         executions that have not started to the queue.
         """

@@ -6,10 +6,9 @@ The thread is started on first use and kept. A failed executor is replaced, and 
 execution goes through error recovery like any other failure.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). The
-executions of a grant that have not started are its *jobs*. An execution is *withdrawn* when its
-caller no longer waits for it, after a cancellation or a timeout. To *settle* an execution is to
-record its outcome.
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). An
+execution is *withdrawn* when its caller no longer waits for it, after a cancellation or a timeout.
+To *settle* an execution is to record its outcome.
 """
 
 from __future__ import annotations
@@ -68,7 +67,7 @@ class Executor(Actor):
         self._grant = grant = message.grant
         if message.begun is not None:
             return self._supervise(grant, message.begun)
-        if not grant.jobs:  # taken back before the message arrived
+        if not grant.unstarted:  # taken back before the message arrived
             self._finished(grant, 0)
             return None
         return self._runners[grant.isolation](grant)
@@ -132,7 +131,7 @@ class Executor(Actor):
         else:
             # The slot stays occupied until the thread has finished.
             thread.on_free = lambda _: engine_state.workload.finish(grant, 0)
-            engine_state.recover_jobs(grant, self.ref.path, reason)
+            engine_state.recover_executions(grant, self.ref.path, reason)
             if grant.state == "running":
                 grant.state = "abandoned"
 
@@ -144,16 +143,16 @@ class Executor(Actor):
     # --- ways to run ---
 
     def _run_inline(self, grant: AnyGrant) -> None:
-        """Run jobs in this handler for up to `SLICE_S`. The rest return to the queue."""
+        """Run executions in this handler for up to `SLICE_S`. The rest return to the queue."""
         engine_state = self._engine_state
-        jobs = grant.jobs
+        unstarted = grant.unstarted
         clock = engine_state.workload.loop.time
         now = clock()
         slice_end = now + SLICE_S
         slow_s = engine_state.blocking_flows.limit_s
         ended = 0
-        while jobs and now < slice_end:
-            execution = jobs.popleft()
+        while unstarted and now < slice_end:
+            execution = unstarted.popleft()
             if execution.withdrawn:
                 continue
             begin(execution, grant, now)
@@ -175,7 +174,7 @@ class Executor(Actor):
     async def _run_on_loop(self, grant: AnyGrant) -> None:
         engine_state = self._engine_state
         loop = engine_state.workload.loop
-        execution = grant.jobs.popleft()
+        execution = grant.unstarted.popleft()
         if begin(execution, grant, loop.time()):
             running = drive(execution)
             task = loop.create_task(running, context=context_of(execution))
@@ -197,7 +196,7 @@ class Executor(Actor):
         try:
             await asyncio.wait((task,))
         except asyncio.CancelledError:  # this executor was killed, and the outcome is decided
-            self._engine_state.recover_jobs(grant, self.ref.path, _STOPPED)
+            self._engine_state.recover_executions(grant, self.ref.path, _STOPPED)
             task.cancel()
             raise
         self._finished(grant, 1)
@@ -225,19 +224,20 @@ class Executor(Actor):
         engine_state = self._engine_state
         engine_state.executor_pool.note_no_thread(self.ref)
         if engine_state.threads:
-            # The jobs return before the backoff, or later ones would get each thread that is freed.
+            # The executions return before the backoff, or later ones would get each thread that is
+            # freed.
             engine_state.workload.planner.reclaim(grant)
             engine_state.wake()
         await asyncio.sleep(_THREAD_RETRY_S)
         self._finished(grant, 0)
 
     async def _run_in_process(self, grant: AnyGrant) -> None:
-        """Run jobs in one worker process for up to `SLICE_S`. The rest return to the queue."""
+        """Run executions in one process for up to `SLICE_S`. The rest return to the queue."""
         engine_state = self._engine_state
-        jobs = grant.jobs
+        unstarted = grant.unstarted
         # A flow with a `max_concurrency` has its own pool of processes. Such a flow never shares a
-        # grant, so the pool of the first job is right for all jobs.
-        placement = jobs[0].placement if jobs else None
+        # grant, so the pool of the first execution is right for all.
+        placement = unstarted[0].placement if unstarted else None
         limit = None if placement is None else placement.pool
         loads = None if placement is None else placement.loads
         pool = engine_state.processes.of(limit)
@@ -247,8 +247,8 @@ class Executor(Actor):
         now = clock()
         slice_end = now + SLICE_S
         ended = 0
-        while jobs and now < slice_end:
-            execution = jobs.popleft()
+        while unstarted and now < slice_end:
+            execution = unstarted.popleft()
             if execution.withdrawn:
                 continue
             begin(execution, grant, now)

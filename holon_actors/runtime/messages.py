@@ -2,8 +2,7 @@
 copied.
 
 An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
-*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`). The
-executions of a grant that have not started are its *jobs*.
+*slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`).
 """
 
 from __future__ import annotations
@@ -27,10 +26,10 @@ class Wake:
 
 @dataclass(slots=True)
 class RunGrant:
-    """To an executor: run the jobs of this grant."""
+    """To an executor: run the executions of this grant."""
 
     grant: AnyGrant
-    begun: asyncio.Task[None] | None = None  # the task of the first job, if it is already running
+    begun: asyncio.Task[None] | None = None  # the first execution's task, if it is already running
 
 
 @dataclass(slots=True)

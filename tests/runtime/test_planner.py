@@ -68,7 +68,7 @@ def grow_slices(planner: Planner[Job]) -> None:
     for _ in range(8):
         fill(planner, 1)
         (grant,) = planner.plan(0.0, False).grants
-        grant.jobs.clear()
+        grant.unstarted.clear()
         planner.finish(grant, 1, 0.0)
 
 
@@ -76,7 +76,7 @@ def test_each_free_slot_gets_one_job_as_long_as_nothing_is_known_about_them() ->
     planner = make(max_concurrency=2)
     jobs = fill(planner, 5)
     grants = planner.plan(0.0, False).grants
-    assert [list(grant.jobs) for grant in grants] == [[jobs[0]], [jobs[1]]]
+    assert [list(grant.unstarted) for grant in grants] == [[jobs[0]], [jobs[1]]]
     assert planner.plan(0.0, False).grants == []
 
 
@@ -87,7 +87,7 @@ def test_a_job_that_is_over_makes_room_before_its_grant_is_finished(is_limited: 
     for _ in range(2):
         planner.push(Job(limits=limits), 0, 0.0)
     (grant,) = planner.plan(0.0, False).grants
-    grant.owner = grant.jobs.pop()
+    grant.owner = grant.unstarted.pop()
     grant.owner.is_done, grant.state = True, "abandoned"  # its thread still runs
     with pytest.raises(EngineOverloaded):
         planner.check_capacity(0.0, limits)
@@ -103,7 +103,7 @@ def test_short_jobs_come_in_slices_that_leave_a_share_to_every_free_slot() -> No
     grow_slices(planner)
     fill(planner, 10)
     grants = planner.plan(0.0, False).grants
-    assert [len(grant.jobs) for grant in grants] == [5, 5]
+    assert [len(grant.unstarted) for grant in grants] == [5, 5]
 
 
 def test_a_slice_that_overran_ends_slices_and_returns_its_rest() -> None:
@@ -111,11 +111,11 @@ def test_a_slice_that_overran_ends_slices_and_returns_its_rest() -> None:
     grow_slices(planner)
     jobs = fill(planner, 10)
     (grant,) = planner.plan(0.0, False).grants
-    assert len(grant.jobs) == 10
-    grant.jobs.popleft()
+    assert len(grant.unstarted) == 10
+    grant.unstarted.popleft()
     planner.finish(grant, 1, 2 * SLICE_S)
     (grant,) = planner.plan(0.0, False).grants
-    assert list(grant.jobs) == [jobs[1]]
+    assert list(grant.unstarted) == [jobs[1]]
 
 
 def test_a_slice_that_overran_with_many_short_jobs_shrinks_in_proportion() -> None:
@@ -124,10 +124,10 @@ def test_a_slice_that_overran_with_many_short_jobs_shrinks_in_proportion() -> No
     fill(planner, 40)
     (grant,) = planner.plan(0.0, False).grants
     for _ in range(9):
-        grant.jobs.popleft()
+        grant.unstarted.popleft()
     planner.finish(grant, 9, SLICE_S)
     (grant,) = planner.plan(0.0, False).grants
-    assert len(grant.jobs) == 4
+    assert len(grant.unstarted) == 4
 
 
 def test_the_wait_for_a_thread_does_not_shrink_the_slices() -> None:
@@ -135,12 +135,12 @@ def test_the_wait_for_a_thread_does_not_shrink_the_slices() -> None:
     grow_slices(planner)
     fill(planner, 10)
     (grant,) = planner.plan(0.0, False).grants
-    grant.jobs.clear()
+    grant.unstarted.clear()
     grant.worked_s = SLICE_S / 10
     planner.finish(grant, 10, 10 * SLICE_S)
     fill(planner, 10)
     (grant,) = planner.plan(10 * SLICE_S, False).grants
-    assert len(grant.jobs) == 10
+    assert len(grant.unstarted) == 10
 
 
 def test_nested_and_foreign_jobs_are_not_put_in_a_slice() -> None:
@@ -151,8 +151,8 @@ def test_nested_and_foreign_jobs_are_not_put_in_a_slice() -> None:
         fill(planner, 1, isolation=isolation, nested=nested)
     for _ in kinds:
         (grant,) = planner.plan(0.0, False).grants
-        assert len(grant.jobs) == 1
-        grant.jobs.clear()
+        assert len(grant.unstarted) == 1
+        grant.unstarted.clear()
         planner.finish(grant, 1, 0.0)
 
 
@@ -162,15 +162,15 @@ def test_jobs_behind_a_slow_one_return_to_their_place_in_the_queue() -> None:
     jobs = fill(planner, 2)
     fill(planner, 1)
     first, second = planner.plan(0.0, False).grants
-    first.owner = first.jobs.popleft()
-    second.jobs.clear()
+    first.owner = first.unstarted.popleft()
+    second.unstarted.clear()
     planner.finish(second, 1, 0.0)
     assert not planner.reclaim_overdue(SLICE_S)  # not slow yet
     assert planner.has_slices
     assert planner.reclaim_overdue(2 * SLICE_S)
-    assert len(first.jobs) == 0
+    assert len(first.unstarted) == 0
     (third,) = planner.plan(0.0, False).grants
-    assert list(third.jobs) == [jobs[1]]
+    assert list(third.unstarted) == [jobs[1]]
 
 
 def test_expired_jobs_leave_the_queue_without_a_slot() -> None:
@@ -180,7 +180,7 @@ def test_expired_jobs_leave_the_queue_without_a_slot() -> None:
         planner.queue.push(job, 0, 0.0)
     plan = planner.plan(2.0, False)
     assert plan.expired == [late]
-    assert [list(grant.jobs) for grant in plan.grants] == [[fine]]
+    assert [list(grant.unstarted) for grant in plan.grants] == [[fine]]
 
 
 def test_over_the_limit_one_job_runs_if_nothing_else_does() -> None:
@@ -217,9 +217,9 @@ def test_jobs_that_wait_in_a_slice_count_towards_the_queue() -> None:
     grow_slices(planner)
     fill(planner, 5)
     (grant,) = planner.plan(1.0, over_limit=False).grants
-    grant.owner = grant.jobs.popleft()
-    waiting = len(grant.jobs) + len(planner.queue)
-    assert len(grant.jobs) > 0
+    grant.owner = grant.unstarted.popleft()
+    waiting = len(grant.unstarted) + len(planner.queue)
+    assert len(grant.unstarted) > 0
     for _ in range(5 - waiting):
         planner.check_capacity(1.0)
         fill(planner, 1)
@@ -259,16 +259,16 @@ class PlannerMachine(RuleBasedStateMachine):
         grants = self.planner.plan(self.now, over).grants
         self.grants += grants
         for grant in grants:
-            assert len(grant.jobs) == 1 or not any(job.nested for job in grant.jobs)
-            assert {job.isolation for job in grant.jobs} == {grant.isolation}
-            assert not any(job.waiting for job in grant.jobs)
+            assert len(grant.unstarted) == 1 or not any(job.nested for job in grant.unstarted)
+            assert {job.isolation for job in grant.unstarted} == {grant.isolation}
+            assert not any(job.waiting for job in grant.unstarted)
 
-    @precondition(lambda self: any(grant.jobs for grant in self.grants))
+    @precondition(lambda self: any(grant.unstarted for grant in self.grants))
     @rule(data=st.data())
     def run_next(self, data: st.DataObject) -> None:
-        grant = data.draw(st.sampled_from([grant for grant in self.grants if grant.jobs]))
+        grant = data.draw(st.sampled_from([grant for grant in self.grants if grant.unstarted]))
         self._end_current(grant)
-        grant.owner = job = grant.jobs.popleft()
+        grant.owner = job = grant.unstarted.popleft()
         grant.since = self.now
         assert job in self.waiting, "ran twice, or after it was withdrawn"
         self.waiting.remove(job)
@@ -331,7 +331,7 @@ class PlannerMachine(RuleBasedStateMachine):
 
     @invariant()
     def no_job_is_lost(self) -> None:
-        in_slices = [job for grant in self.grants for job in grant.jobs]
+        in_slices = [job for grant in self.grants for job in grant.unstarted]
         assert len(self.planner.queue) + len(in_slices) == len(self.waiting)
         assert all(not job.waiting for job in in_slices)
 
@@ -346,7 +346,11 @@ def test_quick_jobs_share_a_slice_although_slots_are_free_and_wait_behind_no_oth
     planner = make(max_concurrency=10)
     for is_quick in (True, True, True, False, True):
         planner.push(Job(is_quick=is_quick), 0, 0.0)
-    assert [len(grant.jobs) for grant in planner.plan(0.0, over_limit=False).grants] == [3, 1, 1]
+    assert [len(grant.unstarted) for grant in planner.plan(0.0, over_limit=False).grants] == [
+        3,
+        1,
+        1,
+    ]
 
 
 def test_a_flow_counts_as_quick_after_many_quick_runs_and_no_longer_after_a_slow_one() -> None:
