@@ -349,19 +349,18 @@ class StepRun:
             if self._transaction is not None:
                 self._transaction.gate.close()
             self._lost = {*execution.host.input_users.abandoned}
-            if execution.isolation == "loop" and execution.stop is not None:
+            is_in_task = execution.isolation == "loop" and execution.stop is not None
+            is_in_thread = execution.isolation == "thread" and execution.started
+            if is_in_task or is_in_thread:
                 execution._cancel_after_cleanup()
-            elif execution.isolation != "thread" or not execution.started:
-                execution.cancel()
             else:
-                # A thread cannot be cancelled, but its code reads these flags.
-                execution.is_stopping = execution.is_abandoned = True
+                execution.cancel()
 
     def stop_between_stages(self) -> None:
         """Let the step's running functions return, and start no further stage or attempt in it."""
         self.hold_back()
         if self._execution is not None and self._output is not None:
-            self._execution.is_stopping = True
+            self._execution._stop_between_stages()
             self._lost = {*self._execution.host.input_users.abandoned}
             for notify in self._output.on_stopping:
                 notify()
