@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from holon_actors.errors import HolonError
 from holon_actors.flows.running import Origin
@@ -21,9 +21,15 @@ from holon_actors.trace_context import TraceContext
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
+    import typing_extensions
+
     from holon_actors.integrations.consuming.session import Session
     from holon_actors.serving import Call
 
+    # The type of `Message.origin`. Code that serves any broker leaves it out.
+    OriginT = typing_extensions.TypeVar("OriginT", default=Any)
+else:
+    OriginT = TypeVar("OriginT")  # A default needs Python 3.13.
 
 # Headers that are about the flow's run. The others are passed on with its result.
 _NOT_PASSED_ON = frozenset(
@@ -34,14 +40,14 @@ _FRAMING = 100  # about the bytes of a key and of the broker's own fields, in a 
 
 
 @dataclass(slots=True, eq=False)
-class Message:
+class Message(Generic[OriginT]):
     """A message, and how often the flow has started on it."""
 
     source: Hashable  # a partition or a stream
     # The position, such as "offset 17". It is in logs and dead letters, and in the id of a job.
     place: str
     content: bytes | None
-    origin: Any  # the source's own object for this message
+    origin: OriginT  # the source's own object for this message
     key: bytes | None = None  # messages with the same key keep their order
     headers: Mapping[str, str] = field(default_factory=dict)  # names in lower case
     attempts: int = 1  # including the current attempt
@@ -129,10 +135,10 @@ class Output(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class Settled:
+class Settled(Generic[OriginT]):
     """A message that is done, with what has to be written for it."""
 
-    message: Message
+    message: Message[OriginT]
     result: bytes | None = None  # the content to write to the output
     reason: str | None = None  # why the message is a dead letter, if it is one
     # True once the result or dead letter is written, so that a repeated `settle` skips that.

@@ -30,7 +30,12 @@ from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.consuming.write_window import WriteWindow
 from holon_actors.integrations.kafka.clients import Clients
-from holon_actors.integrations.kafka.partition import TRANSACTION_MAX, Commit, Partition
+from holon_actors.integrations.kafka.partition import (
+    TRANSACTION_MAX,
+    Commit,
+    KafkaOrigin,
+    Partition,
+)
 from holon_actors.integrations.kafka.results import Results
 
 RETRY_S = 1.0
@@ -52,10 +57,11 @@ class ExactWriter:
     _written_bytes: int = 0  # the total of all transactions
     is_behind: bool = False
 
-    async def write(self, done: Sequence[Settled]) -> None:
+    async def write(self, done: Sequence[Settled[KafkaOrigin]]) -> None:
         """Keep the results and dead letters of finished messages for the next commit."""
         for settled in done:
             state, record = settled.message.origin
+            assert state.transactions is not None
             settled.is_deferred = True
             state.transactions.write(record.offset, *self._results.sent_for(settled))
             state.defer(settled)

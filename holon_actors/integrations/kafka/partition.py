@@ -24,6 +24,13 @@ from holon_actors.integrations.kafka.transactions import PartitionTransactions
 TRANSACTION_MAX = 16 * 2**20  # the bytes of the largest window of a transaction
 
 
+class KafkaOrigin(NamedTuple):
+    """Where a message comes from."""
+
+    partition: Partition
+    record: Any  # a `ConsumerRecord` of aiokafka
+
+
 class Commit(NamedTuple):
     """What the next transaction of a partition contains."""
 
@@ -42,7 +49,8 @@ class Partition:
     transactions: PartitionTransactions | None
     buffer: deque[Any] = field(default_factory=deque)  # fetched records that are not yet messages
     size: int = 0  # the bytes of the records that are fetched, and whose results are not written
-    due: list[Message] = field(default_factory=list)  # These start after the next commit.
+    # These start after the next commit.
+    due: list[Message[KafkaOrigin]] = field(default_factory=list)
     is_retry: bool = False  # whether the partition belongs to the retry topic
     # True once no more records may start
     is_leaving: bool = False
@@ -50,14 +58,14 @@ class Partition:
     # Kafka has deleted the records between the end of the buffer and this offset.
     gap_ends_at: int | None = None
     # By offset, the outcomes that a topic has rejected, and that wait for another write.
-    held: dict[int, Settled] = field(default_factory=dict)
+    held: dict[int, Settled[KafkaOrigin]] = field(default_factory=dict)
     # By offset, the messages that were held and are not written yet. They halt the partition.
-    halted_by: dict[int, Message] = field(default_factory=dict)
+    halted_by: dict[int, Message[KafkaOrigin]] = field(default_factory=dict)
     # The offsets of the finished records that no commit has covered yet.
     unacknowledged: set[int] = field(default_factory=set)
     # The remaining fields are used only with transactions. This one has, by offset, the finished
     # messages whose results wait for the next commit.
-    uncommitted: dict[int, Settled] = field(default_factory=dict)
+    uncommitted: dict[int, Settled[KafkaOrigin]] = field(default_factory=dict)
     # How many bytes a transaction takes.
     window: WriteWindow = field(default_factory=lambda: WriteWindow(TRANSACTION_MAX))
     # The bytes of results that the last commit has left over, or that have come since its start.
@@ -78,9 +86,9 @@ class Partition:
         self.size += added
         return added
 
-    def release(self, message: Message) -> None:
+    def release(self, message: Message[KafkaOrigin]) -> None:
         """Drop the record of a written message, which may long wait for earlier ones to finish."""
-        _, record = message.origin
+        record = message.origin.record
         self.size -= message.size
         message.size = 0
         message.content = None
@@ -91,10 +99,10 @@ class Partition:
         self.progress.finish(offset)
         self.unacknowledged.add(offset)
 
-    def defer(self, settled: Settled) -> None:
+    def defer(self, settled: Settled[KafkaOrigin]) -> None:
         """Keep the outcome of a finished message for a transaction."""
         message = settled.message
-        _, record = message.origin
+        record = message.origin.record
         size = settled.size
         if record.offset not in self.uncommitted:  # Otherwise a rejected write is being retried.
             # The result counts towards the budget of bytes until `release`.
@@ -176,12 +184,12 @@ class Partition:
             message.has_started = message.is_counted = not self.progress.stays_careful
             self.due.append(message)
 
-    def take_due(self) -> list[Message]:
+    def take_due(self) -> list[Message[KafkaOrigin]]:
         """Remove and return the messages whose attempts are committed."""
         due, self.due = self.due, []
         return due
 
-    def take_all(self) -> list[Message]:
+    def take_all(self) -> list[Message[KafkaOrigin]]:
         """Remove and return all messages."""
         return [self._message() for _ in range(len(self.buffer))]
 
@@ -192,7 +200,7 @@ class Partition:
         for message in self.take_due():
             message.has_started = False
 
-    def _message(self) -> Message:
+    def _message(self) -> Message[KafkaOrigin]:
         """Remove the first record from the buffer, and return it as a message."""
         record = self.buffer.popleft()
         texts = texts_of(record.headers) if record.headers else {}
@@ -201,7 +209,7 @@ class Partition:
             source=self.name,
             place=f"partition {record.partition}, offset {record.offset}",
             content=record.value,
-            origin=(self, record),
+            origin=KafkaOrigin(self, record),
             key=record.key,
             headers=texts,
             size=size_of(record),

@@ -21,7 +21,7 @@ from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.kafka.clients import Clients
 from holon_actors.integrations.kafka.letters import KEYLESS, letter_headers, letter_value
-from holon_actors.integrations.kafka.partition import Partition
+from holon_actors.integrations.kafka.partition import KafkaOrigin, Partition
 from holon_actors.integrations.kafka.rejections import record_fault
 from holon_actors.integrations.kafka.silence import silence_limit
 from holon_actors.integrations.kafka.topics import Topics
@@ -42,14 +42,15 @@ class Results:
         self._topics = topics
         self._size_max = size_max
         self._session = session
-        self._keyed: set[Settled] = set()  # dead letters that get a key, as their record has none
+        # The dead letters that get a key, as their record has none.
+        self._keyed: set[Settled[KafkaOrigin]] = set()
         self._retry_at = 0.0  # when `retry_held` may next release the held messages
 
-    def sent_for(self, settled: Settled) -> list[Sent]:
+    def sent_for(self, settled: Settled[KafkaOrigin]) -> list[Sent]:
         """Return the results that are still to be written for a message, or its dead letter."""
         topics = self._topics
         message = settled.message
-        _, record = message.origin
+        record = message.origin.record
         if settled.reason is not None and topics.letters is not None:
             headers = letter_headers(record, topics.group, settled, self._size_max)
             key = record.key
@@ -67,7 +68,7 @@ class Results:
         remaining = settled.outputs[settled.accepted :]
         return [Sent(topics.output, value, key, passed_on) for value, key in remaining]
 
-    def fall_back(self, settled: Settled, topic: str, fault: str) -> bool:
+    def fall_back(self, settled: Settled[KafkaOrigin], topic: str, fault: str) -> bool:
         """Change a record that `topic` has rejected into a plainer one, if there is any.
 
         A result becomes a dead letter. A dead letter gets a key if the topic requires one, or else
@@ -91,7 +92,7 @@ class Results:
             return False
         return True
 
-    def hold(self, settled: Settled) -> None:
+    def hold(self, settled: Settled[KafkaOrigin]) -> None:
         """Keep a message for a later attempt, and start no more records of its partition."""
         partition, record = settled.message.origin
         settled.is_deferred = True
@@ -110,7 +111,7 @@ class Results:
             for offset in sorted(partition.held):
                 self._session.outbox.put(partition.held.pop(offset))
 
-    def note_written(self, settled: Settled) -> None:
+    def note_written(self, settled: Settled[KafkaOrigin]) -> None:
         """Note that a message's record is written, and resume a partition that it has halted."""
         partition, record = settled.message.origin
         self._keyed.discard(settled)
@@ -126,14 +127,14 @@ class Writer:
         self._clients = clients
         self._results = results
         # Sends that the producer has accepted. It retries them itself, so they are not sent again.
-        self._sending: dict[Settled, list[asyncio.Future[Any]]] = {}
+        self._sending: dict[Settled[KafkaOrigin], list[asyncio.Future[Any]]] = {}
         # True after a failed send. The rest of that `write` goes record by record, to find the
         # cause.
         self._is_careful = False
 
-    async def write(self, done: Sequence[Settled]) -> None:
+    async def write(self, done: Sequence[Settled[KafkaOrigin]]) -> None:
         """Write the result or dead letter of each message, or hold it if the topic rejects it."""
-        partitions = (settled.message.origin[0] for settled in done)
+        partitions = (settled.message.origin.partition for settled in done)
         if not self._is_careful and not any(partition.halted_by for partition in partitions):
             await self._write_together(done)
         for settled in done:
@@ -149,7 +150,7 @@ class Writer:
                 partition, record = settled.message.origin
                 partition.finish(record.offset)
 
-    async def _write_together(self, done: Sequence[Settled]) -> None:
+    async def _write_together(self, done: Sequence[Settled[KafkaOrigin]]) -> None:
         """Send all records at once, and mark those that the broker has accepted as written."""
         producer = None
         async with silence_limit(SEND_S) as note_progress:
@@ -179,7 +180,7 @@ class Writer:
         if self._is_careful:
             await self._clients.drop_producer()
 
-    async def _write_alone(self, settled: Settled) -> None:
+    async def _write_alone(self, settled: Settled[KafkaOrigin]) -> None:
         """Send each record in a batch of its own, so that a rejection is known to be its fault."""
         partition, record = settled.message.origin
         if partition.waits_for_key(record):
@@ -202,7 +203,7 @@ class Writer:
             due = deque(self._results.sent_for(settled))
         settled.written = True
 
-    async def _send_next(self, settled: Settled, sent: Sent) -> BaseException | None:
+    async def _send_next(self, settled: Settled[KafkaOrigin], sent: Sent) -> BaseException | None:
         """Send the next record of a message, unless the producer has it. Return its error."""
         async with asyncio.timeout(SEND_S):
             if settled not in self._sending:

@@ -59,7 +59,7 @@ from holon_actors.integrations.kafka.offsets import (
     request_beginnings,
     reset_of,
 )
-from holon_actors.integrations.kafka.partition import Partition
+from holon_actors.integrations.kafka.partition import KafkaOrigin, Partition
 from holon_actors.integrations.kafka.poller import Poller
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.rejections import missing_permission, permissions_named
@@ -520,12 +520,12 @@ class KafkaSource:
 
     # --- reading ---
 
-    async def read(self, session: Session) -> Sequence[Message]:
+    async def read(self, session: Session) -> Sequence[Message[KafkaOrigin]]:
         """See `Source`. Polls go on while no partition has capacity."""
         with permissions_named("Read", BrokerRefused):
             return await self._read(session)
 
-    async def _read(self, session: Session) -> Sequence[Message]:
+    async def _read(self, session: Session) -> Sequence[Message[KafkaOrigin]]:
         """Poll, commit when that is due, and return the messages that may start."""
         clock = asyncio.get_running_loop().time
         self._check_tasks()
@@ -604,7 +604,7 @@ class KafkaSource:
         self._rejected_until = now + REJECTION_S
         self._session.pauses_until = max(self._session.pauses_until, now + ASK_S)
 
-    async def _next(self, session: Session) -> list[Message]:
+    async def _next(self, session: Session) -> list[Message[KafkaOrigin]]:
         """Return the messages that may start.
 
         A *suspect* is a record that may have crashed several processes. Suspects are returned one
@@ -646,11 +646,11 @@ class KafkaSource:
         if lag is not None:
             self.lag = lag
 
-    async def record_attempt(self, message: Message) -> bool:
+    async def record_attempt(self, message: Message[KafkaOrigin]) -> bool:
         """See `Source`. An attempt after the first is committed with the next offsets."""
         if message.is_counted:
             return True
-        state, _ = message.origin
+        state = message.origin.partition
         while not state.is_leaving:
             if state.name not in await self._commit(attempts=True):
                 return not state.is_leaving
@@ -659,9 +659,9 @@ class KafkaSource:
 
     # --- what is done ---
 
-    def dead_letter_rejection(self, message: Message) -> str | None:
+    def dead_letter_rejection(self, message: Message[KafkaOrigin]) -> str | None:
         """See `Source`."""
-        _, record = message.origin
+        record = message.origin.record
         size = least_dead_letter_size(record, self._topics.group, message.attempts)
         if size <= record_max(self._settings):
             return None
@@ -670,7 +670,7 @@ class KafkaSource:
             f" of the client, and max.message.bytes of the topic {self._topics.letters}"
         )
 
-    async def settle(self, done: Sequence[Settled]) -> None:
+    async def settle(self, done: Sequence[Settled[KafkaOrigin]]) -> None:
         """See `Source`. With transactions, results wait for the next commit."""
         try:
             await self._writer.write(done)

@@ -22,7 +22,7 @@ from typing import Any, Self
 from holon_actors.integrations.consuming.letters import SECRET_FIELDS, DeadLetter, LetterNotFound
 from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.redis.connection import connect, disconnect
-from holon_actors.integrations.redis.stream import Fields, retry_stream
+from holon_actors.integrations.redis.stream import Entry, Fields, retry_stream
 from holon_actors.util.values.secret_types import MASK
 
 # The fields that Holon adds to a dead letter or to its replay.
@@ -47,7 +47,7 @@ PAGE = 500  # entries per XRANGE call
 _logger = logging.getLogger("holon_actors")
 
 
-def letter_fields(settled: Settled, stream: str, group: str) -> Fields:
+def letter_fields(settled: Settled[Entry], stream: str, group: str) -> Fields:
     """Return the fields of the dead letter for an entry of `stream` that `group` gave up on."""
     entry = settled.message.origin
     escaped = {_escape(name): value for name, value in entry.fields.items()}

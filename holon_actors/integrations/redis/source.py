@@ -92,10 +92,10 @@ class Finished:
 
     def __init__(self) -> None:
         # For each entry, oldest first: its outcome, the time at which it was added, and its size.
-        self._outcomes: OrderedDict[Key, tuple[Settled, float, int]] = OrderedDict()
+        self._outcomes: OrderedDict[Key, tuple[Settled[Entry], float, int]] = OrderedDict()
         self._bytes = 0
 
-    def add(self, done: Iterable[Settled], now: float) -> None:
+    def add(self, done: Iterable[Settled[Entry]], now: float) -> None:
         """Remember outcomes, and forget the oldest ones that are over a limit."""
         for settled in done:
             entry = settled.message.origin
@@ -109,7 +109,7 @@ class Finished:
             _, (_, _, oldest_size) = self._outcomes.popitem(last=False)
             self._bytes -= oldest_size
 
-    def outcome_of(self, entry: Entry, now: float) -> Settled | None:
+    def outcome_of(self, entry: Entry, now: float) -> Settled[Entry] | None:
         """Return the outcome of an entry. A stream that was deleted may use an id again."""
         settled, added_at, _ = self._outcomes.get(entry.key, (None, 0.0, 0))
         if settled is None or now - added_at > FINISHED_S:
@@ -206,7 +206,7 @@ class RedisSource:
         self._timeout_s = socket_timeout_s(client) or math.inf
         self._min_idle_s = max(settings.min_idle_s, IDLE_MIN_S)
         self._session: Session | None = None
-        self._held: dict[Key, Message] = {}  # delivered to the session, and not acknowledged
+        self._held: dict[Key, Message[Entry]] = {}  # delivered to the session, and not acknowledged
         self._reserved: Entry | None = None  # the suspect that runs next
         self._runs_alone = False  # True while a suspect runs
         # the task that renews, once `open` has succeeded
@@ -270,7 +270,7 @@ class RedisSource:
 
     # --- reading ---
 
-    async def read(self, session: Session) -> Sequence[Message]:
+    async def read(self, session: Session) -> Sequence[Message[Entry]]:
         """See `Source`. Takes new entries and those of dead consumers in turns: neither starves."""
         try:
             if self._is_group_missing:
@@ -333,7 +333,7 @@ class RedisSource:
         # Results that are being written free slots soon, and one large read is cheaper than two.
         return 0 if session.outbox and not intake.in_flight else capacity
 
-    async def _accept(self, entries: Sequence[Entry]) -> list[Message]:
+    async def _accept(self, entries: Sequence[Entry]) -> list[Message[Entry]]:
         """Return the messages for entries, and note them as held.
 
         After a failover, Redis may deliver an entry again. One that this member still holds is
@@ -510,18 +510,18 @@ class RedisSource:
 
     # --- outcomes ---
 
-    async def record_attempt(self, message: Message) -> bool:
+    async def record_attempt(self, message: Message[Entry]) -> bool:
         """See `Source`. Redis counts the attempts."""
         is_ours = await self._reader.deliver_again(message.origin, message.attempts + 1)
         if not is_ours:
             self._held.pop(message.origin.key, None)
         return is_ours
 
-    def dead_letter_rejection(self, message: Message) -> str | None:
+    def dead_letter_rejection(self, message: Message[Entry]) -> str | None:
         """See `Source`. Redis limits each field, and not the entry."""
         return None
 
-    async def settle(self, done: Sequence[Settled]) -> None:
+    async def settle(self, done: Sequence[Settled[Entry]]) -> None:
         """See `Source`. If Redis rejects some writes, the others are still acknowledged."""
         rejected = await self._write([settled for settled in done if not settled.written])
         written = [settled for settled in done if settled.written]
@@ -534,7 +534,7 @@ class RedisSource:
         if rejected is not None:
             raise rejected
 
-    async def _write(self, due: Sequence[Settled]) -> BrokerRefused | None:
+    async def _write(self, due: Sequence[Settled[Entry]]) -> BrokerRefused | None:
         """Write results and dead letters. Return the first rejection, if any."""
         settings = self._settings
         sent = []
@@ -578,7 +578,7 @@ class RedisSource:
                 text = "%s: %s is at its limit of %d: each new dead letter deletes the oldest"
                 _logger.warning(text, self.name, letters, limit)
 
-    def _entries_for(self, settled: Settled) -> list[dict[Any, Any]]:
+    def _entries_for(self, settled: Settled[Entry]) -> list[dict[Any, Any]]:
         """Return the results that are still to be written for a message, or its dead letter."""
         if settled.reason is not None:
             return [letter_fields(settled, self._settings.stream, self._settings.group)]
@@ -655,7 +655,7 @@ def _text(name: bytes) -> str:
     return name.decode("utf-8", "replace").lower()
 
 
-def _results_of(settled: Settled) -> list[bytes]:
+def _results_of(settled: Settled[Entry]) -> list[bytes]:
     if settled.outputs is None:
         return [settled.result or b""]
     return [output.value or b"" for output in settled.outputs]
@@ -668,7 +668,7 @@ def _text_or_bytes(value: bytes) -> str | bytes:
         return value
 
 
-def _message_of_fields(entry: Entry, stream: str) -> Message:
+def _message_of_fields(entry: Entry, stream: str) -> Message[Entry]:
     """Return the message for an entry in the format "fields"."""
     message = _message_of(entry, stream)
     message.place = f"entry {entry.id.decode()}"
@@ -680,7 +680,7 @@ def _message_of_fields(entry: Entry, stream: str) -> Message:
     return message
 
 
-def _message_of(entry: Entry, stream: str) -> Message:
+def _message_of(entry: Entry, stream: str) -> Message[Entry]:
     headers = {
         _text(name): value.decode("utf-8", "replace")
         for name, value in entry.fields.items()
