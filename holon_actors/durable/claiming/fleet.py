@@ -14,9 +14,10 @@ An *orphan* is a job or an entity whose owner has no lease.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from holon_actors.durable.claiming.clock_jumps import ClockJumps
 from holon_actors.durable.claiming.plan import SMALL_FLEET, Rotation
 from holon_actors.durable.rows import Lease, Peers, keys, pack
 from holon_actors.storage.store import Range, Row, Write
@@ -25,7 +26,6 @@ _READ_S = 0.2  # In a large fleet, one engine after another reads all leases at 
 _ORPHANS_PER_POLL = 256
 _LATE_COMMIT_S = 2.0  # A commit of an engine that is gone may be in flight for this long.
 _ORPHAN_SEARCH_S = 10.0  # The time between two searches while no orphans are expected.
-_JUMP = 0.25  # If the store's clock gains this share of a lease between two polls, it has jumped.
 
 # Returns whether the process of a lease's engine is known to have exited.
 HasExited = Callable[[Lease], bool]
@@ -37,43 +37,6 @@ class Survey(NamedTuple):
     leases: dict[Row, Lease]  # All leases, with those of dead engines.
     dead: dict[Row, Lease]  # The leases that may be deleted.
     stopped: list[Lease]  # The leases of former peers that no longer have a row.
-
-
-class ClockJumps:
-    """Keeps a forward jump of the store's clock from expiring the leases of running engines.
-
-    If a laptop sleeps for an hour, the store's clock gains an hour on the local one, and all leases
-    look expired. So for the duration of one lease after a jump, the expiry in a row is ignored. An
-    engine then counts as dead only if its row has not changed for that duration, by the local
-    clock. That also finds a dead engine if the clock keeps jumping.
-    """
-
-    def __init__(self) -> None:
-        self._offset_s = math.inf  # The store's time minus the local time, at the last poll.
-        self._jumped_at = -math.inf  # The local time at which the last jump was noticed.
-        self._first_seen_at: dict[Row, float] = {}  # Each renewal of a lease makes a new row.
-
-    def note_clocks(self, now: float, local_now: float, lease_s: float) -> bool:
-        """Compare the clocks. Returns whether the store's has jumped forward since the last call,
-        by enough to matter for a lease of `lease_s`.
-        """
-        offset_s = now - local_now
-        has_jumped = offset_s - self._offset_s > _JUMP * lease_s
-        self._offset_s = offset_s
-        if has_jumped:
-            self._jumped_at = local_now
-        return has_jumped
-
-    def note_rows(self, rows: Iterable[Row], local_now: float) -> None:
-        """Record the rows of all leases."""
-        self._first_seen_at = {row: self._first_seen_at.get(row, local_now) for row in rows}
-
-    def may_explain_expiry(self, row: Row, lease_s: float, read_at: float) -> bool:
-        """Return whether a lease, as read at a time of the store, may only look expired."""
-        if self._jumped_at == -math.inf:
-            return False
-        local_read_at = read_at - self._offset_s
-        return local_read_at < min(self._jumped_at, self._first_seen_at[row]) + lease_s
 
 
 class Fleet:
