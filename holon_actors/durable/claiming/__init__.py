@@ -4,12 +4,13 @@ Engines have no coordinator. Each polls the store, and *claims* a job by writing
 job's row. It then *owns* the job until it finishes or releases it, or until its lease expires.
 
 Start with `next_jobs.Poller`, which makes one read for each poll and passes the rows to the other
-parts. `fleet`, `plan` and `sharing` hold the pure decisions.
+parts. `fleet`, `lease_reads`, `orphans`, `plan` and `sharing` hold the pure decisions.
 
 Where to make a change:
 
 - The renewal of a lease: `own_lease.py`; while the event loop is late, `lease_keeper.py`.
-- The takeover of a dead engine's jobs: `waking.py`.
+- Which engines are dead: `fleet.py`; after a jump of the store's clock, `clock_jumps.py`.
+- The takeover of a dead engine's jobs: `waking.py`; the search for them, `orphans.py`.
 """
 
 from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob

@@ -43,11 +43,14 @@ class FleetWatch:
 
     def ranges(self) -> list[Range]:
         """Return what the next poll reads: `keys.LEASES_CHANGED`, leases and orphans."""
-        if self._fleet.holders:  # Before the first poll, the store's time may be unknown.
+        fleet = self._fleet
+        if fleet.holders:  # Before the first poll, the store's time may be unknown.
             self._compare_clocks()
         if not self._lease.is_held:
-            return self._fleet.all_ranges()
-        return self._fleet.ranges(self._connection.now(), self._has_exited)
+            return fleet.reads.all_ranges(fleet.holders)
+        return fleet.reads.ranges(
+            self._connection.now(), fleet.holders, fleet.peers, self._has_exited
+        )
 
     async def observe(self, rows: Sequence[Row], now: float, written_until: float) -> bool:
         """Record all leases, and delete those of dead engines. Returns whether any were dead.
@@ -72,7 +75,7 @@ class FleetWatch:
                 fleet.note_deleted(lease)
                 _log.warning("engine %s is gone: its work is taken over", engine_in_words(lease))
         if has_engine_left:
-            fleet.expect_orphans()
+            fleet.orphans.expect()
         return bool(survey.dead)
 
     def _compare_clocks(self) -> None:

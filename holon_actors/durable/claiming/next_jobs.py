@@ -590,15 +590,15 @@ class Poller:
         for watcher, rows in zip(self.watchers, watched, strict=True):
             watcher.note_rows(rows)
         timers, stopping = job_rows
-        if self._fleet.is_outdated(lease_ranges, fleet_rows, self._connection.now()):
+        if self._fleet.reads.is_outdated(lease_ranges, fleet_rows, self._connection.now()):
             return 0.0
 
         has_more = False
         _, lease_rows, *orphans = fleet_rows
-        if self._fleet.has_read_all:
+        if self._fleet.reads.has_read_all:
             has_more = await self._fleet_watch.observe(lease_rows, snapshot.now, written_until)
         if any(orphans):
-            self._fleet.expect_orphans()
+            self._fleet.orphans.expect()
             has_more |= await self._takeover.recover([*chain(*orphans)])
         has_more |= await self._timers.wake_jobs(timers)
         has_more |= await self._stopping_jobs.claim_all(stopping)

@@ -172,7 +172,7 @@ class OwnLease:
         while True:
             if self._row_version == ABSENT:
                 row, change = await connection.get([key, keys.LEASES_CHANGED])
-                self._fleet.note_join(change)
+                self._fleet.reads.note_join(change)
                 self._row_version = ABSENT if row is None else row.stamp
                 if row is None and self._has_row:
                     self._note_expiry()
@@ -185,8 +185,8 @@ class OwnLease:
                 lease.capabilities[Peers.FULL] = True
             write = Write(key, self._row_version, row_version, lease.packed())
             is_changed = self._row_version == ABSENT or announcement != self._announced
-            if is_changed or not self._fleet.has_change_row:
-                write = self._fleet.with_change(write)
+            if is_changed or not self._fleet.reads.has_change_row:
+                write = self._fleet.reads.with_change(write, self._fleet.holders)
             self._row_version = ABSENT  # The row version is unknown until the write returns.
             is_applied = await connection.write_now(write)
             self._keeper.note_alive()
@@ -262,4 +262,4 @@ class OwnLease:
         connection = self._connection
         declarations = declaration_rows(Lease.of(row.value), connection.now())
         deletion = Write(row.key, row.stamp, connection.new_row_version(), None, declarations)
-        return self._fleet.with_change(deletion)
+        return self._fleet.reads.with_change(deletion, self._fleet.holders)

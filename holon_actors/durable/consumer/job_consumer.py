@@ -311,7 +311,7 @@ class JobConsumer:
 
         delay_s = _BUSY_POLL_S
         if has_upkeep:
-            if self._fleet.is_outdated(lease_ranges, lease_rows, self.connection.now()):
+            if self._fleet.reads.is_outdated(lease_ranges, lease_rows, self.connection.now()):
                 return 0.0
             delay_s = await self._do_upkeep(upkeep_rows)
             if await self._take_over(lease_rows, snapshot.now, written_until):
@@ -412,10 +412,10 @@ class JobConsumer:
         """Act on the rows of `FleetWatch.ranges`. Returns whether to poll again at once."""
         _, leases, *orphans = rows_by_range
         has_more = False
-        if self._fleet.has_read_all:
+        if self._fleet.reads.has_read_all:
             has_more = await self._fleet_watch.observe(leases, now, written_until)
         if any(orphans):
-            self._fleet.expect_orphans()
+            self._fleet.orphans.expect()
             has_more |= await self._takeover.recover(list(chain(*orphans)))
         return has_more
 

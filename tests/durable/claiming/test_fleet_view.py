@@ -39,9 +39,13 @@ def no_exit(lease):
 
 def fleet_of(engines):
     fleet = Fleet("own", lambda: 0.0, is_search_costly=True)
-    fleet.note_join(change_row(1))
+    fleet.reads.note_join(change_row(1))
     fleet.apply(fleet.survey([*map(lease_row, engines)], NOW, math.inf, no_exit))
     return fleet
+
+
+def ranges_of(fleet):
+    return fleet.reads.ranges(NOW, fleet.holders, fleet.peers, no_exit)
 
 
 @pytest.mark.parametrize(
@@ -72,8 +76,9 @@ def test_a_stopped_engine_stays_a_peer_until_the_survey_is_applied():
 
 def test_the_jobs_of_a_dead_engine_are_orphans_only_once_its_lease_is_deleted():
     def searches_its_jobs():
-        fleet.expect_orphans()
-        return any(gap.start <= keys.owned("peer") < gap.end for gap in fleet.orphan_ranges())
+        fleet.orphans.expect()
+        gaps = fleet.orphans.ranges(fleet.holders)
+        return any(gap.start <= keys.owned("peer") < gap.end for gap in gaps)
 
     fleet = fleet_of(["own", "peer"])
     survey = fleet.survey([lease_row("own"), lease_row("peer", NOW)], NOW, math.inf, no_exit)
@@ -96,7 +101,9 @@ def test_a_large_fleet_reads_one_lease_until_a_lease_changes_or_that_one_is_late
     change, next_lease_rows, reads_all
 ):
     fleet = fleet_of(LARGE_FLEET)
-    ranges = fleet.ranges(NOW, no_exit)
+    ranges = ranges_of(fleet)
     assert ranges[1:] == [keys.only(keys.lease("peer-0"))]
-    assert fleet.is_outdated(ranges, [[change_row(change)], next_lease_rows], NOW) == reads_all
-    assert (keys.under(keys.LEASES) in fleet.ranges(NOW, no_exit)) == reads_all
+    assert (
+        fleet.reads.is_outdated(ranges, [[change_row(change)], next_lease_rows], NOW) == reads_all
+    )
+    assert (keys.under(keys.LEASES) in ranges_of(fleet)) == reads_all

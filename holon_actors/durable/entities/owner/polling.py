@@ -103,7 +103,7 @@ class EntityPoller:
 
         types = [] if host.drain.has_started else list(host.types)
         ranges = [keys.under(entity_layouts.OUTBOX, _ROWS), *map(self._due_timers, types)]
-        orphans = host.fleet.orphan_ranges(entity_layouts.EMPTY_HEADS)
+        orphans = host.fleet.orphans.ranges(host.fleet.holders, entity_layouts.EMPTY_HEADS)
         snapshot = await connection.read([*ranges, *orphans])
         outbox, *other_rows = snapshot.rows
         orphan_rows = [row for rows in other_rows[len(types) :] for row in rows]
@@ -137,7 +137,7 @@ class EntityPoller:
             self._paused_until = self._paced_until - _BURST_S
 
         if orphan_rows:
-            host.fleet.expect_orphans()
+            host.fleet.orphans.expect()
         await self._delete_empty_heads(orphan_rows)
 
         if self._due is not None and self._due < snapshot.now:
