@@ -13,7 +13,8 @@ from holon_transports import EndpointRefused
 from holon_transports.endpoints import check_protected, parse_endpoint
 
 from holon_actors.cli.options.cluster import addresses_of, naming_key_options
-from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster, _Launch
+from holon_actors.cli.servers.cluster_process import ClusterProcess
+from holon_actors.cli.servers.local_cluster import LocalCluster, _Launch
 
 
 def test_addresses_are_separated_by_commas() -> None:

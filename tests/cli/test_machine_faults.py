@@ -17,8 +17,9 @@ import pytest
 from holon_actors.cli.errors import ClusterNotFound
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.servers.certificates import _Files
+from holon_actors.cli.servers.cluster_process import ClusterProcess
 from holon_actors.cli.servers.interface import Announcement
-from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster
+from holon_actors.cli.servers.local_cluster import LocalCluster
 from holon_actors.cli.servers.serving import ExitLimit, announce
 from holon_actors.cli.servers.worker_supervisor import _find_or_restore
 from holon_actors.cli.settings import Settings

@@ -18,7 +18,8 @@ from holon_actors.cli.options.workers import wait_for_workers_option, worker_opt
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line
-from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster
+from holon_actors.cli.servers.cluster_process import ClusterProcess
+from holon_actors.cli.servers.local_cluster import LocalCluster
 from holon_actors.cli.servers.thread_limits import thread_limits
 from holon_actors.typed_values.setting_checks import require_posix
 from holon_actors.util.cgroups import available_cores

@@ -3,10 +3,6 @@
 A cluster has a directory below the runtime directory, with the output of its processes and a file
 that lists them. A worker is *draining* while it finishes its tasks after SIGTERM. The coordinator
 replaces any other worker that exits, see `worker_supervisor`.
-
-The operating system reuses process ids, so an id alone does not identify a process of the cluster.
-The process must also have the recorded start time. Setting the system clock changes the reported
-start time, so a process that has the member's log file open as its stderr counts too.
 """
 
 from __future__ import annotations
@@ -19,7 +15,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -31,14 +27,18 @@ from holon_actors.actors.admin.runtime_folder import folders_elsewhere, runtime_
 from holon_actors.cli.errors import ClusterNotFound, ClusterNotStarted
 from holon_actors.cli.options.configuration import VARIABLES
 from holon_actors.cli.options.dashboard import DashboardOptions
+from holon_actors.cli.servers.cluster_process import (
+    KILLED_S,
+    POLL_S,
+    ClusterProcess,
+    end_all,
+    wait_ended,
+)
 from holon_actors.util.posix import IS_POSIX
 
 if IS_POSIX:
     import fcntl
 
-_POLL_S = 0.05
-_STDERR = 2
-_KILLED_S = 10.0  # how long to wait for a worker to exit, or for a killed process to vanish
 _NAME = re.compile(r"[A-Za-z0-9][\w.-]*")
 _TOKENS = VARIABLES["--tokens"]
 _CLUSTERS = "clusters"
@@ -49,49 +49,6 @@ _ANNOUNCEMENT = re.compile(r'\{"(worker|address)": .*\}\n')
 # old workers take any time.
 _NO_DRAIN_LIMIT = ("--drain-timeout", "3650d")
 _RETIRED_S = 3.0  # how long `restart` waits for the old workers, which exit by themselves
-
-
-@dataclass(frozen=True)
-class ClusterProcess:
-    """A process of a cluster."""
-
-    name: str  # "coordinator", or "worker-1" and so on
-    pid: int
-    began_at: float  # the start time, as the operating system reports it
-    log: Path | None = None  # the file that is its stderr
-    is_draining: bool = False  # it has had SIGTERM, and a second signal would kill it
-
-    @property
-    def lives(self) -> bool:
-        """True while the process runs."""
-        return self._process() is not None
-
-    def _process(self) -> psutil.Process | None:
-        try:
-            process = psutil.Process(self.pid)
-            same = process.create_time() == self.began_at or self._has_log_open(process)
-            return process if same and process.status() != psutil.STATUS_ZOMBIE else None
-        except psutil.Error:
-            return None
-
-    def _has_log_open(self, process: psutil.Process) -> bool:
-        if self.log is None:
-            return False
-        path = str(self.log.resolve())
-        return any(file.fd == _STDERR and file.path == path for file in process.open_files())
-
-    def end(self, *, kill: bool = False) -> None:
-        """Send SIGTERM, unless the process is draining already. With `kill`, send SIGKILL."""
-        process = self._process()
-        if process is None or (self.is_draining and not kill):
-            return
-        try:
-            if kill:
-                process.kill()
-            else:
-                process.terminate()
-        except psutil.NoSuchProcess:
-            pass  # the process has ended by itself
 
 
 @dataclass(frozen=True)
@@ -328,7 +285,7 @@ class LocalCluster:
                     f"{member.name} did not start before the timeout: if it takes long to load,"
                     " as with a model, raise --timeout"
                 )
-            time.sleep(_POLL_S)
+            time.sleep(POLL_S)
 
     def _announcement_of(self, member: ClusterProcess) -> dict[str, Any] | None:
         """Return what a process has printed at its start, or None if it has not started."""
@@ -419,7 +376,7 @@ class LocalCluster:
             for member in self.members
         ]
         self._write()
-        _wait_ended([member for member in workers if not member.is_draining], _RETIRED_S)
+        wait_ended([member for member in workers if not member.is_draining], _RETIRED_S)
         # Reading the state drops the draining workers that have exited.
         self._read()
         self._write()
@@ -437,27 +394,8 @@ class LocalCluster:
             return self._stop(timeout_s)
 
     def _stop(self, timeout_s: float) -> list[ClusterProcess]:
-        killed = list(_ended(self.members[:1], timeout_s))
-        workers_timeout_s = _KILLED_S if timeout_s else 0.0
-        killed += _ended(self.members[1:], workers_timeout_s)
+        killed = list(end_all(self.members[:1], timeout_s))
+        workers_timeout_s = KILLED_S if timeout_s else 0.0
+        killed += end_all(self.members[1:], workers_timeout_s)
         shutil.rmtree(self.folder, ignore_errors=True)
         return killed
-
-
-def _ended(members: Iterable[ClusterProcess], timeout_s: float) -> Iterator[ClusterProcess]:
-    """End processes, and yield those that had to be killed."""
-    running = [member for member in members if member.lives]
-    for member in running:
-        member.end()
-    _wait_ended(running, timeout_s)
-    for member in running:
-        if member.lives:
-            member.end(kill=True)
-            yield member
-    _wait_ended(running, _KILLED_S)
-
-
-def _wait_ended(members: list[ClusterProcess], timeout_s: float) -> None:
-    deadline = time.monotonic() + timeout_s
-    while any(member.lives for member in members) and time.monotonic() < deadline:
-        time.sleep(_POLL_S)
