@@ -38,7 +38,7 @@ def name(tmp_path, monkeypatch):
 
 def remembered_cluster(name, coordinator_pid):
     cluster = LocalCluster(name)
-    cluster.members = [ClusterProcess("coordinator", coordinator_pid, 0.0)]
+    cluster.coordinator = ClusterProcess("coordinator", coordinator_pid, 0.0)
     return cluster
 
 
@@ -113,12 +113,12 @@ async def test_a_cluster_survives_a_logout_and_leaves_no_unrecorded_worker(name,
             pytest.raises(OSError, match="No space"),
         ):
             cluster._spawn_worker("worker-9", os.environ)
-        assert not psutil.pid_exists(cluster.members[-1].pid)
+        assert not psutil.pid_exists(cluster.workers[-1].pid)
 
         shutil.move(tmp_path / "holon", tmp_path / "removed")
         await until((cluster.folder / "cluster.json").exists)
-        cluster.members[1].end(kill=True)
-        await until(lambda: LocalCluster.find(name).members[1].name == "worker-2")
+        cluster.workers[0].end(kill=True)
+        await until(lambda: LocalCluster.find(name).workers[0].name == "worker-2")
         _, output, _ = await holon("cluster", "status", "--json", option)
         assert [row["state"] for row in json.loads(output)["processes"]] == ["running"] * 2
     finally:

@@ -39,6 +39,7 @@ from holon_actors.util.posix import IS_POSIX
 if IS_POSIX:
     import fcntl
 
+COORDINATOR = "coordinator"  # the name of that process
 _NAME = re.compile(r"[A-Za-z0-9][\w.-]*")
 _TOKENS = VARIABLES["--tokens"]
 _CLUSTERS = "clusters"
@@ -80,7 +81,8 @@ class LocalCluster:
         self.folder = runtime_folder(create=True) / _CLUSTERS / name
         self.address = ""
         self.dashboard = ""  # the URL of the dashboard, if the coordinator serves one
-        self.members: list[ClusterProcess] = []  # the coordinator comes first
+        self.coordinator: ClusterProcess | None = None  # None until it is launched
+        self.workers: list[ClusterProcess] = []
         self._launch: _Launch | None = None  # None in a file of version 0.1
 
     @classmethod
@@ -94,6 +96,18 @@ class LocalCluster:
                 return cluster
         raise ClusterNotFound(f"no cluster {name!r} on this machine: see holon cluster up")
 
+    @property
+    def members(self) -> list[ClusterProcess]:
+        """All processes, with the coordinator first."""
+        return [self.coordinator, *self.workers] if self.coordinator else [*self.workers]
+
+    def _add(self, member: ClusterProcess) -> None:
+        """Add a process to this object, and not yet to the state file."""
+        if member.name == COORDINATOR:
+            self.coordinator = member
+        else:
+            self.workers.append(member)
+
     def _read(self) -> bool:
         """Load the cluster's state file. Returns False if it is missing or unreadable."""
         try:
@@ -105,12 +119,13 @@ class LocalCluster:
         launch = state.get("launch")
         self._launch = _Launch(**launch) if launch else None
         draining = state.get("draining", ())
-        self.members = []
+        self.coordinator = None
+        self.workers = []
         for entry in state["members"]:
             name = entry["name"]
             member = ClusterProcess(**entry, log=self._log_of(name), is_draining=name in draining)
             if not member.is_draining or member.lives:
-                self.members.append(member)
+                self._add(member)
         return True
 
     def _write(self) -> None:
@@ -131,7 +146,7 @@ class LocalCluster:
     @property
     def is_led_by_this_process(self) -> bool:
         """True in the cluster's coordinator."""
-        return bool(self.members) and self.members[0].pid == os.getpid()
+        return self.coordinator is not None and self.coordinator.pid == os.getpid()
 
     def restore(self) -> None:
         """Write the state file again, after a logout or a cleanup has removed it. A cluster that
@@ -187,7 +202,8 @@ class LocalCluster:
 
             shutil.rmtree(self.folder, ignore_errors=True)
             self.folder.mkdir(mode=0o700)
-            self.members = []
+            self.coordinator = None
+            self.workers = []
             self._launch = _Launch(sys.executable, str(Path.cwd()), list(worker), workers)
             # Variables such as HOLON_BIND are meant for servers that are started by hand.
             option_variables = frozenset(VARIABLES.values())
@@ -200,10 +216,10 @@ class LocalCluster:
 
             deadline = time.monotonic() + timeout_s
             try:
-                self._spawn(
-                    "coordinator", ["coordinator", *coordinator], environment | coordinator_only
+                process = self._spawn(
+                    COORDINATOR, ["coordinator", *coordinator], environment | coordinator_only
                 )
-                announcement = self.wait_for_start(self.members[0], deadline)
+                announcement = self.wait_for_start(process, deadline)
                 self.address = announcement["address"]
                 self.dashboard = announcement.get("dashboard", "")
                 self._start_workers(environment, deadline)
@@ -214,25 +230,27 @@ class LocalCluster:
     def _start_workers(self, environment: Mapping[str, str], deadline: float) -> None:
         """Add a full set of workers, with numbers that no earlier worker has had."""
         assert self._launch is not None
-        old_count = len(self.members)
+        old_count = len(self.workers)
         for _ in range(self._launch.workers):
             self._spawn_worker(self._new_worker_name(), environment)
-        for member in self.members[old_count:]:
+        for member in self.workers[old_count:]:
             self.wait_for_start(member, deadline)
 
     def _new_worker_name(self) -> str:
         logs = self.folder.glob("worker-*[0-9].log")
         names = [log.stem for log in logs]
-        names += [worker.name for worker in self.members[1:]]  # Their logs may have been removed.
+        names += [worker.name for worker in self.workers]  # Their logs may have been removed.
         numbers = [int(name.removeprefix("worker-")) for name in names]
         return f"worker-{max(numbers, default=0) + 1}"
 
-    def _spawn_worker(self, name: str, environment: Mapping[str, str]) -> None:
+    def _spawn_worker(self, name: str, environment: Mapping[str, str]) -> ClusterProcess:
         assert self._launch is not None
         to_join = ("--join", self.address, "--name", name)
-        self._spawn(name, ["worker", *self._launch.arguments, *to_join], environment)
+        return self._spawn(name, ["worker", *self._launch.arguments, *to_join], environment)
 
-    def _spawn(self, name: str, args: Sequence[str], environment: Mapping[str, str]) -> None:
+    def _spawn(
+        self, name: str, args: Sequence[str], environment: Mapping[str, str]
+    ) -> ClusterProcess:
         assert self._launch is not None
         with (
             (self.folder / f"{name}.out").open("wb") as output,
@@ -258,7 +276,8 @@ class LocalCluster:
             except OSError as error:
                 raise ClusterNotStarted(f"{name} failed to start: {error}") from error
         began_at = psutil.Process(process.pid).create_time()
-        self.members.append(ClusterProcess(name, process.pid, began_at, self._log_of(name)))
+        member = ClusterProcess(name, process.pid, began_at, self._log_of(name))
+        self._add(member)
         try:
             self._write()
         except OSError:
@@ -268,6 +287,7 @@ class LocalCluster:
             raise
         # The process outlives this command. A return code keeps `Popen` from warning about that.
         process.returncode = 0
+        return member
 
     def wait_for_start(self, member: ClusterProcess, deadline: float = math.inf) -> dict[str, Any]:
         """Return what a process prints once it has started. Raises `ClusterNotStarted`."""
@@ -311,15 +331,14 @@ class LocalCluster:
         replacements = {}
         with self._locked():
             self._read()
-            for worker in self.members[1:]:
+            for worker in tuple(self.workers):
                 if worker.is_draining or worker.lives:
                     continue
                 # A worker that has run keeps its log. Attempts that fail to start share one.
                 name = self._new_worker_name() if self._has_run(worker) else worker.name
                 environment = self._environment()
-                self.members.remove(worker)
-                self._spawn_worker(name, environment)
-                replacements[worker.name] = self.members[-1]
+                self.workers.remove(worker)
+                replacements[worker.name] = self._spawn_worker(name, environment)
         return replacements
 
     def _has_run(self, worker: ClusterProcess) -> bool:
@@ -335,16 +354,16 @@ class LocalCluster:
         with self._locked():
             environment = self._environment()
             self._launch = self._launch or self._launch_of_running()
-            old_count = len(self.members)
+            old_count = len(self.workers)
             try:
                 self._start_workers(environment, time.monotonic() + timeout_s)
             except BaseException as error:
-                self._retire(self.members[old_count:])  # some may have started, and have tasks
+                self._retire(self.workers[old_count:])  # some may have started, and have tasks
                 if isinstance(error, ClusterNotStarted):
                     raise ClusterNotStarted(f"{error}; the old workers keep running") from error
                 raise
-            started = self.members[old_count:]
-            self._retire(self.members[1:old_count])
+            started = self.workers[old_count:]
+            self._retire(self.workers[:old_count])
             return started
 
     def _environment(self) -> dict[str, str]:
@@ -352,7 +371,8 @@ class LocalCluster:
 
         It may contain secrets, so it is not written to the state file.
         """
-        process = self.members[0]._process() if self._read() and self.members else None
+        coordinator = self.coordinator if self._read() else None
+        process = None if coordinator is None else coordinator._process()
         if process is None:
             text = f"the coordinator of cluster {self.name!r} is not running"
             raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
@@ -360,10 +380,10 @@ class LocalCluster:
 
     def _launch_of_running(self) -> _Launch:
         """Return how version 0.1 has started the workers, from the command line of one."""
-        for member in self.members[1:]:
+        for member in self.workers:
             process = member._process()
             if process is not None:
-                return _Launch.of_command(process.cmdline(), process.cwd(), len(self.members) - 1)
+                return _Launch.of_command(process.cmdline(), process.cwd(), len(self.workers))
         text = f"cluster {self.name!r} was started by an earlier version, and has no workers left"
         raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
 
@@ -371,9 +391,9 @@ class LocalCluster:
         """Let workers finish their tasks and exit, however long that takes."""
         for worker in workers:
             worker.end()
-        self.members = [
+        self.workers = [
             replace(member, is_draining=True) if member in workers else member
-            for member in self.members
+            for member in self.workers
         ]
         self._write()
         wait_ended([member for member in workers if not member.is_draining], _RETIRED_S)
@@ -394,8 +414,8 @@ class LocalCluster:
             return self._stop(timeout_s)
 
     def _stop(self, timeout_s: float) -> list[ClusterProcess]:
-        killed = list(end_all(self.members[:1], timeout_s))
+        killed = list(end_all([self.coordinator], timeout_s)) if self.coordinator else []
         workers_timeout_s = KILLED_S if timeout_s else 0.0
-        killed += end_all(self.members[1:], workers_timeout_s)
+        killed += end_all(self.workers, workers_timeout_s)
         shutil.rmtree(self.folder, ignore_errors=True)
         return killed
