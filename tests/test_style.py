@@ -384,7 +384,7 @@ def test_commands_write_json_with_one_function(modules) -> None:
     assert writers == {
         "cli/output/terminal_text.py",
         "cli/commands/dump.py",  # a file
-        "cli/servers/local_cluster.py",  # a file
+        "cli/servers/cluster_state.py",  # a file
         "cli/commands/raft_member.py",  # a request
     }
 

@@ -14,7 +14,7 @@ from holon_transports.endpoints import check_protected, parse_endpoint
 
 from holon_actors.cli.options.cluster import addresses_of, naming_key_options
 from holon_actors.cli.servers.cluster_process import ClusterProcess
-from holon_actors.cli.servers.local_cluster import LocalCluster, _Launch
+from holon_actors.cli.servers.cluster_state import ClusterState, Launch
 
 
 def test_addresses_are_separated_by_commas() -> None:
@@ -55,11 +55,11 @@ def test_a_cluster_of_the_last_release_is_found_and_can_be_restarted(
 ) -> None:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     member = {"name": "coordinator", "pid": os.getpid(), "began_at": psutil.Process().create_time()}
-    directory = LocalCluster("old").folder
+    directory = ClusterState("old").folder
     directory.mkdir(parents=True)
     state = {"address": "tcp://127.0.0.1:1", "members": [member]}
     (directory / "cluster.json").write_text(json.dumps(state))
-    assert [each.lives for each in LocalCluster.find("old").members] == [True]
+    assert [each.lives for each in ClusterState.find("old").members] == [True]
     command = "py -m holon_actors.cli worker f.py --join A --name worker-1 --concurrency 3 --json"
-    launch = _Launch.of_command(command.split(), "/flows", 2)
-    assert launch == _Launch("py", "/flows", ["f.py", "--concurrency", "3"], 2)
+    launch = Launch.of_command(command.split(), "/flows", 2)
+    assert launch == Launch("py", "/flows", ["f.py", "--concurrency", "3"], 2)

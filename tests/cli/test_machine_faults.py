@@ -18,6 +18,7 @@ from holon_actors.cli.errors import ClusterNotFound
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.servers.certificates import _Files
 from holon_actors.cli.servers.cluster_process import ClusterProcess
+from holon_actors.cli.servers.cluster_state import ClusterState
 from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.local_cluster import LocalCluster
 from holon_actors.cli.servers.serving import ExitLimit, announce
@@ -37,7 +38,7 @@ def name(tmp_path, monkeypatch):
 
 
 def remembered_cluster(name, coordinator_pid):
-    cluster = LocalCluster(name)
+    cluster = ClusterState(name)
     cluster.coordinator = ClusterProcess("coordinator", coordinator_pid, 0.0)
     return cluster
 
@@ -97,7 +98,7 @@ def test_a_coordinator_restores_only_its_own_cluster(name):
 def test_a_restore_leaves_a_new_cluster_of_the_same_name_alone(name):
     remembered_cluster(name, os.getppid()).restore()
     remembered_cluster(name, os.getpid()).restore()
-    assert not LocalCluster.find(name).is_led_by_this_process
+    assert not ClusterState.find(name).is_led_by_this_process
 
 
 @pytest.mark.system
@@ -106,20 +107,20 @@ async def test_a_cluster_survives_a_logout_and_leaves_no_unrecorded_worker(name,
     option = f"--name={name}"
     code, _, errors = await holon("cluster", "up", "examples/hello_flow.py", "--workers=1", option)
     assert code == 0, errors
-    cluster = LocalCluster.find(name)
+    cluster = ClusterState.find(name)
     try:
         with (
-            patch.object(LocalCluster, "_write", side_effect=NO_SPACE),
+            patch.object(ClusterState, "write", side_effect=NO_SPACE),
             pytest.raises(OSError, match="No space"),
         ):
-            cluster._spawn_worker("worker-9", os.environ)
+            LocalCluster(cluster)._spawn_worker("worker-9", os.environ)
         assert not psutil.pid_exists(cluster.workers[-1].pid)
 
         shutil.move(tmp_path / "holon", tmp_path / "removed")
         await until((cluster.folder / "cluster.json").exists)
         cluster.workers[0].end(kill=True)
-        await until(lambda: LocalCluster.find(name).workers[0].name == "worker-2")
+        await until(lambda: ClusterState.find(name).workers[0].name == "worker-2")
         _, output, _ = await holon("cluster", "status", "--json", option)
         assert [row["state"] for row in json.loads(output)["processes"]] == ["running"] * 2
     finally:
-        cluster.stop(0.0)
+        LocalCluster(cluster).stop(0.0)

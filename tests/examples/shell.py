@@ -41,6 +41,7 @@ import psutil
 from click.testing import CliRunner
 
 from holon_actors.cli.main import cli
+from holon_actors.cli.servers.cluster_state import ClusterState
 from holon_actors.cli.servers.local_cluster import LocalCluster
 from tests.examples.pages import REPOSITORY, Block
 from tests.support.ports import free_ports
@@ -149,7 +150,7 @@ class Shell:
     def close(self) -> None:
         """Kill the programs that still run, those in the background too."""
         for folder in (self.folder / "holon" / "clusters").glob("[!.]*"):
-            LocalCluster.find(folder.name).stop(0.0)
+            LocalCluster(ClusterState.find(folder.name)).stop(0.0)
         for process in self._beside:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)

@@ -19,6 +19,7 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.servers.cluster_process import ClusterProcess
+from holon_actors.cli.servers.cluster_state import ClusterState
 from holon_actors.cli.servers.local_cluster import LocalCluster
 from holon_actors.cli.servers.thread_limits import thread_limits
 from holon_actors.typed_values.setting_checks import require_posix
@@ -100,14 +101,14 @@ def up(
     dashboard = dashboard_of(options)
     # Load the file here first, so that an error shows on the terminal and not in a worker's log.
     load_all(target)
-    cluster = LocalCluster(name)
+    cluster = ClusterState(name)
     cores = math.ceil(available_cores())
     count = workers or cores
     limits = thread_limits(os.environ, cores, slots=count * options["concurrency"])
     coordinator_arguments = _arguments(options, "bind", "wait_for_workers")
     worker_arguments = _arguments(options, "concurrency", "isolation", "max_tasks")
     worker_arguments += [f"--label={label}" for label in options["labels"]]
-    cluster.start(
+    LocalCluster(cluster).start(
         coordinator_arguments,
         [target, *worker_arguments],
         count,
@@ -125,7 +126,7 @@ def up(
             note(f"dashboard at {cluster.dashboard}")
 
 
-def _dashboard_field(cluster: LocalCluster) -> dict[str, str]:
+def _dashboard_field(cluster: ClusterState) -> dict[str, str]:
     return {"dashboard": cluster.dashboard} if cluster.dashboard else {}
 
 
@@ -144,8 +145,8 @@ def restart(timeout: float, name: str, as_json: bool) -> None:
     Starts new workers with the options of `up`. The old ones then finish their tasks and exit. If a
     new worker fails to start, the old ones keep running, and the command exits with 1.
     """
-    cluster = LocalCluster.find(name)
-    started = [member.name for member in cluster.restart(timeout)]
+    cluster = ClusterState.find(name)
+    started = [member.name for member in LocalCluster(cluster).restart(timeout)]
     draining = [member.name for member in cluster.members if member.is_draining]
     if as_json:
         fields = {"name": name, "address": cluster.address, "workers": len(started)}
@@ -163,7 +164,7 @@ def status(name: str, as_json: bool) -> None:
 
     Exits with 1 if any of them is no longer running.
     """
-    cluster = LocalCluster.find(name)
+    cluster = ClusterState.find(name)
     rows = [
         {"process": member.name, "pid": member.pid, "state": _state_of(member)}
         for member in cluster.members
@@ -194,7 +195,7 @@ def down(timeout: float, name: str, as_json: bool) -> None:
 
     Exits with 1 if a process had to be killed.
     """
-    killed = [member.name for member in LocalCluster.find(name).stop(timeout)]
+    killed = [member.name for member in LocalCluster(ClusterState.find(name)).stop(timeout)]
     if as_json:
         click.echo(json_line({"ended": name, "killed": killed}))
     elif killed:

@@ -13,6 +13,7 @@ The modules:
   and `process_watch` find a blocked one, and `process_metrics` adds up their metrics.
 - `--reload`: `reloading`.
 - `holon cluster up`: `local_cluster` starts the workers, `worker_supervisor` replaces them, and
-  `thread_limits` divides the cores among them.
+  `thread_limits` divides the cores among them. `cluster_spawning` launches each `cluster_process`,
+  and `cluster_state` lists them in a file.
 - The setup of a process: `logs`, `certificates`, `open_files`, `hangup` and `own_dashboard`.
 """

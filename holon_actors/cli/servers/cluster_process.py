@@ -17,8 +17,8 @@ from pathlib import Path
 import psutil
 
 POLL_S = 0.05
-_STDERR = 2
 KILLED_S = 10.0  # how long to wait for a worker to exit, or for a killed process to vanish
+_STDERR = 2
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,8 @@ from threading import Thread
 
 from holon_actors.actors.admin.errors import RuntimeFolderRefused
 from holon_actors.cli.errors import ClusterNotFound, ClusterNotStarted
+from holon_actors.cli.servers.cluster_spawning import wait_for_start
+from holon_actors.cli.servers.cluster_state import ClusterState
 from holon_actors.cli.servers.local_cluster import LocalCluster
 from holon_actors.util.backoff import backoff_s
 
@@ -34,18 +36,18 @@ def supervise_workers(cluster_name: str) -> None:
 
 def _supervise(cluster_name: str) -> None:
     failures = 0
-    own_cluster: LocalCluster | None = None
+    own_cluster: ClusterState | None = None
     while True:
         _reap_children()
         try:
             cluster = _find_or_restore(cluster_name, own_cluster)
             if cluster.is_led_by_this_process:
                 own_cluster = cluster
-            replacements = cluster.replace_exited_workers()
+            replacements = LocalCluster(cluster).replace_exited_workers()
             for exited_name, worker in replacements.items():
                 _log.warning("%s has exited: starting %s", exited_name, worker.name)
             for worker in replacements.values():
-                cluster.wait_for_start(worker)
+                wait_for_start(cluster, worker)
         except (ClusterNotFound, ClusterNotStarted, RuntimeFolderRefused, OSError) as error:
             failures += 1
             _log.error("cannot replace workers: %s", error)
@@ -54,14 +56,14 @@ def _supervise(cluster_name: str) -> None:
         time.sleep(backoff_s(failures + 1, _POLL_S, _BACKOFF_MAX_S))
 
 
-def _find_or_restore(name: str, last_known: LocalCluster | None) -> LocalCluster:
+def _find_or_restore(name: str, last_known: ClusterState | None) -> ClusterState:
     try:
-        return LocalCluster.find(name)
+        return ClusterState.find(name)
     except ClusterNotFound:
         if last_known is None or not last_known.is_led_by_this_process:
             raise
     last_known.restore()
-    return LocalCluster.find(name)
+    return ClusterState.find(name)
 
 
 def _reap_children() -> None:

@@ -7,7 +7,7 @@ import pytest
 from holon_actors import Actor
 from holon_actors.actors.admin import ListActors
 from holon_actors.cli.attach import dumping
-from holon_actors.cli.servers.local_cluster import LocalCluster
+from holon_actors.cli.servers.cluster_state import ClusterState
 
 
 class Parent(Actor):
@@ -81,8 +81,8 @@ def test_a_blocked_system_does_not_deny_the_children_in_a_process(holon, bank_wi
 def test_a_login_shell_finds_the_cluster_of_a_service(monkeypatch):
     with monkeypatch.context() as service:
         service.delenv("XDG_RUNTIME_DIR")
-        cluster = LocalCluster("night")
+        cluster = ClusterState("night")
         cluster.folder.mkdir(parents=True)
-        cluster._write()
+        cluster.write()
 
-    assert LocalCluster.find("night").folder == cluster.folder != LocalCluster("night").folder
+    assert ClusterState.find("night").folder == cluster.folder != ClusterState("night").folder
