@@ -37,6 +37,7 @@ from holon_actors.durable.rows import (
     EMPTY_HEADS,
     HEADS,
     EntityHead,
+    FailedWork,
     Lease,
     Name,
     Reminder,
@@ -383,7 +384,7 @@ async def list_entities(
                     owner=owner,
                     events=head.events,
                     wake_at=head.wake_at,
-                    error=head.failure[3] if head.failure else None,
+                    error=FailedWork.of(head.failure).error if head.failure else None,
                 )
                 entities.append(info)
         start = rows[-1].key + b"\x00" if len(rows) == page.limit else matching.end
@@ -406,9 +407,9 @@ async def describe_entity(
     )
     failure = None
     if head.failure is not None:
-        failed_key, attempts, retry_at, error, *_ = head.failure
-        kind = "reminder" if failed_key.startswith(name.reminders) else "message"
-        failure = Failure(kind, attempts, retry_at, error)
+        failed = FailedWork.of(head.failure)
+        kind = "reminder" if failed.key.startswith(name.reminders) else "message"
+        failure = Failure(kind, failed.attempts, failed.retry_at, failed.error)
     state = None
     if head.version:
         data = large[0].value if large else head.state
@@ -448,8 +449,8 @@ async def read_history(
 ) -> list[Event]:
     """Return at most `limit` events, from the one behind `after`."""
     async with connection.time_limit():
-        rows, _ = await read_events(connection, Name(entity_type, key), after, limit)
-    return [Event(int.from_bytes(row.key[-8:]), *plain_of(row.value)) for row in rows]
+        page = await read_events(connection, Name(entity_type, key), after, limit)
+    return [Event(int.from_bytes(row.key[-8:]), *plain_of(row.value)) for row in page.rows]
 
 
 # --- new code ---

@@ -34,6 +34,7 @@ from holon_actors.durable.entities import Hosts
 from holon_actors.durable.replay import LATE_ATTEMPT
 from holon_actors.durable.rows import (
     SCHEDULING,
+    EngineProcess,
     Event,
     Head,
     JobRecord,
@@ -341,7 +342,7 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
         "why_held": await why_held(jobs.connection, head),
         "engine": head.owner,
         "is_engine_gone": head.owner not in (None, *(lease.engine for lease in peers.leases)),
-        "parent": head.parent[0] if head.parent else None,
+        "parent": head.parent_job.id if head.parent_job else None,
         "forked_from": unpack(origin[0].value)[0] if origin else None,
         "events": _events([*pending, *invalid], with_values=with_values),
     }
@@ -459,7 +460,7 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
                 "id": lease.engine,
                 "status": status,
                 "holon": lease.holon_version,
-                "pid": lease.process[1] if lease.process else None,
+                "pid": EngineProcess(*lease.process).pid if lease.process else None,
                 "started_at": lease.started_at,
                 "jobs": count,
                 "flows": lease.flows,

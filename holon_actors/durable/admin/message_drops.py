@@ -22,6 +22,7 @@ from holon_actors.durable.rows import (
     DEAD_LETTERS,
     DeadLetter,
     EntityHead,
+    FailedWork,
     Name,
     Reminder,
     Stored,
@@ -216,10 +217,10 @@ def _drop(buffer: WriteBuffer, waiting: _Waiting, now: float) -> None:
     attempts = 0
     reason = "dropped with `holon entities drop`"
     if failure is not None:
-        failed_key, failed_attempts, _, last_error, *_ = failure
-        if failed_key == waiting.key:
-            attempts = failed_attempts
-            reason = f"{reason}, after {last_error}"
+        failed = FailedWork.of(failure)
+        if failed.key == waiting.key:
+            attempts = failed.attempts
+            reason = f"{reason}, after {failed.error}"
         else:
             # Another message has failed. It keeps its attempts and the time of its retry, which
             # `consume` has cleared.

@@ -18,7 +18,7 @@ from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Stored, keys
+from holon_actors.durable.rows import JobEnd, Stored, keys
 from holon_actors.flows.signatures.schema import takes_secrets
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.values.secret_types import MASK
@@ -60,7 +60,7 @@ def plain_message(stored: Stored) -> Plain:
     """Return the message in a row of an inbox."""
     if stored.update is None:
         return plain_of(stored.data)
-    job_id, status, error = stored.update
+    job_id, status, error = JobEnd(*stored.update)
     result = plain_of(stored.data).value if stored.data else None
     return Plain("JobUpdate", {"id": job_id, "status": status, "result": result, "error": error})
 

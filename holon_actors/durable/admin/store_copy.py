@@ -16,7 +16,7 @@ from typing import Literal, TypeVar
 from holon_actors.durable.claiming import is_gone
 from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.errors import StoreUnavailable
-from holon_actors.durable.rows import Peers, keys
+from holon_actors.durable.rows import EngineProcess, Peers, keys
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage.copy_support import INCOMPLETE, CopyableStore, CopyQueries, Format, Totals
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
@@ -185,7 +185,7 @@ class StoreCopy:
         snapshot = await self._source.read(keys.under(keys.LEASES))
         for lease in Peers.of(snapshot.rows[0], snapshot.now).leases:
             if not (lease.process and is_gone(lease.process)):
-                process = f" (process {lease.process[1]})" if lease.process else ""
+                process = f" (process {EngineProcess(*lease.process).pid})" if lease.process else ""
                 raise ConfigError(
                     f"the source {self._source.name} has the running engine {lease.engine}"
                     f"{process}: stop it. If it has crashed, its lease expires within"

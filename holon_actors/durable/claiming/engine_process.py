@@ -15,30 +15,30 @@ from typing import Any
 
 import psutil
 
-from holon_actors.durable.rows import Lease
+from holon_actors.durable.rows import EngineProcess, Lease
 
 
 def this_process() -> list[Any]:
-    """Return the machine, the process id, and what distinguishes it from others with that id."""
-    return [_machine(), os.getpid(), _token(os.getpid())]
+    """Return what `Lease.process` holds."""
+    return [*EngineProcess(_machine(), os.getpid(), _token(os.getpid()))]
 
 
 def engine_in_words(lease: Lease) -> str:
     """Return the id of an engine with its process and host, by which an operator can find it."""
     if not lease.process:
         return lease.engine
-    machine, pid, _ = lease.process
-    host, _, _ = machine.partition(" ")
-    return f"{lease.engine} (process {pid} on {host})"
+    process = EngineProcess(*lease.process)
+    host, _, _ = process.machine.partition(" ")
+    return f"{lease.engine} (process {process.pid} on {host})"
 
 
 def is_gone(process: list[Any]) -> bool:
     """Return True if a process is known to have exited."""
-    machine, pid, token = process
+    machine, pid, token = EngineProcess(*process)
     if machine != _machine():
         return False
     if pid == os.getpid():
-        return bool(token != _token(pid))
+        return token != _token(pid)
     with suppress(psutil.Error):
         if psutil.Process(pid).status() == psutil.STATUS_ZOMBIE:
             return True

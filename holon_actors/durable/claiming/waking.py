@@ -431,10 +431,9 @@ class UnknownChildren:
 
     async def _parent_of(self, job: JobRows | None) -> JobRows | None:
         """Return the nearest ancestor of a job that this engine can run."""
-        while job is not None and job.head.parent is not None:
-            parent_id, nonce = job.head.parent
-            (job,) = await self._claimer.jobs([parent_id])
-            if job is None or job.head.nonce != nonce:
+        while job is not None and (parent := job.head.parent_job) is not None:
+            (job,) = await self._claimer.jobs([parent.id])
+            if job is None or job.head.nonce != parent.nonce:
                 break
             if self._claimer.flow_of(job.head) is not None:
                 return job

@@ -17,7 +17,15 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 
 from holon_actors.durable.client.job_lists import Unreadable
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRecord, JobRows, child_nonce, expiry_of, keys, unpack
+from holon_actors.durable.rows import (
+    Head,
+    JobRecord,
+    JobRows,
+    child_nonce,
+    expiry_key,
+    keys,
+    unpack,
+)
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
@@ -174,7 +182,7 @@ class Deletion:
             async for marks in self._scan(prefix):
                 expiry_keys = []
                 for mark in marks:
-                    expiry_keys += [expiry_of(mark.key, due)[0] for due in unpack(mark.value)]
+                    expiry_keys += [expiry_key(mark.key, due) for due in unpack(mark.value)]
                 await self._delete_rows([row for row in await self._get(expiry_keys) if row])
 
     # --- the store ---

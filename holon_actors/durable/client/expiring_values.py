@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from holon_actors.durable.client.job_client import JobClient
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, expiry_of, keys, pack, unpack
+from holon_actors.durable.rows import Head, expiry_key, expiry_of, keys, pack, unpack
 from holon_actors.storage.store import ABSENT, BlockingConnection, Range, Row, Snapshot, Write
 
 _PREFIX = b"vc"
@@ -168,8 +168,7 @@ def _key_of(name: str) -> bytes:
 
 
 def _expiry_key_of(entry: Entry) -> bytes:
-    key, _ = expiry_of(entry.key, entry.expires_at)
-    return key
+    return expiry_key(entry.key, entry.expires_at)
 
 
 def _entry_of(key: bytes, rows: Sequence[Row], now: float) -> Entry:

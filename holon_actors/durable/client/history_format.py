@@ -84,7 +84,7 @@ def _job(head: Head, row: bytes) -> dict[str, Any]:
         "status": head.status,
         "error": _shortened(head.error),
         "submitted_at": submitted_at,
-        "parent": head.parent[0] if head.parent else None,
+        "parent": head.parent_job.id if head.parent_job else None,
         "key": head.key,
         "tags": head.tags,
         "caller": head.caller,

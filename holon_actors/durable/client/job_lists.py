@@ -55,10 +55,15 @@ class Unreadable:
             return None
 
 
-async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, float]:
-    """Return the number of jobs that are due and wait in the store, and the longest wait among the
-    oldest of those that are held back.
-    """
+class QueueMeasure(NamedTuple):
+    """The jobs of a flow that are due and wait in the store."""
+
+    length: int
+    held_s: float  # the longest wait among the oldest of those that are held back
+
+
+async def measure_queue(connection: StoreConnection, flow: str) -> QueueMeasure:
+    """Return how many jobs of a flow wait, and for how long."""
     wait_lists = keys.WAIT_LISTS + keys.text(flow)
     held: list[Range] = [keys.under(keys.backlog(flow))]
     start = wait_lists
@@ -83,7 +88,8 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
     times = [head.held_at if head.held_by else head.ready_at for head in heads]
     # The backlog also has jobs with the status "waiting", which the list of queued jobs lacks.
     times += [unpack(row.value)[2] for row in backlog_rows]
-    return sum(snapshot.counts), snapshot.now - min(filter(None, times), default=snapshot.now)
+    held_s = snapshot.now - min(filter(None, times), default=snapshot.now)
+    return QueueMeasure(sum(snapshot.counts), held_s)
 
 
 @dataclass(frozen=True, slots=True)

@@ -397,7 +397,7 @@ class JobStore:
             ],
             version=head.version,
             engine=head.owner,
-            parent=head.parent[0] if head.parent else None,
+            parent=head.parent_job.id if head.parent_job else None,
             forked_from=unpack(origin[0].value)[0] if origin else None,
             caller=head.caller,
             paused_child=head.paused_child,

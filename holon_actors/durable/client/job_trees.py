@@ -27,6 +27,7 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
     Head,
     JobRecord,
+    JobRef,
     JobRows,
     Peers,
     Resumption,
@@ -193,10 +194,10 @@ async def _places_above(connection: StoreConnection, head: Head, parent: Head | 
     if head.key is None or head.parent is None:
         return []
     if parent is None:
-        parent_id, parent_nonce, *_ = head.parent
-        (row,) = await connection.get([keys.head(parent_id)])
+        named = JobRef(*head.parent[:2])
+        (row,) = await connection.get([keys.head(named.id)])
         parent = None if row is None else Head.of(row.value)
-        if parent is None or parent.nonce != parent_nonce or parent.status in FINISHED:
+        if parent is None or parent.nonce != named.nonce or parent.status in FINISHED:
             return [_DETACHED]
         records = () if parent.needs_place else await read_records(connection, parent.id)
         if not any(record.child == head.id and record.has_open_child for record in records):

@@ -111,7 +111,7 @@ async def _place_used_by(
         borrowed = [place for place in places if job_id in place.waiters]
         if held or borrowed:
             return (held or borrowed)[0], job_id
-        parent = (await find_job(connection, job_id)).head.parent
+        parent = (await find_job(connection, job_id)).head.parent_job
         if parent is None:
             return None, job_id
-        job_id, *_ = parent
+        job_id = parent.id

@@ -16,7 +16,7 @@ from contextlib import closing, suppress
 from typing import NamedTuple
 
 from holon_actors.durable.connection import POLL_S, StoreConnection, Subscription
-from holon_actors.durable.rows import expiry_of, keys, pack, topics, unpack
+from holon_actors.durable.rows import expiry_key, expiry_of, keys, pack, topics, unpack
 from holon_actors.storage.store import ABSENT, Write
 
 _SUBSCRIPTIONS = keys.MAILBOXES + b"s"
@@ -92,7 +92,7 @@ class Mailbox:
             write = Write(key, ABSENT, connection.new_row_version(), None)
             if row is not None:
                 _, _, old_expiry, *_ = unpack(row.value)
-                write = write._replace(expected=row.stamp, deletes=[_expiry_key(key, old_expiry)])
+                write = write._replace(expected=row.stamp, deletes=[expiry_key(key, old_expiry)])
             if pattern is not None:
                 expires_at = connection.ordered(connection.now()) + _KEEP_S
                 value = pack(self._name, pattern, expires_at)
@@ -125,14 +125,9 @@ class Mailbox:
         for row in rows:
             messages, expires_at, *_ = unpack(row.value)
             take(messages)
-            expiry = _expiry_key(row.key, expires_at)
+            expiry = expiry_key(row.key, expires_at)
             deletion = Write(row.key, row.stamp, connection.new_row_version(), None, (), [expiry])
             deletions.append(connection.write(deletion))
         if deletions:
             await asyncio.wait(deletions)
         return len(rows) == _PAGE
-
-
-def _expiry_key(key: bytes, expires_at: float) -> bytes:
-    expiry_key, _ = expiry_of(key, expires_at)
-    return expiry_key

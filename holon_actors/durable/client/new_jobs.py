@@ -38,7 +38,7 @@ from holon_actors.durable.rows import (
     JobRows,
     JobSpan,
     child_nonce,
-    expiry_of,
+    expiry_key,
     keys,
     pack,
 )
@@ -309,7 +309,7 @@ class NewJob(JobRows):
         That other row does not exist. In this form, engines of any release clean up the rank.
         """
         queue = blake2b(pack(self.head.queue), digest_size=8).digest()
-        prefix, _ = expiry_of(keys.RANKS + queue, due + _RANK_KEPT_S)
+        prefix = expiry_key(keys.RANKS + queue, due + _RANK_KEPT_S)
         return Range(prefix, keys.after(prefix), 1, reverse=True)
 
     def set_parent(self, parent: Head) -> None:

@@ -80,8 +80,8 @@ async def _has_engine_above(connection: StoreConnection, head: Head, peers: Peer
     """Return whether an engine has the flow of an ancestor. Such an engine also runs the children
     of that flow, even if it has not registered them.
     """
-    while head.parent is not None:
-        (row,) = await connection.get([keys.head(head.parent[0])])
+    while (parent := head.parent_job) is not None:
+        (row,) = await connection.get([keys.head(parent.id)])
         if row is None:
             return False
         head = Head.of(row.value)

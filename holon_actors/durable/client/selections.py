@@ -24,7 +24,7 @@ from holon_actors.durable.client.job_lists import JobFilter, JobLists, Unreadabl
 from holon_actors.durable.client.job_trees import cancel_job, plan_resume, read_peers, write_resumes
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, KeyQueue, keys, life_cycle, needs_force
+from holon_actors.durable.rows import Head, JobRef, JobRows, KeyQueue, keys, life_cycle, needs_force
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, STATUSES
 
@@ -38,13 +38,6 @@ _RESUMED_BATCH = 100
 _UNFINISHED = [status for status in STATUSES if status not in FINISHED]
 
 
-class _JobId(NamedTuple):
-    """Identifies a job, even if another one takes its id later."""
-
-    id: str
-    nonce: bytes
-
-
 class _Job(NamedTuple):
     """What is kept of a selected job."""
 
@@ -53,13 +46,13 @@ class _Job(NamedTuple):
     status: str
     is_in_progress: bool
     is_stopping: bool
-    parent: _JobId | None
+    parent: JobRef | None
     queue: tuple[str, str] | None
 
     @classmethod
     def of(cls, head: Head) -> _Job:
         """Return the summary of a job's row."""
-        parent = _JobId(*head.parent[:2]) if head.parent else None
+        parent = head.parent_job
         is_stopping = head.stopping is not None
         is_in_progress = life_cycle.is_in_progress(head)
         return cls(
@@ -173,7 +166,7 @@ class Selections:
         if selected.retrying is False:
             return 0
         pages = self._lists.pages(replace(selected, retrying=True))
-        targets = [_JobId(head.id, head.nonce) async for heads in pages for head in heads]
+        targets = [JobRef(head.id, head.nonce) async for heads in pages for head in heads]
         changed = 0
         async for jobs in self._batches(targets[::-1], _RESUMED_BATCH):
             async with self._connection.time_limit():
@@ -312,7 +305,7 @@ class Selections:
 
     async def _batches(
         self,
-        targets: Sequence[_Job] | Sequence[_JobId],
+        targets: Sequence[_Job] | Sequence[JobRef],
         size: int,
         *,
         with_marked: bool = False,
@@ -321,7 +314,7 @@ class Selections:
         included only `with_marked`.
         """
         for start in range(0, len(targets), size):
-            batch: Sequence[_Job | _JobId] = targets[start : start + size]
+            batch: Sequence[_Job | JobRef] = targets[start : start + size]
             async with self._connection.time_limit():
                 rows = await self._connection.get([keys.head(target.id) for target in batch])
             yield [

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from holon_actors.durable.connection import Idle, StoreConnection
 from holon_actors.durable.rows import Name, entity_layouts, keys, pack, unpack
@@ -19,9 +20,14 @@ from holon_actors.storage.store import Range, Row, Write
 _EXPIRED_PAGE = 500
 
 
-async def read_events(
-    connection: StoreConnection, name: Name, after: int, limit: int
-) -> tuple[Sequence[Row], Sequence[Row]]:
+class EventPage(NamedTuple):
+    """What one read of an entity's history shows."""
+
+    rows: Sequence[Row]
+    last_rows: Sequence[Row]  # the newest event, if there is one
+
+
+async def read_events(connection: StoreConnection, name: Name, after: int, limit: int) -> EventPage:
     """Return up to `limit` events with numbers above `after`, and the newest event. Events that are
     being deleted are left out of the page.
     """
@@ -32,10 +38,10 @@ async def read_events(
         snapshot = await connection.read([page, newest, keys.only(name.deleted_history)])
         rows, last_rows, deleted = snapshot.rows
         if not deleted:
-            return rows, last_rows
+            return EventPage(rows, last_rows)
         _, _, deleted_until, *_ = unpack(deleted[0].value)
         if deleted_until <= after:
-            return rows, last_rows
+            return EventPage(rows, last_rows)
         after = deleted_until
 
 

@@ -34,6 +34,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Layout, pack
+from holon_actors.jobs import JobStatus
 from holon_actors.storage.store import ABSENT, Write
 
 DEAD_LETTERS = b"D"
@@ -176,6 +177,20 @@ def send_write(
     return Write(key, ABSENT, row_version, used.packed(), rows)
 
 
+class FailedWork(NamedTuple):
+    """The message or reminder that has failed, and comes before all others."""
+
+    key: bytes  # the key of its row
+    attempts: int
+    retry_at: float
+    error: str
+
+    @classmethod
+    def of(cls, stored: list[Any]) -> FailedWork:
+        """Read `EntityHead.failure`, to which a later release may add values."""
+        return cls(*stored[:4])
+
+
 @dataclass(slots=True)
 class EntityHead(Layout):
     """An entity's owner and state."""
@@ -190,9 +205,7 @@ class EntityHead(Layout):
     # The time of the last message that the entity sent. Later messages must have later times.
     sent_at: float = 0.0
     wake_at: float | None = None  # The time of the first reminder, or of the retry of `failure`.
-    # The message or reminder that has failed, and comes before all others: the key of its row, the
-    # attempts so far, the time of the next one, and the error.
-    failure: list[Any] | None = None
+    failure: list[Any] | None = None  # a `FailedWork`
     # How many owners in a row have crashed before they got past the entity's stored work.
     crashes: int = 0
     blamed: list[Any] | None = None  # the key of a message or reminder, and its number of crashes
@@ -215,6 +228,14 @@ class SendId(NamedTuple):
     expires_at: float | None  # None if the row of its expiry belongs to the entity's host
 
 
+class JobEnd(NamedTuple):
+    """How a job that an entity has started has finished or paused."""
+
+    id: str
+    status: JobStatus
+    error: str | None
+
+
 @dataclass(slots=True)
 class Stored(Layout):
     """A message in an inbox."""
@@ -222,7 +243,7 @@ class Stored(Layout):
     data: bytes
     sent_at: float
     sender: list[str] | None = None  # The type and the key of the sending entity.
-    # For a `JobUpdate`: id, status and error. `data` then has the job's result, or is empty.
+    # For a `JobUpdate`: a `JobEnd`. `data` then has the job's result, or is empty.
     update: list[Any] | None = None
     id: list[Any] | None = None  # a `SendId`
     version: int = 0  # The version of the entity's class in the code of the sender.

@@ -26,7 +26,7 @@ from typing import Literal, NamedTuple
 
 from holon_actors.durable.codec import dump_error, error_text, short_inner_errors
 from holon_actors.durable.rows import keys, life_cycle
-from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
+from holon_actors.durable.rows.entity_layouts import JobEnd, Name, Stored, delivery
 from holon_actors.durable.rows.key_queues import DueJob, backlog_row, key_marker_for
 from holon_actors.durable.rows.layouts import Event, Head, JobRecord, Outcome, pack, unpack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
@@ -554,7 +554,7 @@ class JobRows:
         """Notify the subscribed entity, if any, of the job's new status."""
         head = self.head
         if head.subscriber is not None:
-            update = Stored(result, now, None, [head.id, head.status, error])
+            update = Stored(result, now, None, [*JobEnd(head.id, head.status, error)])
             if head.span is not None:
                 update.trace = JobSpan.of(head.span).context()._parts()
             for key, value in delivery(Name(*head.subscriber), update, head.nonce + keys.time(now)):
@@ -589,7 +589,12 @@ class JobRows:
 
 def expiry_of(key: bytes, expires_at: float) -> tuple[bytes, bytes]:
     """Return the expiry row that gets the row `key` deleted at a time."""
-    return keys.EXPIRIES + keys.time(expires_at) + b"r" + key, pack()
+    return expiry_key(key, expires_at), pack()
+
+
+def expiry_key(key: bytes, expires_at: float) -> bytes:
+    """Return the key of the row that `expiry_of` returns."""
+    return keys.EXPIRIES + keys.time(expires_at) + b"r" + key
 
 
 def marker_for(head: Head, row_version: int) -> tuple[bytes, bytes]:

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, fields
 from operator import attrgetter
-from typing import Any, ClassVar, Literal, NamedTuple, Self, cast
+from typing import Any, ClassVar, Literal, NamedTuple, Self
 
 import msgpack
 from holon_transports.codec.limits import new_packer
@@ -113,6 +113,13 @@ class Retry(NamedTuple):
     failures: tuple[JobRecord, ...] = ()
 
 
+class JobRef(NamedTuple):
+    """Identifies a job, even if another one takes its id later."""
+
+    id: str
+    nonce: bytes
+
+
 @dataclass(slots=True)
 class Head(Layout):
     """The state of a job. Every write of the job's rows is guarded by this row. Times are by the
@@ -129,7 +136,7 @@ class Head(Layout):
     priority: int = 0
     timeout_s: float | None = None
     deadline: float | None = None  # When the job times out.
-    parent: list[Any] | None = None  # The id and the nonce of the parent job.
+    parent: list[Any] | None = None  # a `JobRef`: see `parent_job`
     status: JobStatus = "queued"
     owner: str | None = None  # The engine that has the job in memory.
     ready_at: float | None = None  # Since when the job is in the queue.
@@ -238,14 +245,18 @@ class Head(Layout):
         return None if self.key is None else (self.flow, self.key)
 
     @property
+    def parent_job(self) -> JobRef | None:
+        """The job that has started this one as its child."""
+        return JobRef(*self.parent[:2]) if self.parent else None
+
+    @property
     def tree(self) -> bytes:
         """The nonce of the topmost job among this job and its ancestors."""
         if self.root:
             return self.root
         if not self.parent:
             return self.nonce
-        _, parent_nonce = self.parent
-        return cast("bytes", parent_nonce)
+        return JobRef(*self.parent[:2]).nonce
 
 
 @dataclass(slots=True)
@@ -396,6 +407,14 @@ class Outcome(Layout):
     in_cleanup: bool = False  # True if the error was raised by the job's cleanup.
 
 
+class EngineProcess(NamedTuple):
+    """The process of an engine: see `claiming.engine_process`."""
+
+    machine: str
+    pid: int
+    token: bytes  # tells the process from others that have had its id
+
+
 @dataclass(slots=True)
 class Lease(Layout):
     """The row by which an engine shows that it is alive. Others take over its jobs after
@@ -406,7 +425,7 @@ class Lease(Layout):
     started_at: float
     until: float
     lease_s: float
-    process: list[Any] | None  # The engine's process: see `claiming.engine_process`.
+    process: list[Any] | None  # an `EngineProcess`
     # The name and the version of each flow that the engine may run, in order of registration.
     flows: list[list[Any]]
     labels: list[str]

@@ -233,7 +233,7 @@ class DrivenEngine(DurableEngine):
 
     async def _cancel(self, head: Head) -> None:
         heads = self._observed.heads
-        while head.parent is not None and head.parent[0] in heads:
-            head = heads[head.parent[0]]
+        while (parent := head.parent_job) is not None and parent.id in heads:
+            head = heads[parent.id]
         # This uses a connection of its own, as the engine's may be in the middle of a commit.
         await JobStore(self._observed, self._retention_s).cancel(head.id)

@@ -17,8 +17,8 @@ def length_of(store: TaskStore, queue: str) -> int:
     async def count(jobs: JobStore) -> int:
         length = 0
         for flow in await _flows_in(jobs, queue):
-            due_jobs, _ = await measure_queue(jobs.connection, flow)
-            length += due_jobs
+            measure = await measure_queue(jobs.connection, flow)
+            length += measure.length
         return length
 
     return store.call(count)

@@ -32,7 +32,16 @@ from holon_actors.durable.entities.owner.turn_spans import TurnSpan
 from holon_actors.durable.entities.owner.turns import Handled, TurnOutcome
 from holon_actors.durable.entities.owner.used_ids import reused
 from holon_actors.durable.errors import PoisonMessage
-from holon_actors.durable.rows import Reminder, SendId, Stored, UsedId, entity_layouts, keys
+from holon_actors.durable.rows import (
+    FailedWork,
+    JobEnd,
+    Reminder,
+    SendId,
+    Stored,
+    UsedId,
+    entity_layouts,
+    keys,
+)
 from holon_actors.errors import Rejected
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.storage.store import Row
@@ -91,7 +100,7 @@ def message_of(stored: Stored, entity_class: type | None = None) -> Any:
     """Return the message in a row of an inbox. Raises `CodecError`."""
     if stored.update is None:
         return load_ask(stored.data, entity_class)
-    job_id, status, error = stored.update
+    job_id, status, error = JobEnd(*stored.update)
     result = values.load_as(stored.data, Any) if stored.data else None
     return JobUpdate(job_id, status, result, error)
 
@@ -168,7 +177,7 @@ class EntityInbox:
         name = self._buffer.name
         failure = self._buffer.head.failure
         ranges = [keys.only(name.head), keys.under(name.inbox, self._page_size)]
-        failed_key = None if failure is None else failure[0]
+        failed_key = None if failure is None else FailedWork.of(failure).key
         if failed_key is not None and failed_key.startswith(name.inbox):
             ranges.append(keys.only(failed_key))
         snapshot = await self._host.reads.read(*ranges)
@@ -223,8 +232,9 @@ class EntityInbox:
         reminder = buffer.first_reminder()
         failed_key = None
         if failure is not None:
-            failed_key, _, retry_at, *_ = failure
-            if retry_at > page.now:
+            failed = FailedWork.of(failure)
+            failed_key = failed.key
+            if failed.retry_at > page.now:
                 return None
         message = page.messages[0] if page.messages else None
         if reminder is not None and reminder.due <= page.now:

@@ -9,8 +9,8 @@ that it can be deleted if its owner dies.
 
 An *activation* is one period in which an engine, the *owner*, has the entity in memory. A *marker*
 is a row that announces a message in the entity's inbox; the hosts poll for markers. The *outbox*
-has the jobs that turns have submitted and that are still to be created. `head.failure` is `[key,
-attempts, retry_at, error]` for the message or reminder that waits for a retry.
+has the jobs that turns have submitted and that are still to be created. `head.failure` is the
+message or reminder that waits for a retry.
 
 The module does no I/O and reads no clock.
 """
@@ -26,6 +26,7 @@ from holon_actors.durable.entities.effects import Effects
 from holon_actors.durable.rows import (
     DeadLetter,
     EntityHead,
+    FailedWork,
     Name,
     Reminder,
     Stored,
@@ -195,7 +196,7 @@ class WriteBuffer:
     def first_reminder(self) -> Reminder | None:
         """Return the reminder that has failed, or else the one that is due first."""
         if self.head.failure:
-            failed_key = self.head.failure[0]
+            failed_key = FailedWork.of(self.head.failure).key
             if failed_key.startswith(self.name.reminders):
                 reminders = self.reminders.values()
                 return next(
@@ -235,7 +236,7 @@ class WriteBuffer:
         elif self.reminders.pop(name, None) is None:
             return
         self.put(key, None if reminder is None else reminder.packed())
-        if self.head.failure is not None and self.head.failure[0] == key:
+        if self.head.failure is not None and FailedWork.of(self.head.failure).key == key:
             self.head.failure = None
             # The messages that have waited behind the failed reminder need a marker again.
             self.put_inbox_marker()
@@ -275,12 +276,11 @@ class WriteBuffer:
         """Count a failed attempt. Returns the number of attempts if it was the last one."""
         attempts = 1
         if self.head.failure:
-            _, earlier_attempts, *_ = self.head.failure
-            attempts += earlier_attempts
+            attempts += FailedWork.of(self.head.failure).attempts
         if is_final or attempts > len(RETRY_DELAYS_S):
             return attempts
         delay_s = RETRY_DELAYS_S[attempts - 1] if asked is None else asked.seconds_from(latest)
-        self.head.failure = [key, attempts, latest + delay_s, error]
+        self.head.failure = [*FailedWork(key, attempts, latest + delay_s, error)]
         self.is_changed = True
         self._plan_wake()
         return None
@@ -297,8 +297,7 @@ class WriteBuffer:
         head = self.head
         first = self._earliest()
         if head.failure is not None:
-            _, _, retry_at, *_ = head.failure
-            head.wake_at = retry_at
+            head.wake_at = FailedWork.of(head.failure).retry_at
         else:
             head.wake_at = None if first is None else first.due
 
