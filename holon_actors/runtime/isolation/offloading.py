@@ -398,7 +398,7 @@ class _Branches:
                 if self._failure is not None:
                     return
         except Exception as error:  # noqa: BLE001  # raised by `results`
-            self.settle(position, (False, error))
+            self._fail(position, error)
 
     def is_needed(self, position: int) -> bool:
         """Return False if a branch before this position has failed."""
@@ -426,10 +426,14 @@ class _Branches:
         succeeded, value = outcome
         if succeeded:
             self._results[position] = value
-        elif self._failure is None or position < self._failure[0]:
-            self._failure = position, value
+        else:
+            self._fail(position, value)
+
+    def _fail(self, position: int, error: BaseException) -> None:
+        if self._failure is None or position < self._failure[0]:
+            self._failure = position, error
             # After a `StageCancelled`, the other branches stop before their next stage anyway.
-            if not isinstance(value, StageCancelled):
+            if not isinstance(error, StageCancelled):
                 self.cancel_after(position)
 
     def cancel_after(self, position: int) -> None:

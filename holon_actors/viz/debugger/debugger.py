@@ -176,7 +176,9 @@ class Debugger:
         self._begin(stop_first=stop_first)
         self._loop = asyncio.get_running_loop()
         self._job = DebuggedJob(self.flow, value, self._runner) if is_durable(self.flow) else None
-        self._launched = Launched(self.flow, coerced, self._runner, self._ended, self._job)
+        self._launched = Launched(
+            self.flow, coerced, self._runner, self._job, succeed=self._succeed, fail=self._fail
+        )
         return await self._stopped()
 
     def step(self) -> Awaitable[DebugState]:
@@ -363,9 +365,14 @@ class Debugger:
         self._waiting.append(change)
         await change
 
-    def _ended(self, succeeded: bool, result: Any) -> None:
+    def _succeed(self, result: Any) -> None:
         self._runner.end_run_to()
-        self._outcome = succeeded, result
+        self._outcome = True, result
+        self._changed()
+
+    def _fail(self, error: BaseException) -> None:
+        self._runner.end_run_to()
+        self._outcome = False, error
         self._changed()
 
     def _changed_anywhere(self) -> None:

@@ -26,8 +26,6 @@ from holon_actors.viz.debugger.loop_calls import current_loop_calls
 from holon_actors.viz.debugger.paused_time import PausedClock
 from holon_actors.viz.debugger.pausing import PausingRunner, _innermost, _outer_limits
 
-Ended = Callable[[bool, Any], None]  # (True, result) or (False, error), on the event loop
-
 
 def place_of(flow: Flow[Any, Any]) -> str:
     """Return "loop" or "thread". A thread replaces a process, whose nodes could not be paused."""
@@ -39,8 +37,8 @@ def place_of(flow: Flow[Any, Any]) -> str:
 
 
 class Launched:
-    """A debugged flow that has been started. `ended` is called once, with its outcome. A durable
-    flow runs as `job`.
+    """A debugged flow that has been started. Either `succeed` or `fail` is called once, on the
+    event loop. A durable flow runs as `job`.
     """
 
     def __init__(
@@ -48,11 +46,14 @@ class Launched:
         flow: Flow[Any, Any],
         value: Any,
         runner: PausingRunner,
-        ended: Ended,
         job: DebuggedJob | None,
+        *,
+        succeed: Callable[[Any], None],
+        fail: Callable[[BaseException], None],
     ) -> None:
         self._runner = runner
-        self._ended = ended
+        self._succeed = succeed
+        self._fail = fail
         # Cancels the flow's task. A sync flow in a thread has none.
         self._cancel: Callable[[], object] | None = None
         self._loop = asyncio.get_running_loop()
@@ -90,11 +91,11 @@ class Launched:
             with using_clock(PausedClock(current_clock())):
                 result = await running
         except BaseException as error:
-            self._ended(False, error)
+            self._fail(error)
             if is_from_user(error):  # a Ctrl-C ends the program
                 raise
         else:
-            self._ended(True, result)
+            self._succeed(result)
 
     def _run_in_thread(
         self,
@@ -104,9 +105,9 @@ class Launched:
     ) -> None:
         """Call `run(call, value)` in this thread, and report its outcome to the debugger's loop."""
         with using_clock(PausedClock(current_clock())):
-            outcome = run(call, value)
+            succeeded, outcome = run(call, value)
         with suppress(RuntimeError):  # the loop has closed, and no caller is left
-            self._loop.call_soon_threadsafe(self._ended, *outcome)
+            self._loop.call_soon_threadsafe(self._succeed if succeeded else self._fail, outcome)
 
     def _run_coroutine(self, call: Callable[[Any], Any], value: Any) -> tuple[bool, Any]:
         """Run an async flow in this thread, on an event loop of its own."""
