@@ -26,12 +26,16 @@ from holon_actors.durable.codec import dump_error, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.journal import LargeResults
 from holon_actors.durable.replay import (
+    BackoffCall,
     Finished,
     JobCall,
     Pause,
     Program,
     ReadResult,
+    SleepCall,
     Start,
+    StepCall,
+    TimeoutCall,
     pause_for,
 )
 from holon_actors.durable.rows import Head, JobInput, JobRecord, keys
@@ -161,8 +165,9 @@ class _DryRun:
         """
         if call.context is None:
             return b"" if call.value is None else values.dump(call.value)
+        assert isinstance(call, StepCall)  # A child job has effects.
         context = call.context.copy()
-        step = call.subject
+        step = call.step
         context.run(active_probe.set, None)
         context.run(current_step.set, StepInfo(self._head.id, call.key.text, self._head.key))
         submitter = submitter_of(self._engine)
@@ -171,7 +176,7 @@ class _DryRun:
 
 
 def _is_harmless(call: JobCall) -> bool:
-    if call.kind in ("sleep", "backoff"):
+    if isinstance(call, (SleepCall, BackoffCall)):
         # A timer that is no sleep may be a time limit, which must not expire.
         return call.record is None and call.name != "timer"
-    return not call.has_effects and call.kind != "timeout"
+    return not call.has_effects and not isinstance(call, TimeoutCall)

@@ -28,7 +28,7 @@ from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob
 from holon_actors.durable.host.waits import Waits
 from holon_actors.durable.replay import (
-    JobCall,
+    ChildCall,
     pause_for,
 )
 from holon_actors.durable.rows import (
@@ -71,7 +71,7 @@ class Children:
         self._unchecked: dict[JobRecord, None] = {}
         self._is_checking = False
         # The withdrawn calls whose children have not finished yet.
-        self._withdrawn: dict[JobRecord, JobCall] = {}
+        self._withdrawn: dict[JobRecord, ChildCall] = {}
 
     @property
     def is_busy(self) -> bool:
@@ -98,22 +98,22 @@ class Children:
                 self._waits.stopping[self._nonce_of(record)] = record
                 self._check_soon(self._run, record)
 
-    def attach(self, call: JobCall) -> bool:
+    def attach(self, call: ChildCall) -> bool:
         """Let a call wait for the child in its record. Returns False if it has to be launched."""
         record = call.record
-        self._services.registry.add_fallback(call.subject)
+        self._services.registry.add_fallback(call.flow)
         if record is None or record.child is None or record.status == "cancelled":
             return False
         self._waits.add(call, self._nonce_of(record))
         return record.status == "waiting"
 
-    def launch(self, call: JobCall) -> None:
+    def launch(self, call: ChildCall) -> None:
         """Store the child job of a call, unless it exists. The call fails if its flow has the name
         of another one.
         """
         run = self._run
         try:
-            self._services.registry.check_child(call.subject)
+            self._services.registry.check_child(call.flow)
         except ConfigError as error:
             self._waits.remove(call)
             self._journal.fail(self._journal.start_attempt(call, "running"), error)
@@ -126,13 +126,11 @@ class Children:
         now = connection.ordered(connection.now())  # children with a key start in this order
         self._share_place_with_variants(run.head)
         try:
-            job = call.context.copy().run(
-                child_job, run.head, job_id, call.subject, call.value, now
-            )
+            job = call.context.copy().run(child_job, run.head, job_id, call.flow, call.value, now)
         except CodecError as error:
             run.pause(pause_for(error, f"the input of child {call.name!r}", call.name))
             return
-        at_most_once = _may_not_repeat(call.subject)
+        at_most_once = _may_not_repeat(call.flow)
         status = "running" if is_new or call.record is None else call.record.status
         record = self._journal.start_attempt(call, status, at_most_once=at_most_once)
         record.child = job_id
@@ -154,7 +152,7 @@ class Children:
         if siblings:
             head.shared_places = sorted({*siblings, *(head.shared_places or ())})
 
-    def _new_id(self, call: JobCall) -> str:
+    def _new_id(self, call: ChildCall) -> str:
         """Return an id that no earlier attempt has had, whether of a retry or of a `resume`."""
         record = call.record
         if record is None:
@@ -218,14 +216,14 @@ class Children:
 
     # --- stopping ---
 
-    def withdraw(self, call: JobCall) -> bool:
+    def withdraw(self, call: ChildCall) -> bool:
         """Cancel the child of a call. Returns True while that has not finished."""
         record = call.record
         if record is None or record.order is not None:
             return False
         self.cancel(record)
         if record.is_stopping:
-            self._services.registry.add_fallback(call.subject)
+            self._services.registry.add_fallback(call.flow)
             self._withdrawn[record] = call
         return record.is_stopping
 

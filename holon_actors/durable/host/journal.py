@@ -28,7 +28,15 @@ from holon_actors.durable.codec import dump_error, error_text, load_error, value
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.job_output import JobOutput
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.replay import Finished, JobCall, Pause, Replay, pause_for
+from holon_actors.durable.replay import (
+    ChildCall,
+    Finished,
+    JobCall,
+    Pause,
+    Replay,
+    StepCall,
+    pause_for,
+)
 from holon_actors.durable.rows import (
     CLOCKS_DIFFER_S,
     Event,
@@ -273,7 +281,7 @@ class Journal:
             now = self._connection.now()
             record = call.record = record_of(call, seq, now, at_most_once=at_most_once)
             self.replay.add(record)
-        elif call.kind == "step":
+        elif isinstance(call, StepCall):
             record.rerun_at = self._connection.now()
         record.status = status
         record.at_most_once = at_most_once
@@ -281,7 +289,7 @@ class Journal:
         record.finished_at = None
         record.is_exempt = record.is_stopping = call.is_withdrawn
         # After a crash, an open step may make other calls. A child's outcome must be kept for it.
-        record.is_exempt |= call.position.open_step is not None and call.kind != "child"
+        record.is_exempt |= call.position.open_step is not None and not isinstance(call, ChildCall)
         record.is_cleanup = call.level > 0
         self.save(record)
         return record

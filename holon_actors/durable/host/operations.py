@@ -35,11 +35,18 @@ from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun,
 from holon_actors.durable.host.submit_once import SubmitOnce
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import (
+    BackoffCall,
+    ChildCall,
+    EventCall,
     JobCall,
+    LoopCall,
     Pause,
     Program,
+    SleepCall,
     Start,
+    StepCall,
     Submission,
+    TimeoutCall,
     is_submission,
     pause_for,
 )
@@ -100,33 +107,35 @@ class Operations:
         record = call.record
         self._timeouts.note_accepted(call)
         is_new = record is None or record.status in ("cancelled", "interrupted")
-        is_new_timeout = is_new and call.kind == "timeout"
+        is_new_timeout = is_new and isinstance(call, TimeoutCall)
         if record is None and len(self._journal.replay.records) + len(self.pending) >= RECORDS_MAX:
             advice = "use flows.loop, whose finished iterations are discarded, or child jobs"
             self._run.pause(
                 Pause("too-large", call.name, f"it has {RECORDS_MAX:,} records: {advice}")
             )
-        elif (call.kind == "loop" or is_new_timeout) and call.is_blocked:
+        elif (isinstance(call, LoopCall) or is_new_timeout) and call.is_blocked:
             # These wait for cancelled work too. A loop would otherwise discard the records of that
             # work, and a timeout would spend its time on waiting for it.
             self.pending[call] = None
-        elif call.kind == "loop":
+        elif isinstance(call, LoopCall):
             self._checkpoint(call)
         elif record is not None and record.has_result:
             self.results.append(call)
-        elif call.kind in ("step", "child"):
-            if call.kind == "step" or not self.children.attach(call):
+        elif isinstance(call, StepCall):
+            self.pending[call] = None
+        elif isinstance(call, ChildCall):
+            if not self.children.attach(call):
                 self.pending[call] = None
-        elif is_new_timeout:
+        elif is_new and isinstance(call, TimeoutCall):
             self._timeouts.add(call)
         else:
             if is_new:
                 record = self._journal.start_attempt(call, "waiting")
                 record.due = self._due(call)
-                if call.kind == "sleep":
-                    self._journal.rows.save_result(record, values.dump(call.subject.length))
-                elif call.kind == "backoff":
-                    stored_error = dump_error(call.subject.error)
+                if isinstance(call, SleepCall):
+                    self._journal.rows.save_result(record, values.dump(call.sleep.length))
+                elif isinstance(call, BackoffCall):
+                    stored_error = dump_error(call.plan.error)
                     record.error = error_text(stored_error)
                     record.inner_errors = short_inner_errors(stored_error)
             self.waits.add(call)
@@ -134,25 +143,24 @@ class Operations:
     def _due(self, call: JobCall) -> float | None:
         """Return when a sleep, a backoff or the wait for an event is over, or None for never."""
         connection = self._services.connection
-        subject = call.subject
         until: float | None
-        match call.kind:
-            case "sleep":
-                seconds = subject.seconds
-                until = subject.until
-            case "backoff":
-                seconds, until = subject.wait(connection.local_time())
-                if until is not None:
-                    until = min(until, connection.now() + WAIT_MAX_S)
-            case _:
-                seconds = subject.timeout_s
-                until = None
+        if isinstance(call, SleepCall):
+            seconds = call.sleep.seconds
+            until = call.sleep.until
+        elif isinstance(call, BackoffCall):
+            seconds, until = call.plan.wait(connection.local_time())
+            if until is not None:
+                until = min(until, connection.now() + WAIT_MAX_S)
+        else:
+            assert isinstance(call, EventCall)
+            seconds = call.wait.timeout_s
+            until = None
         if seconds is None:
             return until
         return connection.due_in(seconds) if seconds else connection.now()
 
-    def _checkpoint(self, call: JobCall) -> None:
-        """Carry out a "loop" call, which has no work but changes records.
+    def _checkpoint(self, call: LoopCall) -> None:
+        """Carry out a `LoopCall`, which has no work but changes records.
 
         A loop's first call records its start. Each later one replaces the records of an iteration
         by that iteration's result. The call of a `retry` replaces the records of a failed attempt
@@ -171,7 +179,7 @@ class Operations:
                 self._run.pause(pause_for(error, f"the value of loop {call.name!r}", call.name))
                 return
             if record.kind == "backoff":
-                self._drop_attempts(record, call.subject)
+                self._drop_attempts(record, call.dropped)
             for inner in journal.replay.finish_iteration(record):
                 journal.rows.discard(inner)
                 record.note_dropped(inner)
@@ -213,9 +221,9 @@ class Operations:
                 return False
         for call in calls:
             del self.pending[call]
-            if call.kind == "step":
+            if isinstance(call, StepCall):
                 self._launch_step(call)
-            elif call.kind == "child" and not (call.record and call.record.has_result):
+            elif isinstance(call, ChildCall) and not (call.record and call.record.has_result):
                 self.children.launch(call)
                 if call.record and call.record.has_result:
                     self.results.append(call)
@@ -225,12 +233,12 @@ class Operations:
             self._timeouts.start_all()
         return bool(calls)
 
-    def _launch_step(self, call: JobCall) -> None:
+    def _launch_step(self, call: StepCall) -> None:
         """Start an attempt of a step. Instead, a step with `idempotent=False` that may have run
         fails with `OutcomeUnknown`, and a step that keeps crashing its process pauses the job.
         """
         record = call.record
-        if record is not None and record.may_have_run and call.subject.at_most_once:
+        if record is not None and record.may_have_run and call.step.at_most_once:
             record.at_most_once = True
             self._journal.fail(record, OutcomeUnknown(call.name))
             self._take_step(call)
@@ -251,6 +259,7 @@ class Operations:
         event = program.advance()
         assert isinstance(event, Start)
         (call,) = event.calls
+        assert isinstance(call, StepCall)
         self.steps[call] = StepRun(self._run, self._services, call, self._timeouts, step)
 
     # --- finishing ---
@@ -329,20 +338,20 @@ class Operations:
         self.pending.pop(call, None)
         self.waits.remove(call)
         self._timeouts.remove(call)
-        if call.kind == "step":
+        if isinstance(call, StepCall):
             self._withdraw_step(call)
-        elif call.kind == "child":
+        elif isinstance(call, ChildCall):
             if not self.children.withdraw(call):
                 call.leave_barriers()
         elif call.record is not None:
             self._journal.cancel(call.record)
 
-    def _withdraw_step(self, call: JobCall) -> None:
+    def _withdraw_step(self, call: StepCall) -> None:
         """Stop a step that the code no longer waits for, as far as its kind allows. A step that
         sends a message or is shielded runs to its end.
         """
         record = call.record
-        is_unstoppable = call.subject.is_message or call.is_shielded
+        is_unstoppable = call.step.is_message or call.is_shielded
         must_finish = is_unstoppable and not call.is_abandoned
         if record is not None:
             if must_finish and record.status in ("running", "interrupted"):
@@ -354,13 +363,13 @@ class Operations:
             return
         # A step with `idempotent=False` is allowed to finish where that is possible. If it were
         # interrupted, its outcome would be unknown after a `resume`.
-        is_left_over_once = call.is_left_over and call.subject.at_most_once
+        is_left_over_once = call.is_left_over and call.step.at_most_once
         if must_finish or is_left_over_once:
             step.hold_back()
         elif step.can_be_cancelled or call.has_lost:
             step.give_up_transaction()
             step.stop()
-        elif call.subject.at_most_once and not self._journal.head.stopping:
+        elif call.step.at_most_once and not self._journal.head.stopping:
             step.give_up_transaction()
             step.hold_back()
         else:
@@ -390,9 +399,8 @@ class Operations:
 
     def prepare_timer(self, timer: JobCall) -> bool:
         """Like `prepare_stop`, for a timer that has expired."""
-        if timer.kind == "timeout":
-            _, watch = timer.subject
-            reached = (call for call in watch.calls if not call.is_protected_from(timer))
+        if isinstance(timer, TimeoutCall):
+            reached = (call for call in timer.watch.calls if not call.is_protected_from(timer))
             return self._give_up_transactions(reached)
         # This may be the timer of an `asyncio.timeout`, and only the code knows what that will
         # cancel. So no transaction is given up yet, but the commits in flight go first.
@@ -467,8 +475,9 @@ class Operations:
             journal.succeed(record, content.value)
         elif isinstance(content, Outcome):
             journal.take_outcome(record, content)
-        elif call.kind == "event":
-            wait = call.subject
+        elif isinstance(call, EventCall):
+            wait = call.wait
+            assert wait.timeout_s is not None
             journal.fail(record, FlowTimeout(f"{wait.made_by}({call.name})", wait.timeout_s))
         else:
             journal.succeed(record, self._timer_result(call))
@@ -487,10 +496,11 @@ class Operations:
         """Move an event to the invalid ones if it is not valid for the call. Returns True if so."""
         event = result.content
         head = self._run.head
+        assert isinstance(call, EventCall)
         assert isinstance(event, Event)
         assert result.key is not None
         try:
-            values.load_as(event.value, call.subject.types[event.name])
+            values.load_as(event.value, call.wait.types[event.name])
         except ValueError as error:
             event.error = str(error)
         else:
@@ -504,14 +514,13 @@ class Operations:
         """Return the length of a sleep, or the value of a backoff. For a timeout, return the name
         of a step within it whose outcome is unknown.
         """
-        if call.kind == "backoff" and call.value is not None:
+        if isinstance(call, BackoffCall) and call.value is not None:
             return values.dump(call.value)
-        if call.kind == "sleep" and call.record is not None:
+        if isinstance(call, SleepCall) and call.record is not None:
             return call.record.inline
-        if call.kind != "timeout":
+        if not isinstance(call, TimeoutCall):
             return b""
-        _, watch = call.subject
-        for inner in watch.calls:
+        for inner in call.watch.calls:
             is_interrupted = not inner.future.done() and not inner.is_protected_from(call)
             if is_interrupted and _has_started_once(inner):
                 return values.dump(inner.name)
@@ -523,7 +532,7 @@ def _must_wait(call: JobCall) -> bool:
     record = call.record
     if call.is_blocked:
         return True
-    return call.kind == "child" and record is not None and record.is_stopping
+    return isinstance(call, ChildCall) and record is not None and record.is_stopping
 
 
 def _has_started_once(call: JobCall) -> bool:
@@ -531,6 +540,6 @@ def _has_started_once(call: JobCall) -> bool:
     record = call.record
     if record is None:
         return False
-    if call.kind == "child" and call.is_unknown_if_interrupted:
+    if isinstance(call, ChildCall) and call.is_unknown_if_interrupted:
         return True
     return record.at_most_once and (record.may_have_run or record.has_result)

@@ -43,7 +43,14 @@ from holon_actors.durable.codec import error_text, load_error
 from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.receipts import Receipts
-from holon_actors.durable.replay import JobCall, Limit, Pause, Registry, Step, defines_another
+from holon_actors.durable.replay import (
+    Limit,
+    Pause,
+    Registry,
+    Step,
+    StepCall,
+    defines_another,
+)
 from holon_actors.durable.rows import Event, Head, JobInput, Outcome
 from holon_actors.errors import Rejected, see_manual
 from holon_actors.flows import Flow
@@ -69,7 +76,7 @@ _log = logging.getLogger("holon_actors.durable")
 class StandIn(Protocol):
     """Runs the steps of a test. They skip `rate_limit` and `throttle`, which use real time."""
 
-    def submit(self, engine: Engine, head: Head, call: JobCall) -> Execution[Any]:
+    def submit(self, engine: Engine, head: Head, call: StepCall) -> Execution[Any]:
         """Start an attempt of a step."""
 
 

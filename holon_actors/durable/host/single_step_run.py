@@ -26,7 +26,7 @@ from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import count_job, record_of
 from holon_actors.durable.host.services import JobServices, Runner
 from holon_actors.durable.host.step_run import StartedStep
-from holon_actors.durable.replay import JobCall, Permit
+from holon_actors.durable.replay import Permit, StepCall
 from holon_actors.durable.rows import JobInput, JobRows, Outcome
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
@@ -53,7 +53,7 @@ class SingleStepRun:
         rows: JobRows,
         flow: Flow[Any, Any],
         job_input: JobInput,
-        call: JobCall,
+        call: StepCall,
         free_slot: Release,
         permit: Permit | None,
     ) -> None:
@@ -82,7 +82,7 @@ class SingleStepRun:
         head.any_version = False
         head.version = self._flow.meta.version
         now = self._services.connection.now()
-        record = self._record = record_of(call, 1, now, at_most_once=call.subject.at_most_once)
+        record = self._record = record_of(call, 1, now, at_most_once=call.step.at_most_once)
         record.attempts = 1
         record.may_have_run = True
         self._rows.save(record)
@@ -122,7 +122,7 @@ class SingleStepRun:
     def _submit(self) -> None:
         services = self._services
         call = self._call
-        step = call.subject
+        step = call.step
         sink = StepOutput(self._output, call, 1)
         current_sink.set(sink)
         has_time = not services.time_slice.is_over()

@@ -41,7 +41,17 @@ from holon_actors.durable.host.receipts import Committed, RolledBack
 from holon_actors.durable.host.services import PROCESSES, JobServices
 from holon_actors.durable.host.step_transaction import StepTransaction
 from holon_actors.durable.host.waits import Waits
-from holon_actors.durable.replay import JobCall, Limit, Pause, Permit, Step, pause_for
+from holon_actors.durable.replay import (
+    JobCall,
+    Limit,
+    LoopCall,
+    Pause,
+    Permit,
+    StepCall,
+    TimeoutCall,
+    Watch,
+    pause_for,
+)
 from holon_actors.durable.rows import Head, JobRecord, life_cycle
 from holon_actors.flows import active_probe
 from holon_actors.flows.calling.body import AsyncCall, Wiring
@@ -63,7 +73,7 @@ from holon_actors.runtime.submission import submitter_of
 from holon_actors.serving.errors import OutcomeUnknown
 
 # Calls of these kinds do not start the timer of a `timeout` around them.
-_NO_WORK = ("timeout", "loop")
+_NO_WORK = (TimeoutCall, LoopCall)
 
 _EXIT_CODES = (-SIGTERM, -SIGINT)  # The exit codes of a process that a shutdown signal has killed.
 
@@ -89,21 +99,20 @@ class Timeouts:
         self._connection = connection
         self._journal = journal
         self._waits = waits
-        self._waiting: dict[object, JobCall] = {}  # The timeouts by their `Watch`.
+        self._waiting: dict[Watch, TimeoutCall] = {}
 
-    def add(self, timeout: JobCall) -> None:
+    def add(self, timeout: TimeoutCall) -> None:
         """Start a timer, unless all that is within it has still to start."""
-        _, watch = timeout.subject
-        inside = [call for call in watch.calls if not call.future.done()]
-        has_steps = any(call.kind in ("step", "loop") for call in inside)
+        inside = [call for call in timeout.watch.calls if not call.future.done()]
+        has_steps = any(isinstance(call, (StepCall, LoopCall)) for call in inside)
         if has_steps and not any(map(_runs, inside)):
-            self._waiting[watch] = timeout
+            self._waiting[timeout.watch] = timeout
         else:
             self._start(timeout)
 
     def note_accepted(self, call: JobCall) -> None:
         """Start the timers around a call that waits for no limit."""
-        if call.kind != "step" and call.kind not in _NO_WORK:
+        if not isinstance(call, StepCall) and not isinstance(call, _NO_WORK):
             self.start_around(call)
 
     def start_around(self, call: JobCall, passed: int | None = None) -> None:
@@ -129,18 +138,16 @@ class Timeouts:
 
     def remove(self, call: JobCall) -> None:
         """Forget a call, if it is a timeout that has not started."""
-        if call.kind == "timeout":
-            _, watch = call.subject
-            self._waiting.pop(watch, None)
+        if isinstance(call, TimeoutCall):
+            self._waiting.pop(call.watch, None)
 
     def clear(self) -> None:
         """Forget all timeouts."""
         self._waiting.clear()
 
-    def _start(self, timeout: JobCall) -> None:
+    def _start(self, timeout: TimeoutCall) -> None:
         record = self._journal.start_attempt(timeout, "waiting")
-        limit_s, _ = timeout.subject
-        record.due = self._connection.due_in(limit_s)
+        record.due = self._connection.due_in(timeout.limit_s)
         self._waits.add(timeout)
 
 
@@ -180,7 +187,7 @@ async def _unchanged(value: Any) -> Any:
 class StartedStep(NamedTuple):
     """The first attempt of a step, which has been called without a `StepRun`."""
 
-    call: JobCall
+    call: StepCall
     record: JobRecord
     execution: Execution[Any]
     output: StepOutput
@@ -235,7 +242,7 @@ class StepRun:
         self,
         run: RunningJob,
         services: JobServices,
-        call: JobCall,
+        call: StepCall,
         timeouts: Timeouts,
         started: StartedStep | None = None,
     ) -> None:
@@ -246,7 +253,7 @@ class StepRun:
         self._run = run
         self._services = services
         self._timeouts = timeouts
-        self._step: Step = call.subject
+        self._step = call.step
         self._needs_slot = False  # True once the step has passed its own limits.
         self._release: Release | None = None  # Frees the step's slot of the engine.
         # A copy of the record from before the start, with which the start can be undone.

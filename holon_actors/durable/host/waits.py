@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
-from holon_actors.durable.replay import JobCall
+from holon_actors.durable.replay import BackoffCall, EventCall, JobCall
 from holon_actors.durable.rows import Event, Head, JobRecord, Outcome, keys
 from holon_actors.storage.store import Range, Snapshot
 
@@ -85,12 +85,12 @@ class Waits:
         self.calls[call] = child_nonce
         if child_nonce is not None:
             self._by_nonce[child_nonce] = call
-        elif call.kind == "event":
+        elif isinstance(call, EventCall):
             self.takes_events = True
-            for name in call.subject.types:
+            for name in call.wait.types:
                 self._by_name.setdefault(name, {})[call] = None
                 self._note_first(name)
-        elif call.kind == "backoff":
+        elif isinstance(call, BackoffCall):
             self.backoffs[call] = call.record
         if call.record.due is not None:
             self._timer_count += 1
@@ -104,8 +104,8 @@ class Waits:
         self.backoffs.pop(call, None)
         if nonce is not None:
             del self._by_nonce[nonce]
-        elif call.kind == "event":
-            for name in call.subject.types:
+        elif isinstance(call, EventCall):
+            for name in call.wait.types:
                 del self._by_name[name][call]
                 if not self._by_name[name]:
                     del self._by_name[name]

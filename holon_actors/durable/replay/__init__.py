@@ -14,7 +14,21 @@ from holon_actors.durable.replay.variants import are_names_of_one_flow, job_name
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
-    from holon_actors.durable.replay.calls import LATE_ATTEMPT, JobCall, Limit, Permit, Step
+    from holon_actors.durable.replay.calls import (
+        LATE_ATTEMPT,
+        BackoffCall,
+        ChildCall,
+        EventCall,
+        JobCall,
+        Limit,
+        LoopCall,
+        Permit,
+        SleepCall,
+        Step,
+        StepCall,
+        TimeoutCall,
+        Watch,
+    )
     from holon_actors.durable.replay.compiling import (
         compiled,
         global_limits_of,
@@ -39,18 +53,26 @@ else:
 
 __all__ = [
     "LATE_ATTEMPT",
+    "BackoffCall",
+    "ChildCall",
+    "EventCall",
     "Finished",
     "JobCall",
     "Limit",
+    "LoopCall",
     "Pause",
     "Permit",
     "Program",
     "ReadResult",
     "Registry",
     "Replay",
+    "SleepCall",
     "Start",
     "Step",
+    "StepCall",
     "Submission",
+    "TimeoutCall",
+    "Watch",
     "are_names_of_one_flow",
     "can_find_cleanup",
     "compiled",

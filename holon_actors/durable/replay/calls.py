@@ -26,10 +26,10 @@ further attempts are *late*.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Mapping
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 from holon_actors.durable.rows import JobRecord, Kind
 from holon_actors.flows import Flow
@@ -41,12 +41,16 @@ if TYPE_CHECKING:
     from holon_actors.durable.replay.open_steps import OpenStep
     from holon_actors.durable.replay.program import Program
     from holon_actors.durable.replay.tasks import JobTask
+    from holon_actors.flows.combinators.waiting import EventBody, SleepBody
+    from holon_actors.flows.retrying import RetryWait
 
 
 # This text is in the scope of each record that a long `retry` may delete: see `retries`.
 LATE_ATTEMPT = "/retry "
 # This text is in the scope of each inner call of an open step: see `open_steps`.
 IN_OPEN_STEP = "/open step "
+
+ABSENT: Any = None  # Stands for the program and the future in a call that no code waits for.
 
 
 class Limit(NamedTuple):
@@ -220,22 +224,18 @@ async def run_at(position: Position, call: AsyncCall, value: Any) -> Any:
 
 @dataclass(slots=True, eq=False)
 class JobCall:
-    """Something that the code of a job waits for. The fields match those of `JobRecord`."""
+    """Something that the code of a job waits for. Each kind of call has a subclass.
 
-    kind: Kind
+    The fields match those of `JobRecord`.
+    """
+
+    kind: ClassVar[Kind]
     name: str
-    digest: bytes
-    has_effects: bool
-    position: Position
-    future: asyncio.Future[Any]  # The future belongs to the job's own event loop.
-    # What is called, by the kind of the call:
-    # - a step: its `Step`
-    # - a child: its flow
-    # - a sleep or an event: the body of the flow that waits
-    # - a backoff: its `BackoffPlan`
-    # - a timeout: the seconds and its `Watch`
-    # - the "loop" call of a `retry`: the records to delete
-    subject: Any = None
+    digest: bytes = b""
+    has_effects: bool = False
+    position: Position = field(default_factory=current_position.get)
+    # The future belongs to the job's own event loop. `Program.request` creates it.
+    future: asyncio.Future[Any] = ABSENT
     # The input of a step or a child, the result to store for a loop or a backoff, or the event that
     # a wait has received.
     value: Any = None
@@ -275,12 +275,8 @@ class JobCall:
 
     @property
     def is_abandoned(self) -> bool:
-        """True for a step that `has_lost`, and is a sync function or sends a message. The job
-        neither stops such a step nor waits for it.
-        """
-        if self.kind != "step" or not self.has_lost:
-            return False
-        return bool(self.subject.is_message or not self.subject.flow.is_async)
+        """True if the job neither stops the call's work nor waits for it: see `StepCall`."""
+        return False
 
     @property
     def is_unknown_if_interrupted(self) -> bool:
@@ -289,10 +285,9 @@ class JobCall:
         """
         if self.record is None or not self.record.at_most_once:
             return False
-        if self.kind == "step":
-            return True
-        child_flow = self.subject
-        return not child_flow.meta.durable and not child_flow.body.parts
+        if isinstance(self, ChildCall):
+            return not self.flow.meta.durable and not self.flow.body.parts
+        return True
 
     @property
     def is_blocked(self) -> bool:
@@ -305,10 +300,94 @@ class JobCall:
         """
         if self.level <= timeout.level:
             return False
-        return self.kind == "step" or self.position.is_shielded
+        return isinstance(self, StepCall) or self.position.is_shielded
 
     def leave_barriers(self) -> None:
         """Note that its work has finished."""
         for barrier in self.holds:
             del barrier.calls[self]
         self.holds = ()
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class StepCall(JobCall):
+    """The call of a step."""
+
+    kind: ClassVar[Kind] = "step"
+    step: Step
+
+    @property
+    def is_abandoned(self) -> bool:
+        """True for a step that `has_lost`, and is a sync function or sends a message. The job
+        neither stops such a step nor waits for it.
+        """
+        return self.has_lost and (self.step.is_message or not self.step.flow.is_async)
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class ChildCall(JobCall):
+    """The call of a child job."""
+
+    kind: ClassVar[Kind] = "child"
+    flow: Flow[Any, Any]
+
+
+class SleepTimes(NamedTuple):
+    """Stands in for the body of a sleep. It has the time to wait, and the length that the code has
+    asked for, which differ for a sleep in `matching.AddedSleeps`.
+    """
+
+    seconds: float | None
+    until: float | None
+    length: float | None
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class SleepCall(JobCall):
+    """A `flows.sleep`, or a timer of the job's event loop."""
+
+    kind: ClassVar[Kind] = "sleep"
+    sleep: SleepBody | SleepTimes
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class EventCall(JobCall):
+    """The wait for an event."""
+
+    kind: ClassVar[Kind] = "event"
+    wait: EventBody
+
+
+class BackoffPlan(NamedTuple):
+    """What follows a failed attempt."""
+
+    error: Exception
+    # Returns the wait before the next attempt. It is called when the backoff starts, and so not
+    # again in a replay.
+    wait: Callable[[float], RetryWait]
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class BackoffCall(JobCall):
+    """The wait between two attempts of a `retry`."""
+
+    kind: ClassVar[Kind] = "backoff"
+    plan: BackoffPlan
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class TimeoutCall(JobCall):
+    """The timer of a `timeout`."""
+
+    kind: ClassVar[Kind] = "timeout"
+    limit_s: float
+    watch: Watch
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class LoopCall(JobCall):
+    """A checkpoint of a loop or of a long `retry`. It has no work, but changes records."""
+
+    kind: ClassVar[Kind] = "loop"
+    # For a `retry`: the records to delete, each with the one that takes over its count of starts.
+    dropped: Mapping[JobRecord, JobRecord | None] = field(default_factory=dict)

@@ -21,7 +21,15 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.replay import combinators
-from holon_actors.durable.replay.calls import Limit, Permit, Step, current_position, run_at
+from holon_actors.durable.replay.calls import (
+    ChildCall,
+    Limit,
+    Permit,
+    Step,
+    StepCall,
+    current_position,
+    run_at,
+)
 from holon_actors.durable.replay.message_names import with_class_name
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, identity
@@ -242,7 +250,7 @@ def _as_step(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
         if message_class is not None:
             value = with_class_name(value, message_class.python_name)
         digest = program.digest(step.name, flow, value)
-        call = program.request("step", step.name, digest, step, value, has_effects=has_effects)
+        call = program.request(StepCall(step.name, digest, has_effects, step=step, value=value))
         if message_class is not None:
             call.message_class = [*message_class]
         return await program.result_of(call)
@@ -319,7 +327,7 @@ def _as_child(flow: Flow[Any, Any]) -> AsyncCall:
     async def run(value: Any) -> Any:
         program = current_position.get().program
         digest = program.digest(name, flow, value)
-        call = program.request("child", name, digest, flow, value, has_effects=True)
+        call = program.request(ChildCall(name, digest, has_effects=True, flow=flow, value=value))
         return await program.result_of(call)
 
     return run

@@ -35,8 +35,16 @@ from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.replay.calls import IN_OPEN_STEP, LATE_ATTEMPT, JobCall, current_position
+from holon_actors.durable.replay.calls import (
+    IN_OPEN_STEP,
+    LATE_ATTEMPT,
+    JobCall,
+    SleepCall,
+    SleepTimes,
+    current_position,
+)
 from holon_actors.durable.rows import JobRecord
+from holon_actors.flows.combinators.waiting import SleepBody
 from holon_actors.util.loops.asyncio_private import callback_of, run_handle
 from holon_actors.util.user_errors import error_text
 from holon_actors.util.values.secret_errors import without_secrets
@@ -63,7 +71,7 @@ class Timer(asyncio.TimerHandle):
     record even if a library has added or removed other timers.
     """
 
-    call: JobCall | None = None
+    call: SleepCall | None = None
 
     def prepare(self, loop: asyncio.AbstractEventLoop, seconds: float) -> None:
         """Create the timer's call, which is requested when the job next waits."""
@@ -76,9 +84,11 @@ class Timer(asyncio.TimerHandle):
             getattr(asyncio.current_task(), "last_step", None),
         )
         digest = blake2b(ascii(after).encode(), digest_size=16).digest()
-        body = _Replaced(round(seconds, 6), None, round(seconds, 4))
+        body = SleepTimes(round(seconds, 6), None, round(seconds, 4))
         position = position._replace(scope=f"{position.scope}/{body.length}s")
-        self.call = JobCall("sleep", name, digest, False, position, loop.create_future(), body)
+        self.call = SleepCall(
+            name, digest, position=position, future=loop.create_future(), sleep=body
+        )
         self.call.future.add_done_callback(self._expire)
         for tasks in position.task_sets:
             tasks.add(self.call)
@@ -104,14 +114,14 @@ class Timer(asyncio.TimerHandle):
             run_handle(self)
 
 
-def past_removed_sleeps(call: JobCall, numbered: Callable[[int], JobRecord | None]) -> int:
+def past_removed_sleeps(call: SleepCall, numbered: Callable[[int], JobRecord | None]) -> int:
     """Return the number of the record that a sleep continues, skipping sleeps that were removed.
 
     A later record is chosen if it has the sleep's length, and only finished sleeps lie before it.
     `numbered` finds the records of the sleep's scope by their numbers.
     """
     record = numbered(call.number)
-    while record is not None and _length_of(record) != call.subject.length:
+    while record is not None and _length_of(record) != call.sleep.length:
         following = numbered(record.number + 1)
         is_next = following is not None and following.seq - 1 == record.order
         record = following if is_next else None
@@ -122,29 +132,19 @@ def _length_of(record: JobRecord) -> Any:
     return values.load(record.inline) if record.inline else None
 
 
-class _Replaced(NamedTuple):
-    """Stands in for the body of a sleep. It has the time to wait, and the length that the code has
-    asked for, which differ for a sleep in `AddedSleeps`.
-    """
-
-    seconds: float | None
-    until: float | None
-    length: float
-
-
 class _Taken(NamedTuple):
     """The record that a sleep has taken although its length differs. It may be a later sleep's."""
 
     record: JobRecord
-    by: JobCall  # The sleep that has taken the record.
-    added: Any  # the body of the first sleep that has taken another's record
+    by: SleepCall  # The sleep that has taken the record.
+    added: SleepBody | SleepTimes  # the body of the first sleep that has taken another's record
     is_latest: bool = True  # True until another sleep follows.
     # True if a step has followed that had finished before the record started.
     is_early: bool = False
 
-    def belongs_to(self, call: JobCall) -> bool:
+    def belongs_to(self, call: SleepCall) -> bool:
         """Return whether the record really was that of `call`, a later sleep."""
-        has_its_length = self.is_latest and _length_of(self.record) == call.subject.length
+        has_its_length = self.is_latest and _length_of(self.record) == call.sleep.length
         is_its_record = self.is_early or has_its_length
         return is_its_record and self.by.future.done()
 
@@ -168,16 +168,16 @@ class AddedSleeps:
 
     def note(self, call: JobCall, record: JobRecord | None) -> None:
         """Register a call, with the record that it continues."""
-        if not self._taken and call.kind != "sleep":
+        if not self._taken and not isinstance(call, SleepCall):
             return
         place = call.digest if call.name == "asyncio.sleep" else call.scope
         position = call.loop, place
         taken = self._taken.pop(position, None)
-        if call.kind != "sleep":
+        if not isinstance(call, SleepCall):
             if taken is not None and record is not None and record.seq < taken.record.seq:
                 self._taken[position] = taken.after_step(record)
             return
-        body = call.subject
+        body = call.sleep
         if taken is not None:
             added = taken.added
             if taken.belongs_to(call):
@@ -185,8 +185,8 @@ class AddedSleeps:
             # If more of the earlier steps follow, this sleep was added too.
             self._taken[position] = _Taken(taken.record, taken.by, added, is_latest=False)
         if record is None:
-            call.subject = _Replaced(body.seconds, body.until, call.subject.length)
-        elif _length_of(record) != call.subject.length:
+            call.sleep = SleepTimes(body.seconds, body.until, call.sleep.length)
+        elif _length_of(record) != call.sleep.length:
             self._taken[position] = _Taken(record, call, body)
 
 
@@ -342,7 +342,7 @@ class Replay:
         counts = self._counts.setdefault(call.loop, {})
         identity = _identity(call)
         call.number = counts.get(identity, 0)
-        if call.kind == "sleep" and self._unrequested:
+        if isinstance(call, SleepCall) and self._unrequested:
             call.number = past_removed_sleeps(call, partial(self._numbered, call))
         counts[identity] = call.number + 1
 
@@ -362,7 +362,7 @@ class Replay:
                     self._new_open_steps.append(call)
             self._hold(call, is_new=True)
         continued = call.record
-        if may_match and continued is None and call.kind != "sleep":
+        if may_match and continued is None and not isinstance(call, SleepCall):
             # The code may have moved the call, which then gets a record of another scope later.
             moved = self._with_same_content(call)
             if moved:

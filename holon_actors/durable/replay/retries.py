@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from sys import _getframe
 from types import FrameType
-from typing import Any, NamedTuple
+from typing import Any
 
 from holon_transports.errors import CodecError
 
@@ -27,7 +27,10 @@ from holon_actors.durable.codec import input_digest
 from holon_actors.durable.replay.calls import (
     LATE_ATTEMPT,
     Attempts,
+    BackoffCall,
+    BackoffPlan,
     JobCall,
+    LoopCall,
     Position,
     current_position,
     run_at,
@@ -45,15 +48,6 @@ from holon_actors.serving import errors as serving_errors
 from holon_actors.util.loops.asyncio_private import suspended_frames
 
 ATTEMPTS_KEPT = 4
-
-
-class BackoffPlan(NamedTuple):
-    """What follows a failed attempt."""
-
-    error: Exception
-    # Returns the wait before the next attempt. It is called when the backoff starts, and so not
-    # again in a replay.
-    wait: Callable[[float], RetryWait]
 
 
 class LateAttempts:
@@ -105,9 +99,8 @@ class LateAttempts:
         backoff = self._backoff
         records = self._attempts.take_records()
         counted_by = {record: self._kept.get(record.key) for record in records}
-        await program.result_of(
-            program.request("loop", backoff.name, subject=counted_by, value=failed, record=backoff)
-        )
+        checkpoint = LoopCall(backoff.name, dropped=counted_by, value=failed, record=backoff)
+        await program.result_of(program.request(checkpoint))
         self._attempts.forget(records)
         for watch in self._first.watches:
             watch.forget_discarded(program.replay.records)
@@ -258,7 +251,7 @@ class _Retry:
     async def _wait(self, plan: BackoffPlan, failed: int | None) -> tuple[JobCall, Any]:
         """Wait for a backoff that stores `failed`. Returns its call and its stored result."""
         program = self.position.program
-        backoff = program.request("backoff", self._name, subject=plan, value=failed)
+        backoff = program.request(BackoffCall(self._name, plan=plan, value=failed))
         return backoff, await program.result_of(backoff)
 
 

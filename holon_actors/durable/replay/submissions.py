@@ -16,7 +16,7 @@ from functools import lru_cache
 from typing import Any
 
 from holon_actors.durable.codec import plain_form
-from holon_actors.durable.replay.calls import Step, current_position
+from holon_actors.durable.replay.calls import Step, StepCall, current_position
 from holon_actors.durable.replay.compiling import step_name
 from holon_actors.durable.rows import JobRecord
 from holon_actors.flows import flow
@@ -51,8 +51,8 @@ async def submit_as_step(submission: Submission) -> str:
         value = submission.options[option]
         identity.append(value if isinstance(value, str) else None)
     digest = program.digest(step.name, step.flow, identity)
-    call = program.request("step", step.name, digest, step, submission, has_effects=True)
-    job_id: str = await program.result_of(call)
+    call = StepCall(step.name, digest, has_effects=True, step=step, value=submission)
+    job_id: str = await program.result_of(program.request(call))
     return job_id
 
 

@@ -21,7 +21,7 @@ from copy import deepcopy
 from functools import partial
 from typing import Any, Literal, TypeVar
 
-from holon_actors.durable.replay import JobCall, Step, Submission
+from holon_actors.durable.replay import Step, StepCall, Submission
 from holon_actors.durable.rows import Head
 from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.inputs import AS_IT_IS, NO_INPUT, CallArguments, Parameters, bind_input
@@ -133,7 +133,7 @@ class WatchedAttempt:
     def __init__(
         self,
         head: Head,
-        call: JobCall,
+        call: StepCall,
         *,
         fake: Callable[..., Any] | None,
         thread: WaitingThread | None,
@@ -144,7 +144,7 @@ class WatchedAttempt:
     ) -> None:
         self.head = head
         self.call = call
-        self.step: Step = call.subject
+        self.step = call.step
         self.phase: Phase = "before"
         # Whether the faults of the current phase have been looked up.
         self.is_checked = False

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from holon_actors.durable.replay import JobCall
+from holon_actors.durable.replay import StepCall
 from holon_actors.durable.rows import Head
 from holon_actors.durable.testing.attempts import RunStep, WaitingThread, WatchedAttempt
 from holon_actors.durable.testing.clock import VirtualClock
@@ -43,7 +43,7 @@ class Steps:
         self._committed: dict[str, Any] = {}  # the results of transactions, by idempotency key
         self._attempts: dict[WatchedAttempt, None] = {}
 
-    def submit(self, engine: Engine, head: Head, call: JobCall) -> Execution[Any]:
+    def submit(self, engine: Engine, head: Head, call: StepCall) -> Execution[Any]:
         """See `StandIn.submit`."""
         attempt = WatchedAttempt(
             head,
