@@ -26,7 +26,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from inspect import Signature
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.util.wire_names import wire_named
@@ -139,6 +139,13 @@ def without_flow(supplied: Any) -> Any:
     return list(supplied.args) or supplied.kwargs
 
 
+class Bounds(NamedTuple):
+    """A range of numbers, with both ends."""
+
+    least: int
+    most: int
+
+
 @dataclass(frozen=True)
 class Parameters:
     """The properties of a signature that the input rule needs."""
@@ -184,13 +191,13 @@ class Parameters:
         return "one" if count == 1 and not self.takes_any_keyword else "many"
 
     @cached_property
-    def positional_bounds(self) -> tuple[int, int]:
+    def positional_bounds(self) -> Bounds:
         """The least and the largest number of values that are valid as positional arguments, or
         (0, -1) if keyword arguments are needed.
         """
         if self.shape != "many" or self.keyword_only & self.required:
-            return 0, -1
-        return len(self.required), len(self.positional)
+            return Bounds(0, -1)
+        return Bounds(len(self.required), len(self.positional))
 
     @cached_property
     def names(self) -> frozenset[str]:

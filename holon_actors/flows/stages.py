@@ -18,12 +18,12 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
+from holon_actors.flows.meta import FlowMeta, Isolation
 from holon_actors.flows.pickled_names import Token, new_token
 from holon_actors.flows.running import current_execution
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
-    from holon_actors.flows.meta import FlowMeta
     from holon_actors.flows.resources import Resource
 
 
@@ -58,7 +58,7 @@ class Limit:
 class Settings(NamedTuple):
     """The explicit settings of a flow."""
 
-    isolation: str = "auto"
+    isolation: Isolation = "auto"
     limit: Limit | None = None
 
 
@@ -125,7 +125,7 @@ def is_durable(flow: Flow[Any, Any]) -> bool:
 def _summarized(flow: Flow[Any, Any]) -> Summary:
     parts = [summary_of(part.flow) for part in flow.body.parts]
     isolation, limit = flow.settings
-    isolations = frozenset({isolation} - {"auto"})
+    isolations: frozenset[str] = frozenset({isolation} - {"auto"})
     limits = frozenset[Limit]() if limit is None else frozenset({limit})
     needed = [*flow.body.needs.values()]
     for part in parts:

@@ -408,6 +408,7 @@ class Caller:
             if node is None or not node.connected:
                 service.balancer.report(probe, HealthOutcome.UNREACHABLE, now)
             else:
+                assert node.link is not None
                 node.link.tell(Check(service.balancer, probe))
 
     async def _attempt(self, pick: Pick, state: CallState) -> tuple[Answered | None, AttemptResult]:
@@ -436,6 +437,7 @@ class Caller:
     ) -> tuple[Answered | None, AttemptResult]:
         """Ask a node to run the flow. If the caller stops waiting, the node is notified."""
         ref = node.ref
+        assert ref is not None
         if not has_capacity(ref):
             deadline = self._time() + left_s
             unsent = await _wait_for_link(ref, left_s)
@@ -461,6 +463,7 @@ class Caller:
             return None, AttemptResult("lost", str(error), HealthOutcome.UNREACHABLE)
         except CodecError as error:
             raise _unserializable(error, message.flow, node.url) from error
+        assert isinstance(reply, Answered)
         return reply, outcome_of(reply.code, reply.retry_after_s)
 
     def message(self, state: CallState, left_s: float, ahead: int = 0) -> CallFlow:

@@ -35,7 +35,7 @@ from holon_actors.actors.remote.peer import Peer
 from holon_actors.mesh.balancing import Balancer, HealthOutcome, Pick
 from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
 from holon_actors.mesh.discovery.static import StaticDiscovery
-from holon_actors.mesh.messages import CheckHealth, Offers, Subscribe
+from holon_actors.mesh.messages import Answered, CheckHealth, Offers, Subscribe
 from holon_actors.mesh.node_actor import ACTOR_NAME
 from holon_actors.mesh.service_table import BUSY, KnownNode, ServiceTable
 from holon_actors.serving import Code
@@ -244,6 +244,7 @@ class DiscoveryActor(Actor):
         self._leaving.pop(url, None)
         node = self._nodes.pop(url, None)
         if node is not None:
+            assert node.link is not None
             node.link.stop()
             _forget(self._table, node, self.system.loop.time())
 
@@ -281,6 +282,7 @@ class NodeLink(Actor):
             case Terminated(ref=ref, reason=reason) if ref == self.node.ref:
                 self._on_lost(reason)
             case _Present():
+                assert self.node.ref is not None
                 tell_always(self.node.ref, Subscribe(), self.ref)
             case PipeFailed(error=error):
                 self._on_no_link(error)
@@ -357,9 +359,11 @@ class NodeLink(Actor):
         self._settle()
 
     async def _check(self, check: Check) -> None:
+        assert self.node.ref is not None
         is_alive = False
         try:
             answered = await self.node.ref.ask(CheckHealth(), timeout=CONNECT_S)
+            assert isinstance(answered, Answered)
             is_alive = answered.code == Code.OK.value
         except ActorError:
             pass  # The node has not come back.

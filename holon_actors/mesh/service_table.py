@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.inputs import Parameters, bind_input
@@ -31,6 +31,9 @@ from holon_actors.serving.parameters import (
     parameters_as_list,
     parameters_from_list,
 )
+
+if TYPE_CHECKING:
+    from holon_actors.actors import ActorRef
 
 BUSY = "the node is busy, and has not responded yet"  # in `ServiceTable.out_of_reach`
 TAKES_INPUT = 2  # From this rank of `match_of` on, a version uses the input.
@@ -74,8 +77,8 @@ class KnownNode:
     ready: bool = False
     health_failure: str | None = None
     connected: bool = False
-    ref: Any = None  # the reference to the node's actor
-    link: Any = None  # the reference to the router's `NodeLink` for the node
+    ref: ActorRef[Any] | None = None  # the node's actor, once its link is up
+    link: ActorRef[Any] | None = None  # the router's `NodeLink` for the node
     # by flow, then by version
     offers: dict[str, dict[str | None, Offer]] = field(default_factory=dict)
 

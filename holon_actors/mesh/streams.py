@@ -111,6 +111,7 @@ class _Attempt:
             while True:
                 credit = self._take_credit()
                 if credit and not asking.done():
+                    assert node.ref is not None
                     tell_always(node.ref, ReadOn(message.number, credit), reader)
                 if inbox.items:
                     self.read += 1

@@ -16,6 +16,7 @@ from holon_actors.flows.running import NO_ORIGIN, Origin
 from holon_actors.runtime import Execution, PriorityLevel
 from holon_actors.runtime.outcomes import CallOutcome, is_rejection, outcome_of_error
 from holon_actors.runtime.scoped_calls import reported_to_sentry
+from holon_actors.serving.catalog import ServedFlow
 from holon_actors.trace_context import TraceContext
 from holon_actors.util.tracebacks import short_text
 from holon_actors.util.wire_names import wire_named
@@ -55,7 +56,7 @@ class Call:
     key_input: Any = None
     # `key_input` without the fields that the caller has left out, as a deploy may add some.
     sent_input: Any = None
-    served: Any = None  # a `ServedFlow` to run in place of the one that `flow` names
+    served: ServedFlow | None = None  # runs in place of the one that `flow` names
     span: TraceContext | None = None  # set by the server, once the flow is about to run
     failure_id: str = ""  # set by the server: see `FlowServer.new_failure_id`
     # These two are for a durable flow. By default, the job's id is derived from the caller and the

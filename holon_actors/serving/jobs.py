@@ -65,7 +65,7 @@ class Jobs(Protocol):
     """One server's use of a `DurableEngine`."""
 
     current: ContextVar[Any]  # the variable in which flows find `durable`
-    durable: Any
+    durable: DurableEngine
 
     @property
     def unavailable_reason(self) -> str | None:

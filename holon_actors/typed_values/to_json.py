@@ -144,7 +144,7 @@ def _by_method(value: Any) -> Any:
         if callable(getattr(value, "model_dump", None)):
             return _instead(dump_model(value, mode="json"))
         if is_lazy(type(value)):
-            items = with_lists(value)[0]
+            items = with_lists(value).value
             if items is not value:
                 return items
         if callable(getattr(value, "unicode_string", None)):

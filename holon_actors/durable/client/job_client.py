@@ -28,7 +28,6 @@ from holon_actors.durable.client.job_streams import Output, StreamPosition
 from holon_actors.durable.client.keyed_jobs import last_in_queue, time_behind
 from holon_actors.durable.client.many_submits import distinct_jobs
 from holon_actors.durable.client.new_jobs import (
-    IfQueued,
     JobFilters,
     JobOptions,
     KeywordFilters,
@@ -56,6 +55,7 @@ from holon_actors.durable.connection import IncreasingTimes, StoreClock
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, StagedCall, StagedEvent, schedule_of, topics
+from holon_actors.durable.rows.staged_rows import IfQueued
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Container, Sequence
 from contextvars import Context
 from dataclasses import replace
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from holon_actors.durable.client import outcomes, reports
 from holon_actors.durable.client.deletion import Deletion
@@ -52,6 +52,9 @@ from holon_actors.durable.rows import (
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime.execution import without_slot
 from holon_actors.storage.store import ABSENT, Row, Store, Write
+
+if TYPE_CHECKING:
+    from holon_actors.durable.entities.router import Router
 
 T = TypeVar("T")
 
@@ -136,7 +139,7 @@ class JobStore:
         self.staged: StagedCalls = StagedCalls(self.connection, self._keyed, self.create_as)
         self.runner: LocalRunner | None = None
         # The router of calls to entities, which `Entities` makes on first use.
-        self.router: Any = None
+        self.router: Router | None = None
         self._retention_s = retention_s
         self.listed = JobLists(self.connection)
         self.selections = Selections(self.connection, self.listed, retention_s, self._poll_soon)

@@ -21,7 +21,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from hashlib import blake2b
-from typing import Any, Literal, NamedTuple, TypedDict
+from typing import Any, NamedTuple, TypedDict
 
 from holon_transports import CodecError
 from holon_transports.codec.django_values import without_django_values
@@ -42,6 +42,7 @@ from holon_actors.durable.rows import (
     keys,
     pack,
 )
+from holon_actors.durable.rows.staged_rows import IfQueued
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.decorator import to_flow
@@ -58,7 +59,6 @@ from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.user_errors import add_note
 from holon_actors.util.values.item_copies import IMMUTABLE, is_flat, snapshot
 
-IfQueued = Literal["append", "skip", "replace"]
 Tags = str | Iterable[str]
 
 ID_MAX = 512

@@ -26,7 +26,7 @@ further attempts are *late*.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Hashable, Mapping
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
@@ -35,6 +35,7 @@ from holon_actors.durable.rows import JobRecord, Kind
 from holon_actors.flows import Flow
 from holon_actors.flows.calling.body import AsyncCall
 from holon_actors.flows.durations import Rate
+from holon_actors.flows.meta import Isolation
 from holon_actors.util.loops.asyncio_private import running_loop
 
 if TYPE_CHECKING:
@@ -58,11 +59,12 @@ class Limit(NamedTuple):
     their slots.
     """
 
-    key: Any
+    key: Hashable
     size: int
     name: str  # The name is the same on all engines. Jobs wait under it in the store.
     is_global: bool = False
     rate: Rate | None = None  # Only a `global_rate` has one. Its `size` is then the burst.
+    step_name: str = ""  # Only a global limit has one. Its rows in the store go by it.
 
 
 @dataclass(slots=True, eq=False)
@@ -89,7 +91,7 @@ class Step(NamedTuple):
     flow: Flow[Any, Any]  # The flow within `pacing`.
     # The `rate_limit` and `throttle` around it, outermost first.
     pacing: tuple[Flow[Any, Any], ...]
-    isolation: Any  # The isolation that it inherits from a composition, or None.
+    isolation: Isolation | None  # The isolation that it inherits from a composition.
     limits: tuple[Limit, ...]
     at_most_once: bool
     # True for a send to an entity or a submit, which may take effect even if it is cancelled.

@@ -40,6 +40,7 @@ from holon_actors.flows.combinators.waiting import ChildBody, EventBody, SleepBo
 from holon_actors.flows.durations import parse_rate
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.injection.transactions import TransactionBody
+from holon_actors.flows.meta import Isolation
 from holon_actors.flows.requirements import stages_of
 
 _MESSAGE = "_is_message"  # The attribute that `mark_as_message` sets on a flow.
@@ -55,7 +56,7 @@ _PACED_MAX = 256  # At most this many steps wait within a pacer.
 class _Inherited(NamedTuple):
     """The settings of a composition that apply to its steps."""
 
-    isolation: str | None = None
+    isolation: Isolation | None = None
     at_most_once: bool = False
 
 
@@ -176,7 +177,7 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
 
 def _inherited_by_parts(flow: Flow[Any, Any], inherited: _Inherited) -> _Inherited:
     """Return the settings that a composition passes on to its parts."""
-    isolation: str | None = flow.settings.isolation
+    isolation: Isolation | None = flow.settings.isolation
     if isolation == "auto":
         isolation = inherited.isolation
     # A composition also has `at_most_once` if only one of its parts has it. The other parts do not
@@ -190,11 +191,12 @@ def global_limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
     """Yield the `global_concurrency` and the `global_rate` of a flow, not those of its parts."""
     size = flow.meta.global_concurrency
     if size is not None:
-        yield Limit(step_name(flow), size, f"global_concurrency of {step_name(flow)}", True)
+        name = step_name(flow)
+        yield Limit(name, size, f"global_concurrency of {name}", True, step_name=name)
     if flow.meta.global_rate is not None:
         name = step_name(flow)
         rate = parse_rate(flow.meta.global_rate)
-        yield Limit(("rate", name), rate.starts, f"global_rate of {name}", True, rate)
+        yield Limit(("rate", name), rate.starts, f"global_rate of {name}", True, rate, name)
 
 
 def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:

@@ -16,11 +16,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Literal
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Layout, pack, unpack
 from holon_actors.errors import ConfigError
+
+IfQueued = Literal["append", "skip", "replace"]
 
 CALLS = b"i"
 IN_USE = b"vt"
@@ -41,7 +43,7 @@ class StagedSubmit(Layout):
     timeout_s: float | None
     delay_s: float
     start_at: float | None
-    if_queued: Any
+    if_queued: IfQueued
 
 
 @dataclass(slots=True)

@@ -14,7 +14,7 @@ from functools import lru_cache
 from itertools import chain, islice
 from operator import is_, length_hint
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_actors.util.values.core_schemas import schemas_in
 
@@ -40,7 +40,14 @@ def makes_iterators(schema: Any) -> bool:
     return any(part["type"] == "generator" for part in schemas_in(schema, serializers=True))
 
 
-def with_lists(value: Any) -> tuple[Any, bool]:
+class Listed(NamedTuple):
+    """A user's value with lists instead of pydantic's iterators."""
+
+    value: Any
+    has_replaced: bool
+
+
+def with_lists(value: Any) -> Listed:
     """Return a value with lists instead of pydantic's iterators, and whether any was replaced.
 
     Objects, dicts and lists are changed in place, so that their owner can read the items again and
@@ -48,7 +55,7 @@ def with_lists(value: Any) -> tuple[Any, bool]:
     Raises `ValueError` for an invalid item, and what a generator raises.
     """
     replacer = _Replacer()
-    return replacer.replaced(value), replacer.has_replaced
+    return Listed(replacer.replaced(value), replacer.has_replaced)
 
 
 def with_lists_for_sending(value: Any) -> tuple[Any, bool]:

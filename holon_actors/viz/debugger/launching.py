@@ -29,7 +29,7 @@ from holon_actors.viz.debugger.pausing import PausingRunner, _innermost, _outer_
 
 def place_of(flow: Flow[Any, Any]) -> str:
     """Return "loop" or "thread". A thread replaces a process, whose nodes could not be paused."""
-    isolation = flow.settings.isolation
+    isolation: str = flow.settings.isolation
     if isolation == "auto":
         default = "loop" if flow.is_async else "thread"
         isolation = summary_of(flow).place or default

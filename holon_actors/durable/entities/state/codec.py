@@ -136,7 +136,7 @@ class EntityType:
     def __init__(self, cls: Any) -> None:
         if not (isinstance(cls, type) and issubclass(cls, Entity)):
             raise ConfigError(f"DurableEngine(entities): {cls!r} is not a subclass of Entity")
-        self.cls: Any = cls
+        self.cls: type[Entity[Any]] = cls
         self.name = cls._entity_name
         self.version = cls._entity_version
         self.idle_timeout_s = cls._idle_timeout_s
