@@ -161,9 +161,9 @@ class Executor(Actor):
             except BaseException as error:
                 if is_from_user(error):  # a Ctrl-C ends the program, and this executor fails
                     raise
-                engine_state.settle(execution, False, error)
+                engine_state.workload.failed(execution, error)
             else:
-                engine_state.settle(execution, True, result)
+                engine_state.workload.succeeded(execution, result)
             ended += 1
             started = now
             now = clock()

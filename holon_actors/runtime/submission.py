@@ -398,11 +398,11 @@ def _run_inline(state: EngineState, execution: Execution[Any]) -> None:
     try:
         result = perform(execution)
     except BaseException as error:
-        state.settle(execution, False, error)
+        state.workload.failed(execution, error)
         if is_from_user(error):  # a Ctrl-C ends the program
             raise
     else:
-        state.settle(execution, True, result)
+        state.workload.succeeded(execution, result)
 
 
 async def _run_on_loop(state: EngineState, execution: Execution[Any], grant: AnyGrant) -> None:
