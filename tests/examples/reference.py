@@ -112,7 +112,7 @@ ALIASES = {
     "Flows": ("serving.catalog", "One flow or function, several, or a mapping from names to them."),
     "Tags": ("durable.client.new_jobs", "One tag of a job, or several."),
     "IfQueued": (
-        "durable.client.new_jobs",
+        "durable.rows.staged_rows",
         "Whether `DurableEngine.submit` adds a job, or returns or replaces a queued one.",
     ),
     "Catchup": ("durable.schedules.schedule", "Which missed times of a `Schedule` get a job."),
