@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from contextlib import aclosing
 
 import pytest
 
@@ -192,3 +193,76 @@ async def test_an_actor_that_waits_for_its_calls_has_their_number_and_stack(syst
     assert (detail.row.current_message, detail.row.calls) == ("Poller.poll", 2)
     assert table_cells([detail.row])[0]["calls"] == 2
     assert "\ncalls          2\n" in detail_text(detail)
+
+
+class Feed(Actor):
+    """Each method waits for ever: by itself, or for a caller that reads only one item."""
+
+    @handler
+    async def follow(self):
+        yield "first"
+        await asyncio.Event().wait()
+
+    @handler(concurrent=2)
+    async def count(self):
+        while True:
+            yield "next"
+
+    @handler
+    def repeat(self):
+        while True:
+            yield "next"
+
+    @handler(cancellable=True)
+    async def poll(self):
+        await asyncio.Event().wait()
+
+    @handler(cancellable=True, concurrent=2)
+    async def take(self):
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize(
+    ("method", "names"),
+    [
+        (Feed.follow, ["Feed.follow", "Event.wait"]),
+        (Feed.count, ["Feed.count"]),
+        (Feed.repeat, ["Feed.repeat"]),
+    ],
+)
+async def test_the_stack_of_a_stream_begins_with_its_generator(system, method, names):
+    feed = system.spawn(Feed)
+    async with aclosing(feed.stream(method())) as items:
+        await anext(items)
+        assert functions(_stacks.of_actor(feed)) == names
+    feed.kill()
+
+
+@pytest.mark.parametrize(("method", "name"), [(Feed.poll, "Feed.poll"), (Feed.take, "Feed.take")])
+async def test_the_stack_of_a_cancellable_method_begins_with_it(system, method, name):
+    feed = system.spawn(Feed)
+    asking = asyncio.create_task(feed.ask(method()))
+    await iterations()
+    assert functions(_stacks.of_actor(feed)) == [name, "Event.wait"]
+    asking.cancel()
+
+
+async def test_the_stack_of_a_generator_on_a_thread_begins_with_it(system):
+    is_waiting, may_end = threading.Event(), threading.Event()
+
+    class Rows(Actor):
+        @handler
+        def read(self):
+            is_waiting.set()
+            may_end.wait()
+            yield "row"
+
+    rows = system.spawn(Rows, dispatcher="thread")
+    async with aclosing(rows.stream(Rows.read(), 60)) as items:
+        reading = asyncio.ensure_future(anext(items))
+        await asyncio.to_thread(is_waiting.wait)
+        stack = _stacks.of_actor(rows)
+        may_end.set()
+        await reading
+    assert stack.where == "thread"
+    assert functions(stack)[0].endswith("Rows.read")
