@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
 from dataclasses import asdict, dataclass
 from functools import partial
@@ -32,6 +32,7 @@ from holon_actors import (
     blocking,
     flow,
     flows,
+    handler,
     remotable,
 )
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
@@ -87,6 +88,28 @@ class Archive(Actor):
         return message
 
 
+@remotable
+class Feed(Actor):
+    """Has methods that never end by themselves, and one that does."""
+
+    @handler
+    def repeat(self, payload: Payload) -> Iterator[Payload]:
+        yield from [payload] * 3
+
+    @handler(concurrent=1_000)
+    async def follow(self, payload: Payload) -> AsyncIterator[Payload]:
+        while True:
+            yield payload
+
+    @handler(cancellable=True, concurrent=1_000)
+    async def poll(self, payload: Payload) -> None:
+        await asyncio.Event().wait()
+
+    @handler
+    def ping(self) -> None:
+        pass
+
+
 @asynccontextmanager
 async def archive(**options: Any) -> AsyncIterator[ActorRef[Any]]:
     restart = OneForOne(max_restarts=1_000)
@@ -108,6 +131,30 @@ async def nodes() -> AsyncIterator[Nodes]:
         ActorSystem("host", bind=LOOPBACK, heartbeat=30, supervision=stop) as host,
     ):
         yield Nodes(client, host, client.ref(host.spawn(Archive).address))
+
+
+@asynccontextmanager
+async def feed(*, is_remote: bool = False) -> AsyncIterator[ActorRef[Any]]:
+    async with nodes() as (client, host, _):
+        yield (
+            client.spawn(Feed, dispatcher=Remote(host.endpoint)) if is_remote else host.spawn(Feed)
+        )
+
+
+async def read_all(ref: ActorRef[Any]) -> None:
+    assert len([item async for item in ref.stream(Feed.repeat(Payload()), 60)]) == 3
+
+
+async def leave_stream(ref: ActorRef[Any]) -> None:
+    await read_first(ref.stream(Feed.follow(Payload()), 60))
+
+
+async def cancel_poll(ref: ActorRef[Any]) -> None:
+    polling = asyncio.ensure_future(ref.ask(Feed.poll(Payload()), 60))
+    await asyncio.sleep(0)
+    await ref.ask(Feed.ping(), 60)  # The poll has begun by then.
+    polling.cancel()
+    await asyncio.wait([polling])
 
 
 async def tell_and_wait(ref: ActorRef[Any]) -> None:
@@ -150,6 +197,16 @@ ACTORS = {
         archive,
         lambda ref: expect(TimeoutError, ref.ask(["ignore", Payload()], 0.001)),
         has_cycles=True,
+    ),
+    "stream": Row(feed, read_all),
+    "closed stream of an actor": Row(feed, leave_stream),
+    "cancelled ask": Row(feed, cancel_poll, has_cycles=True),
+    "stream of a remote child": Row(partial(feed, is_remote=True), read_all),
+    "closed stream of a remote child": Row(
+        partial(feed, is_remote=True), leave_stream, has_cycles=True
+    ),
+    "cancelled ask of a remote child": Row(
+        partial(feed, is_remote=True), cancel_poll, has_cycles=True
     ),
     "cancelled timer": Row(archive, lambda ref: ref.ask(["schedule", Payload()])),
     "pipe": Row(archive, lambda ref: ref.ask(["pipe", Payload()])),

@@ -34,6 +34,7 @@ from holon_actors import (
     Worker,
     flow,
     flows,
+    handler,
     remotable,
 )
 from holon_actors.mesh import StaticDiscovery
@@ -104,6 +105,16 @@ class Producer(Actor):
         return self.refill(number)
 
 
+@remotable
+class Streamer(Actor):
+    def __init__(self, kind: str, returns_copy: bool) -> None:
+        self.refill = Refill(kind, returns_copy)
+
+    @handler
+    def produce(self):
+        yield from map(self.refill, NUMBERS)
+
+
 async def ask_all(ref):
     return await asyncio.gather(*(ref.ask(number, timeout=60) for number in NUMBERS))
 
@@ -134,6 +145,19 @@ async def remote_child(refill, dispatcher):
     async with ActorSystem("app", **NODE) as app, ActorSystem("host", **NODE) as host:
         on_host = Remote(str(host.endpoint), dispatcher=dispatcher)
         return await ask_all(app.spawn(Producer, *refill.arguments, dispatcher=on_host))
+
+
+async def local_stream(refill, dispatcher):
+    async with ActorSystem() as system:
+        streamer = system.spawn(Streamer, *refill.arguments, dispatcher=dispatcher)
+        return [item async for item in streamer.stream(Streamer.produce(), timeout=60)]
+
+
+async def remote_child_stream(refill, dispatcher):
+    async with ActorSystem("app", **NODE) as app, ActorSystem("host", **NODE) as host:
+        on_host = Remote(str(host.endpoint), dispatcher=dispatcher)
+        streamer = app.spawn(Streamer, *refill.arguments, dispatcher=on_host)
+        return [item async for item in streamer.stream(Streamer.produce(), timeout=60)]
 
 
 async def remote_pool(routing, refill, dispatcher):

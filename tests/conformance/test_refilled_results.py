@@ -50,6 +50,8 @@ WAYS = {
     "asker in a process": Way(refills.asker_in_process, HOLDS),
     "actor on another node": Way(refills.remote_actor, HOLDS),
     "remote child": Way(refills.remote_child, HOLDS),
+    "stream of a local actor": Way(refills.local_stream, HOLDS),
+    "stream of a remote child": Way(refills.remote_child_stream, HOLDS),
     "pool on another node": Way(partial(refills.remote_pool, "round-robin"), HOLDS),
     "pool with one queue": Way(partial(refills.remote_pool, "first-free"), HOLDS),
     "broadcast": Way(
