@@ -29,6 +29,10 @@ PRINTED = {
         "reserved the piano\ncharged 90000\npaid 90000\n"
         "reserved the harp\nreleased the harp\nthe harp was not approved\n"
     ),
+    "chat.py": (
+        "ada has joined\nbob has joined\nbob: tea?\nbob has left\n"
+        "carol has joined\ncarol does not read, and was dropped\n"
+    ),
     "hello_flow.py": "hello-holon-world\n",
     "bank_actor.py": "15\n",
     "engine_hello.py": "8\n8 succeeded\n",
