@@ -123,7 +123,7 @@ class PoolCell(Cell, PoolRef[Any]):
     def _reschedule(self) -> None:
         if self._phase is PoolPhase.CLOSED and self._delivery.is_emptied():
             self._schedule()
-        else:
+        elif self._delivery.free or self._flags != ELSEWHERE:  # Otherwise no turn could be due.
             super()._reschedule()
 
     def _can_take_message(self) -> bool:
