@@ -74,3 +74,10 @@ def test_what_a_finalizer_prints_does_not_follow_the_result(real_holon, write):
     ended = real_holon("run", file, "--json")
     assert json.loads(ended.out) == "hello"
     assert ended.err.splitlines() == ["loading", "running", "closed"]
+
+
+def test_the_stdout_of_a_flow_outlives_it_as_another_thread_may_be_printing(real_holon, write):
+    watch = "import weakref; weakref.finalize(sys.stdout, os.write, 2, b'freed').atexit = False"
+    ended = real_holon("run", write("greet.py", FILE.format(at_the_top=watch, in_the_flow="")))
+    assert ended.code == 0
+    assert "freed" not in ended.err

@@ -29,8 +29,9 @@ Format = Literal["auto", "json", "table"]
 STDOUT_FD = 1
 STDERR_FD = 2
 
-# The streams that user code has put in place of stdout or stderr. A freed stream closes the buffer
-# or descriptor that it wraps, which the command still needs. So they are kept until the exit.
+# The streams that user code has had as stdout or stderr. They are kept until the exit, because a
+# freed stream closes the buffer or descriptor that it wraps, which the command still needs. Python
+# also crashes if stdout is freed while another thread is within `print`.
 _user_streams: list[TextIO] = []
 
 
@@ -150,6 +151,7 @@ def data_only_stdout() -> Iterator[None]:
         try:
             yield
         finally:
+            _keep_user_stream(stand_in)
             if sys.stdout is not stand_in:
                 _keep_user_stream(sys.stdout)
             if sys.stderr is not stderr:
