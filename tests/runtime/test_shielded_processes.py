@@ -65,6 +65,19 @@ async def test_a_cancelled_map_starts_no_further_shielded_items(limit, tmp_path)
     assert sum(gate.has_ended() for gate in gates) == at_once
 
 
+@pytest.mark.matrix("alone")
+@pytest.mark.parametrize("after", [None, int], ids=["alone", "a stage"])
+async def test_a_retry_around_a_shield_frees_the_process_during_its_backoff(after):
+    parse = flow(lambda text: int(text), isolation="process", max_concurrency=1)
+    retried = flows.retry(flows.shield(parse), 1, delay=HOUR_S, jitter=False, max_delay=HOUR_S)
+    if after is not None:
+        retried |= after
+    async with Engine() as engine:
+        failing = engine.submit(retried, "no number")
+        assert await engine.execute(retried, "1") == 1
+        failing.cancel()
+
+
 async def test_a_shield_still_shares_the_process_of_the_stage_before_it():
     make_lock = flow(lambda _: threading.Lock(), isolation="process")
     async with Engine() as engine:

@@ -34,19 +34,26 @@ def place_of_whole(flow: Flow[Any, Any]) -> str | None:
     """
     place = summary_of(flow).place
     handles_crash = flow.settings.isolation == "auto" and flow.body.handles(WorkerCrashed)
-    if place == "process" and (handles_crash or shields_process(flow)):
+    if place == "process" and (handles_crash or _has_shield(flow)):
         return None
     return place
 
 
 def shields_process(flow: Flow[Any, Any]) -> bool:
+    """Return whether a call takes the permits of a shielded worker process before the flow starts.
+    A `retry` leaves that to its part, so that other calls can use the process during a backoff.
+    """
+    return _has_shield(flow) and not flow.body.handles(WorkerCrashed)
+
+
+def _has_shield(flow: Flow[Any, Any]) -> bool:
     """Return whether a flow is a `shield` around stages that run in one worker process, or is only
     a wrapper around such a shield, as `tap` is.
     """
     parts = flow.body.parts
     if len(parts) != 1 or flow.settings.isolation != "auto" or summary_of(flow).place != "process":
         return False
-    return flow.body.kind == "shield" or shields_process(parts[0].flow)
+    return flow.body.kind == "shield" or _has_shield(parts[0].flow)
 
 
 class Stage:
