@@ -109,6 +109,20 @@ async def test_a_new_task_can_be_initialized_again_for_another_loop(monkeypatch,
     assert steps == [task, task]
 
 
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="later Pythons have eager tasks")
+@pytest.mark.parametrize("exit_class", [SystemExit, KeyboardInterrupt])
+async def test_an_exit_in_the_first_step_of_a_task_goes_only_to_its_starter(exit_class) -> None:
+    tasks = []
+
+    async def work() -> None:
+        tasks.append(asyncio.current_task())
+        raise exit_class
+
+    with pytest.raises(exit_class):
+        SteppedTasks(asyncio.get_running_loop()).start(work(), copy_context())
+    assert not private.has_unretrieved_error(tasks[0])
+
+
 async def test_a_task_shows_what_it_awaits_and_whether_its_error_was_retrieved() -> None:
     loop = asyncio.get_running_loop()
     future, started = loop.create_future(), asyncio.Event()
