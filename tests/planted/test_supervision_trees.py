@@ -4,13 +4,16 @@ from dataclasses import replace
 
 from holon_actors.actors import _drain
 from holon_actors.actors.kernel import supervisor
+from holon_actors.actors.kernel.asks import leaving
 from holon_actors.actors.kernel.cells import handling
+from holon_actors.actors.kernel.cells.calls import cancel_calls
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.lifecycle import ordering, overdue, termination, transitions
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import abandon_task
 from holon_actors.actors.kernel.pools import pool_cell, staffing
 from holon_actors.actors.kernel.pools.one_queue import QueueDelivery
 from holon_actors.actors.kernel.reply import DeferredReply
+from holon_actors.actors.kernel.streams.reading import Reading
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, judge
 from holon_actors.testing import UnhandledErrors
 from tests.actors.trees.members import ACTIONS
@@ -225,3 +228,22 @@ def test_a_drain_that_does_not_count_the_messages_for_stopped_actors_is_found(mo
     assert_reported(
         "the drain counts", tree=owner_of_a_pool, actions=["stash"], disturbances=["tell"]
     )
+
+
+def test_a_stream_that_ends_before_its_last_items_are_read_is_found(monkeypatch):
+    def drop_the_unread(reading, error):
+        reading._unread.clear()
+        finish(reading, error)
+
+    finish = Reading._finish
+    monkeypatch.setattr(Reading, "_finish", drop_the_unread)
+    assert_reported("a stream ends after", actions=["nothing"], disturbances=["ask"])
+
+
+def test_a_caller_that_cancels_the_calls_of_others_is_found(monkeypatch):
+    def cancel_all(watch, cell, cancel):
+        build(watch, cell, lambda: (cancel(), cancel_calls(cell)))
+
+    build = leaving._CallerWatch.__init__
+    monkeypatch.setattr(leaving._CallerWatch, "__init__", cancel_all)
+    assert_reported("goes on after a cancellation", actions=["sleep"], disturbances=["ask"])

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from contextlib import suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from random import Random
@@ -28,6 +29,7 @@ from holon_actors import (
 from tests.actors.trees.plans import (
     CLASS_SHUTDOWN_S,
     DEFAULT_SHUTDOWN_S,
+    ROUNDING_S,
     ROUTINGS,
     BrokenFailure,
     Failure,
@@ -36,7 +38,8 @@ from tests.actors.trees.plans import (
     find_pool_path,
     key,
 )
-from tests.actors.trees.referee import Code, Instance, Job, Referee
+from tests.actors.trees.referee import Code, Instance, Job, Referee, find_job
+from tests.actors.trees.streams import Stream
 
 # Code that "never" returns does so at this time, long after every time limit.
 RELEASE_AT_S = 5_000.0
@@ -83,6 +86,8 @@ class World:
         self.hook_fault_rate = rng.choice([0.0, 0.1, 0.3, 0.6])
         self.broken_rate = rng.choice([0.0, 0.0, 0.2, 0.6])  # of errors and messages
         self.concurrent_rate = rng.choice([0.0, 0.0, 0.3, 0.9])
+        self.stream_rate = rng.choice([0.0, 0.0, 0.3, 0.9])  # of asks
+        self.cancellable_rate = rng.choice([0.0, 0.0, 0.3, 0.9])  # of the other asks
         self.faults_left = 25  # of hooks and signals, whose failures cause further ones
         self.pool: ActorRef[Any] | None = None  # the top-level one
 
@@ -120,9 +125,9 @@ class World:
             actor.stop()
 
     def any_actor(self) -> ActorRef[Any] | None:
-        """Return a living actor, which may have no instance yet."""
+        """Return a living actor of the tree, which may have no instance yet."""
         system = self.referee.system
-        paths = [actor.path for actor in system.snapshot()]
+        paths = [actor.path for actor in system.snapshot() if actor.path.startswith("/user/")]
         return system.lookup(self.rng.choice(paths)) if paths else None
 
     def any_job(self, verb: str) -> Job | None:
@@ -135,24 +140,39 @@ class World:
         is_broken = self.rng.random() < self.broken_rate
         job = self.referee.job(self.rng.choice(self.actions), target, verb, is_broken=is_broken)
         job.is_concurrent = self.rng.random() < self.concurrent_rate
+        if verb == "ask" and self.rng.random() < self.stream_rate:
+            job.stream = Stream(self.rng, DELAYS_S, self.referee.require)
+        elif verb == "ask" and self.rng.random() < self.cancellable_rate:
+            job.leaves_at = self.referee.now() + self.rng.choice([*DELAYS_S, 12.0, math.inf])
         return job
 
     async def call(self, job: Job, sender: ActorRef[Any] | None = None) -> None:
-        """Deliver a job with `ask` or `send`, without a timeout."""
+        """Deliver a job with `stream`, `ask` or `send`, and report how that ends."""
         job.is_awaited = True
+        job.caller = asyncio.current_task()
         try:
-            if job.verb == "ask":
-                reply = await job.target.ask(job, math.inf, sender=sender)
+            if job.stream is not None:
+                job.is_given_up = not await job.stream.read(job.target, job)
+            elif job.verb == "ask":
+                reply = await self._ask(job, sender)
                 self.referee.require(reply is job, f"{job} gets the wrong reply {reply}")
             else:
                 await job.target.send(job, sender)
-        except (ActorError, Failure, Refusal) as error:
+        except (ActorError, TimeoutError, Failure, Refusal) as error:
             self.referee.call_failed(job, error)
         except asyncio.CancelledError:
             job.is_given_up = True
             raise
         finally:
             job.is_awaited = False
+
+    async def _ask(self, job: Job, sender: ActorRef[Any] | None) -> object:
+        """Ask a cancellable method if the job has a time at which its caller leaves."""
+        if job.leaves_at is None:
+            return await job.target.ask(job, math.inf, sender=sender)
+        method = Member.serve_concurrently if job.is_concurrent else Member.serve
+        async with asyncio.timeout_at(None if job.leaves_at == math.inf else job.leaves_at):
+            return await job.target.ask(method(job), math.inf, sender=sender)
 
 
 def spawn(parent: Any, world: World, plan: Plan) -> ActorRef[Any]:
@@ -211,12 +231,13 @@ class ObservedSupervisor(Supervisor):
         self.world.end_at_start(self, self.false_start)
 
     def receive(self, message: Any, sender: Any) -> Any:
-        if not isinstance(message, Job):
+        job = find_job(message)
+        if job is None:
             return super().receive(message, sender)
-        message.outcomes.append("handled")
-        if message.action == "fail":
+        job.outcomes.append("handled")
+        if job.action == "fail":
             raise Failure(Directive.RESTART)
-        return message
+        return job if job.stream is None else job.stream.make_list()
 
     def restarting(self, error: BaseException, message: Any) -> None:
         self.referee.last_hook(self.instance, "restarting")
@@ -302,10 +323,16 @@ class Member(Actor, raises=Refusal):
     def receive(self, message: Any, sender: Any) -> Any:
         with self.referee.runs(self.instance, "a handler"):
             self.check_variable()
+            is_spared = not self.instance.is_interrupted
+            self.referee.require(is_spared, f"{self.instance} goes on after a cancellation")
+            if isinstance(message, Job) and message.stream is not None:
+                return self.start_stream(message, sender)
             if isinstance(message, Job) and message.is_concurrent:
                 return super().receive(Member.handle_concurrently(message), sender)
             if isinstance(message, Job):
                 return self.handle_job(message)
+            if find_job(message) is not None:
+                return super().receive(message, sender)
             if isinstance(message, ReceiveTimeout):
                 self.set_receive_timeout(None)
             if self.stashes_signals and message != "release" and not self.world.is_calm:
@@ -362,17 +389,81 @@ class Member(Actor, raises=Refusal):
     @handler(concurrent=CALLS_MAX)
     async def handle_concurrently(self, job: Any) -> Any:
         job.outcomes.append("handled")
-        action = "nothing" if self.world.is_calm else job.action
         self.running_calls += 1
         self.referee.require(self.running_calls <= CALLS_MAX, f"too many calls in {self.instance}")
         VARIABLE.set("set by a call")
         try:
             with self.referee.runs(self.instance, "a call") as code:
-                await self.wait(action if action in WAITS else self.rng.choice(["", "sleep"]), code)
-                self.act(action)
+                await self.work_on(job, code)
         finally:
             self.running_calls -= 1
         return job
+
+    # --- streams and cancellable methods ---
+
+    def start_stream(self, job: Job, sender: Any) -> Any:
+        if job.action == "stash" and not (job.was_stashed or self.world.is_calm):
+            job.was_stashed = True
+            with suppress(MailboxFull):
+                return self.stash()
+        if job.is_concurrent:
+            return super().receive(Member.produce_concurrently(job), sender)
+        method = Member.produce_slowly if job.action in WAITS else Member.produce
+        return super().receive(method(job), sender)
+
+    @handler
+    def produce(self, job: Any) -> Iterator[int]:
+        job.outcomes.append("handled")
+        stream = job.stream
+        with stream.runs(), self.referee.runs(self.instance, "a handler", job):
+            yield from stream.make_items(0, stream.acts_after)
+            self.act("nothing" if self.world.is_calm else job.action)
+            yield from stream.make_items(stream.acts_after, stream.length)
+
+    @handler
+    async def produce_slowly(self, job: Any) -> AsyncIterator[int]:
+        async with aclosing(self.produce_as("a handler", job)) as items:
+            async for item in items:
+                yield item
+
+    @handler(concurrent=CALLS_MAX)
+    async def produce_concurrently(self, job: Any) -> AsyncIterator[int]:
+        async with aclosing(self.produce_as("a call", job)) as items:
+            async for item in items:
+                yield item
+
+    async def produce_as(self, name: str, job: Job) -> AsyncIterator[int]:
+        job.outcomes.append("handled")
+        stream = job.stream
+        with stream.runs(), self.referee.runs(self.instance, name, job) as code:
+            for item in stream.make_items(0, stream.acts_after):
+                yield item
+            await self.work_on(job, code)
+            for item in stream.make_items(stream.acts_after, stream.length):
+                yield item
+
+    async def work_on(self, job: Job, code: Code) -> None:
+        action = "nothing" if self.world.is_calm else job.action
+        await self.wait(action if action in WAITS else self.rng.choice(["", "sleep"]), code)
+        self.act(action)
+
+    @handler(cancellable=True)
+    async def serve(self, job: Any) -> Any:
+        return await self.serve_as("a handler", job)
+
+    @handler(cancellable=True, concurrent=CALLS_MAX)
+    async def serve_concurrently(self, job: Any) -> Any:
+        return await self.serve_as("a call", job)
+
+    async def serve_as(self, name: str, job: Job) -> Job:
+        job.outcomes.append("handled")
+        with self.referee.runs(self.instance, name, job) as code:
+            await self.work_on(job, code)
+        is_in_time = min(self.referee.now(), code.cancelled_at) <= job.leaves_at + ROUNDING_S
+        self.referee.require(is_in_time, f"{job} goes on without its caller")
+        return job
+
+    # --- actions ---
 
     def reply_to_deferred(self) -> None:
         while self.deferred:

@@ -31,6 +31,7 @@ from tests.actors.trees.plans import (
     raise_always,
 )
 from tests.actors.trees.strategy_rules import StrategyRules
+from tests.actors.trees.streams import Stream
 
 
 @dataclass(eq=False)
@@ -47,6 +48,9 @@ class Job:
     was_stashed: bool = field(default=False, repr=False)
     is_concurrent: bool = False  # A concurrent method handles it.
     is_passed_on: bool = False  # An owner of a pool sends that pool a further job.
+    stream: Stream | None = field(default=None, repr=False)  # of an ask that is read as a stream
+    caller: asyncio.Task[Any] | None = field(default=None, repr=False)
+    leaves_at: float | None = None  # when the caller of a cancellable method gives up
 
 
 class BrokenJob(Job):
@@ -66,6 +70,7 @@ class Code:
     instance: Instance
     name: str
     began_at: float
+    job: Job | None
     cancelled_at: float = math.inf
 
 
@@ -85,6 +90,7 @@ class Instance:
     owner: Instance | None = None  # of the pool of a worker
     is_starting: bool = True
     has_asked_while_starting: bool = False
+    is_interrupted: bool = False  # its code was cancelled, although no caller of that has left
     is_ending: bool = False  # its last hook was called
     is_finished: bool = False  # its last hook has returned, or was cancelled
     has_ended: bool = False  # its constructor has failed, it was replaced, or its actor has stopped
@@ -222,8 +228,8 @@ class Referee:
     # --- handlers and hooks ---
 
     @contextmanager
-    def runs(self, instance: Instance, name: str) -> Iterator[Code]:
-        code = Code(instance, name, self.now())
+    def runs(self, instance: Instance, name: str, job: Job | None = None) -> Iterator[Code]:
+        code = Code(instance, name, self.now(), job)
         running = self.running.setdefault(instance.ref, [])
         for other in running:
             is_replaced = other.instance is not instance or name in ("restarting", "stopped")
@@ -241,8 +247,17 @@ class Referee:
 
     def cancelled(self, code: Code) -> None:
         code.cancelled_at = self.now()
+        code.instance.is_interrupted |= not self._has_caller_left(code.job)
         code.instance.is_starting = False
         code.instance.is_finished |= code.name in ("restarting", "stopped")
+
+    def _has_caller_left(self, job: Job | None) -> bool:
+        """A shutdown ends the readers of streams before their callers notice it."""
+        if job is not None and job.stream is not None:
+            return not job.is_awaited or self.is_shutting_down
+        if job is None or job.leaves_at is None:
+            return False
+        return not job.is_awaited or job.caller.cancelling() > 0
 
     def is_abandoned(self, code: Code) -> bool:
         return self.now() - code.cancelled_at >= GRACE_S - ROUNDING_S
@@ -279,6 +294,8 @@ class Referee:
         if isinstance(event.error, BrokenUserCode) and isinstance(event.message, BrokenJob):
             return  # of a key, which is only reported
         self.strategy_rules.failed(event)
+        is_cancellation = type(event.error).__name__ == "HandlerCancelled"
+        self.require(not is_cancellation, f"a cancellation fails {event.ref.path}")
         is_intended = isinstance(event.error, Failure) or (
             type(event.error).__name__ in ("RestartsExhausted", "HandlerCancelled")
         )
@@ -312,8 +329,12 @@ class Referee:
         return self.jobs[-1]
 
     def _dead_letter(self, event: DeadLetter) -> None:
-        if isinstance(event.message, Job):
-            self._undelivered(event.message, event.reason)
+        job = find_job(event.message)
+        if job is not None and event.reason == "caller-left":
+            self.require(self._has_caller_left(job), f"{job} is skipped, but its caller waits")
+            job.outcomes.append(event.reason)
+        elif job is not None:
+            self._undelivered(job, event.reason)
             is_lost = event.reason != "mailbox-full" and event.sender != event.recipient
             self.lost_in_shutdown += is_lost and self.is_shutting_down
 
@@ -353,10 +374,20 @@ class Referee:
         for job in self.jobs:
             self.require(not job.is_awaited, f"no reply to {job} from {job.target.path}")
 
+    def check_generators_are_closed(self) -> None:
+        for job in self.jobs:
+            self.require(not (job.stream and job.stream.is_open), f"{job} leaves a generator open")
+
     def check_outcomes(self) -> None:
         for job in self.jobs:
             is_right = len(job.outcomes) == 1 or (job.is_given_up and not job.outcomes)
             self.require(is_right, f"not exactly once: {job} to {job.target.path}: {job.outcomes}")
+
+
+def find_job(message: object) -> Job | None:
+    """Return the job that a message is, or that it passes to a `@handler` method."""
+    job = getattr(message, "job", message)
+    return job if isinstance(job, Job) else None
 
 
 def _siblings(instance: Instance) -> tuple[list[Instance], list[Instance]]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing, suppress
 from typing import Any, ClassVar
 
 from holon_actors import (
@@ -14,21 +15,31 @@ from holon_actors import (
     GroupJoined,
     GroupLeft,
     MailboxFull,
+    Request,
     Supervisor,
     Terminated,
     handler,
     remotable,
 )
 from tests.actors.trees.remote_plans import RemotePlan
-from tests.actors.trees.remote_referee import GROUP, Delivery, Job, RemoteReferee
+from tests.actors.trees.remote_referee import (
+    CANCELLABLE,
+    GROUP,
+    STREAMS,
+    Delivery,
+    Job,
+    RemoteReferee,
+    find_job,
+)
 
 SLOW_S = 0.2
 PIPE_S = 0.5
 SHUTDOWN_S = 3.0
 HARMLESS = ["nothing", "nothing", "quick", "slow", "stash", "defer", "watch"]
 HARMLESS += ["tell self", "tell child", "pipe", "call", "call", "refuse"]
+HARMLESS += [*CANCELLABLE, "sync stream", "stream", "concurrent stream"]
 HARMFUL = ["stop itself", "hang", "fail in started", "fail in constructor", "failing call"]
-HARMFUL += [directive.value for directive in Directive]
+HARMFUL += ["failing stream", *(directive.value for directive in Directive)]
 
 
 def spawn(parent: Any, plan: RemotePlan) -> ActorRef[Any]:
@@ -36,10 +47,14 @@ def spawn(parent: Any, plan: RemotePlan) -> ActorRef[Any]:
         return parent.spawn(_class_of(plan), plan.path, **_options(plan))
     (worker,) = plan.children
     options = _options(worker) | {"name": plan.name, "supervision": plan.strategy}
-    key = (lambda job: job.number % 5) if plan.routing == "consistent-hash" else None
+    key = _key if plan.routing == "consistent-hash" else None
     return parent.spawn_pool(
         Member, worker.path, size=plan.size, routing=plan.routing, key=key, **options
     )
+
+
+def _key(message: Any) -> int:
+    return find_job(message).number % 5
 
 
 def _class_of(plan: RemotePlan) -> type[Actor]:
@@ -123,6 +138,15 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S, raises=PermissionError):
             while self.deferred:
                 reply, number = self.deferred.pop()
                 reply.send(number)
+        elif isinstance(message, Job) and message.action in STREAMS:
+            methods = {
+                "sync stream": Member.produce,
+                "concurrent stream": Member.produce_concurrently,
+            }
+            method = methods.get(message.action, Member.produce_slowly)
+            return super().receive(method(message), sender)
+        elif isinstance(message, Request):
+            return super().receive(message, sender)
         return self.handle(message) if isinstance(message, Job) else None
 
     def handle(self, job: Job) -> Any:
@@ -174,6 +198,52 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S, raises=PermissionError):
         self.referee.require(self.instance.last_hook is None, f"a call outlasts {self.instance}")
         if job.action == "failing call":
             raise ValueError(Directive.RESTART.value)
+        return job.number
+
+    @handler
+    def produce(self, job: Job) -> Iterator[int]:
+        delivery = self.referee.deliveries[job.number]
+        self.referee.handled(delivery, self.instance)
+        with delivery.stream.runs():
+            yield from delivery.stream.make_items(0, delivery.stream.length)
+
+    @handler
+    async def produce_slowly(self, job: Job) -> AsyncIterator[int]:
+        async with aclosing(self.make_items(job)) as items:
+            async for item in items:
+                yield item
+
+    @handler(concurrent=2)
+    async def produce_concurrently(self, job: Job) -> AsyncIterator[int]:
+        async with aclosing(self.make_items(job)) as items:
+            async for item in items:
+                yield item
+
+    async def make_items(self, job: Job) -> AsyncIterator[int]:
+        delivery = self.referee.deliveries[job.number]
+        self.referee.handled(delivery, self.instance)
+        stream = delivery.stream
+        with stream.runs():
+            for item in stream.make_items(0, stream.acts_after):
+                yield item
+            await asyncio.sleep(SLOW_S)
+            if job.action == "failing stream":
+                raise ValueError(Directive.RESTART.value)
+            for item in stream.make_items(stream.acts_after, stream.length):
+                yield item
+
+    @handler(cancellable=True)
+    async def serve(self, job: Job) -> int:
+        return await self.work_on(job)
+
+    @handler(cancellable=True, concurrent=2)
+    async def serve_concurrently(self, job: Job) -> int:
+        return await self.work_on(job)
+
+    async def work_on(self, job: Job) -> int:
+        self.referee.handled(self.referee.deliveries[job.number], self.instance)
+        await asyncio.sleep(SLOW_S)
+        self.referee.require(self.instance.last_hook is None, f"{job} outlasts {self.instance}")
         return job.number
 
     def tell_own(self, ref: ActorRef[Any], plan: RemotePlan) -> None:

@@ -14,18 +14,28 @@ from holon_actors import (
     ActorSystem,
     DeadLetter,
     NodeUnreachable,
+    Request,
     RestartsExhausted,
     message,
 )
 from tests.actors.trees.remote_plans import RemotePlan
+from tests.actors.trees.streams import Stream
 
 GROUP = "members"  # that each instance joins on its host
+STREAMS = ["sync stream", "stream", "concurrent stream", "failing stream"]
+CANCELLABLE = ["cancellable", "cancellable call"]
 
 
 @message
 class Job:
     number: int
     action: str
+
+
+def find_job(sent: object) -> Job | None:
+    """Return the job that a message is, or that it passes to a `@handler` method."""
+    job = sent.job if isinstance(sent, Request) else sent
+    return job if isinstance(job, Job) else None
 
 
 @dataclass(eq=False, repr=False)
@@ -61,6 +71,13 @@ class Delivery:
     was_stashed: bool = False
     is_awaited: bool = False
     has_open_pipe: bool = False
+    stream: Stream | None = None  # of an ask that is read as a stream
+    has_left: bool = False  # Its caller has given up a stream or a cancellable ask.
+
+    @property
+    def may_leave(self) -> bool:
+        """True for a stream or a cancellable ask, which a task sends a little later."""
+        return self.job.action in (*STREAMS, *CANCELLABLE)
 
     @property
     def is_broadcast(self) -> bool:
@@ -146,6 +163,10 @@ class RemoteReferee:
     def last_hook(self, instance: Instance, name: str) -> None:
         self.require(instance.last_hook is None, f"{instance} runs a second last hook")
         instance.last_hook, instance.ended_at = name, self.now()
+        for delivery in self.deliveries:
+            is_open = delivery.stream is not None and delivery.stream.is_open
+            if is_open and instance in delivery.handlers:
+                self.require(False, f"a generator outlasts its instance: {delivery}")
         if name == "stopped" and not self.has_faults and not self.exceeds_shutdown_time:
             left = [each for each in self.living() if each.parent is instance]
             self.require(not left, f"{instance} stops out of order, before its children {left}")
@@ -184,13 +205,17 @@ class RemoteReferee:
         self.handling_order.append(delivery)
 
     def _dead_letter(self, event: DeadLetter) -> None:
-        if isinstance(event.message, Job):
-            self.deliveries[event.message.number].losses.append(event.reason)
+        job = find_job(event.message)
+        if job is not None and event.reason != "caller-left":
+            self.deliveries[job.number].losses.append(event.reason)
 
     def missing_outcome(self, delivery: Delivery) -> str | None:
         if delivery.is_awaited:
             return f"no reply to {delivery}"
-        may_vanish = delivery.is_from_host and delivery.has_met_faults
+        is_open = delivery.stream is not None and delivery.stream.is_open
+        if is_open and delivery.handlers[0].last_hook != "crash":
+            return f"a generator stays open: {delivery}"
+        may_vanish = delivery.has_left or (delivery.is_from_host and delivery.has_met_faults)
         if not (delivery.handlers or delivery.losses or may_vanish):
             return f"neither handled nor a dead letter: {delivery}"
         return None
@@ -218,6 +243,7 @@ class RemoteReferee:
         newest: Counter[ActorRef[Any]] = Counter()
         for delivery in self.handling_order:
             is_exempt = delivery.was_stashed or delivery.is_from_host or delivery.losses
+            is_exempt = is_exempt or delivery.may_leave
             if not is_exempt and delivery.plan.kind != "pool" and delivery.verb != "send":
                 is_in_order = delivery.job.number >= newest[delivery.target]
                 self.require(is_in_order, f"handled out of order: {delivery}")

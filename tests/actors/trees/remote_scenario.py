@@ -45,6 +45,7 @@ OPTIONS = {"check_determinism": False}  # of `explore`
 LOSS_S = 2 * HEARTBEAT_S  # after which both sides have lost a link
 PAUSES_S = [0.0, 0.0, 0.001, 0.003, 0.02, 0.3]
 DISTURBANCES = ["crash", "shut down", "shut down", "pause", "busy", "cut", "slow", "heal"]
+CONCURRENT = ["call", "cancellable call", "concurrent stream"]
 IN_FLIGHT_MAX, IN_FLIGHT_SLOW = 256, 2
 
 
@@ -146,9 +147,11 @@ class Round:
         """A deferred reply ends with its instance, and a broadcast with a worker of its pool. A
         failure also cancels the running calls.
         """
-        unfinished = ["defer", "call"] if event == "a failure" else ["defer"]
+        unfinished = ["defer", *CONCURRENT] if event == "a failure" else ["defer"]
         for delivery in self.lost():
-            is_deferred = delivery.job.action in unfinished and delivery.handlers
+            # The call of a stream waits for its reader before the generator starts.
+            may_have_begun = delivery.handlers or delivery.stream
+            is_deferred = delivery.job.action in unfinished and may_have_begun
             self.require(is_deferred or self.is_for_a_worker(delivery), f"{event} loses {delivery}")
 
     def require_finished_work(self, event: str) -> None:

@@ -10,14 +10,24 @@ from typing import Any
 
 from holon_actors import ActorError, ActorRef, ActorSystem, MailboxFull
 from holon_actors.testing import Simulation
-from tests.actors.trees.remote_members import Observed, spawn
+from tests.actors.trees.remote_members import SLOW_S, Member, Observed, spawn
 from tests.actors.trees.remote_plans import HOME, LABELS, WINDOW_S, RemotePlan
-from tests.actors.trees.remote_referee import GROUP, Delivery, Instance, RemoteReferee
+from tests.actors.trees.remote_referee import (
+    CANCELLABLE,
+    GROUP,
+    STREAMS,
+    Delivery,
+    Instance,
+    RemoteReferee,
+)
+from tests.actors.trees.streams import Stream
 
 SEED = f"sim://{HOME}"
 HEARTBEAT_S = 4.0  # most of the work of a run is heartbeats
 REST_MAX_S = 30 * HEARTBEAT_S
 POLL_S = 0.6
+CLIENT = "client"  # a node outside of the cluster
+PATIENCES_S = [0.0, 0.002, SLOW_S / 2, SLOW_S, 1.5 * SLOW_S]
 
 
 class World:
@@ -28,6 +38,7 @@ class World:
         self.referee.observe(self.home)
         self.hosts: dict[str, ActorSystem] = {}  # that run or are frozen
         self.joins: dict[str, asyncio.Task[Any]] = {}
+        self.client: ActorSystem | None = None
         self.leaving: set[str] = set()
         self.tasks: list[asyncio.Task[None]] = []
         self.expects_balance = False
@@ -102,29 +113,53 @@ class World:
     def post(
         self, action: str, ref: ActorRef[Any], plan: RemotePlan, verb: str = "tell"
     ) -> Delivery:
+        if action in STREAMS and plan.routing == "broadcast":
+            action = "nothing"
         delivery = self.referee.new_delivery(action, ref, plan, verb, is_from_host=False)
         if action == "watch" and plan.kind == "plain":
             # A restart drops the signals about an actor's own children.
             others = [each for _, each, _ in self.actors() if not each.path.startswith(ref.path)]
             delivery.watched = self.rng.choice(others) if others else None
-        if verb == "tell":
+        if delivery.may_leave:
+            delivery.verb, delivery.is_awaited = "ask", True
+            self.tasks.append(asyncio.create_task(self._wait_for(self._ask(delivery), delivery)))
+        elif verb == "tell":
             ref.tell(delivery.job)
         else:
             delivery.is_awaited = True
             call = (
-                ref.ask_future(delivery.job, math.inf) if verb == "ask" else ref.send(delivery.job)
+                asyncio.wrap_future(ref.ask_future(delivery.job, math.inf))
+                if verb == "ask"
+                else ref.send(delivery.job)
             )
             self.tasks.append(asyncio.create_task(self._wait_for(call, delivery)))
         return delivery
 
+    async def _ask(self, delivery: Delivery) -> Any:
+        """Read a stream, or ask a cancellable method, from home or from a third node."""
+        job, ref = delivery.job, delivery.target
+        if self.rng.randrange(3) == 0 and not self.referee.has_faults:
+            self.client = self.client or self.sim.node(CLIENT, heartbeat=HEARTBEAT_S)
+            ref = self.client.ref(ref.address)
+        if job.action in CANCELLABLE:
+            method = Member.serve if job.action == "cancellable" else Member.serve_concurrently
+            async with asyncio.timeout(self.rng.choice([None, None, *PATIENCES_S])):
+                return await ref.ask(method(job), math.inf)
+        delivery.stream = Stream(self.rng, PATIENCES_S, self.referee.require)
+        delivery.has_left = not await delivery.stream.read(ref, job)
+        return job.number
+
     async def _wait_for(self, call: Any, delivery: Delivery) -> None:
         try:
-            reply = await (call if delivery.verb == "send" else asyncio.wrap_future(call))
+            reply = await call
             replies = reply if delivery.is_broadcast and reply is not None else [reply]
             is_right = delivery.verb == "send" or set(replies) == {delivery.job.number}
             self.referee.require(is_right, f"the wrong reply {reply} to {delivery}")
         except (ValueError, PermissionError):
             self.referee.require(delivery.handlers, f"the error of another message for {delivery}")
+        except TimeoutError:
+            self.referee.require(delivery.may_leave, f"{delivery} times out")
+            delivery.has_left = True
         except MailboxFull:
             delivery.losses[:] = ["mailbox-full"]
         except ActorError as error:
