@@ -53,7 +53,8 @@ def measured(count: int) -> float:
             cpu_s = asyncio.run(cpu_per_call(server, client, count))
         mean_size = statistics.mean(map(int, sizes))
     print(f"the mean size of a batch is {mean_size:.1f}", file=sys.stderr)
-    if mean_size < FULL_SHARE_MIN * BATCH:
+    # A smoke test sends too few requests to fill a batch.
+    if count >= BATCH and mean_size < FULL_SHARE_MIN * BATCH:
         raise ServerFailed("the batches are not full")
     return cpu_s
 

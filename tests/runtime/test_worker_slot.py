@@ -8,6 +8,7 @@ import random
 import signal
 import threading
 from collections.abc import Awaitable, Callable
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -375,8 +376,10 @@ async def test_a_timeout_at_the_moment_of_the_reply_does_not_end_the_next_flow()
 
 
 def _answered(execution: Any) -> bool:
-    worker = getattr(execution.stop, "func", None)
-    return worker is not None and worker.__self__._reply is None
+    if not isinstance(execution.stop, partial):
+        return False
+    _, worker, *_ = execution.stop.args
+    return worker._reply is None
 
 
 async def test_processes_that_a_flow_left_running_end_with_the_worker(

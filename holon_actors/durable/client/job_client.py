@@ -54,8 +54,7 @@ from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.connection import IncreasingTimes, StoreClock
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Head, StagedCall, StagedEvent, schedule_of, topics
-from holon_actors.durable.rows.staged_rows import IfQueued
+from holon_actors.durable.rows import Head, IfQueued, StagedCall, StagedEvent, schedule_of, topics
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT

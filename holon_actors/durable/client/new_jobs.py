@@ -33,6 +33,7 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry, are_names_of_one_flow, compiled, job_name_of
 from holon_actors.durable.rows import (
     Head,
+    IfQueued,
     JobInput,
     JobRecord,
     JobRows,
@@ -42,7 +43,6 @@ from holon_actors.durable.rows import (
     keys,
     pack,
 )
-from holon_actors.durable.rows.staged_rows import IfQueued
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.decorator import to_flow

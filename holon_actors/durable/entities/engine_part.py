@@ -49,7 +49,7 @@ class Entities:
         return self._router_of(self._engine._jobs)
 
     def _router_of(self, jobs: JobStore) -> Router:
-        router = jobs.router
+        router: Router | None = jobs.router
         if router is None:
             from holon_actors.durable.entities.router import Router  # noqa: PLC0415
 

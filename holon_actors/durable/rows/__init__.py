@@ -93,7 +93,13 @@ from holon_actors.durable.rows.schedule_times import (
     schedule_of,
     time_of,
 )
-from holon_actors.durable.rows.staged_rows import StagedCall, StagedEvent, StagedSend, StagedSubmit
+from holon_actors.durable.rows.staged_rows import (
+    IfQueued,
+    StagedCall,
+    StagedEvent,
+    StagedSend,
+    StagedSubmit,
+)
 
 __all__ = [
     "CLOCKS_DIFFER_S",
@@ -111,6 +117,7 @@ __all__ = [
     "Exhaustion",
     "FailedWork",
     "Head",
+    "IfQueued",
     "JobEnd",
     "JobInput",
     "JobRecord",
