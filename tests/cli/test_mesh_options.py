@@ -31,14 +31,17 @@ def test_a_discovery_is_chosen_by_its_first_word(where, kind):
         ("zeroconf:127.0.0.1, ::1", ("127.0.0.1", "::1")),
     ],
 )
-def test_the_interfaces_of_zeroconf_follow_its_colon(where, interfaces):
+def test_the_interfaces_of_zeroconf_follow_its_colon(where, interfaces, capsys):
     assert discovery_of(where)._interfaces == interfaces
+    assert capsys.readouterr().err == ""
 
 
-def test_an_interface_that_is_no_address_is_named(holon, flows_file):
-    ended = holon("node", flows_file, "--port", "0", "--discovery", "zeroconf:eth0")
-    assert ended.code == 2
-    assert "'eth0'" in ended.err
+@pytest.mark.parametrize("text", ["eth0", "_shop._tcp", "//local", "192.168.1", "127.0.0.2,eth0"])
+def test_zeroconf_warns_of_an_interface_that_is_no_address_and_stays_on_loopback(text, capsys):
+    assert discovery_of(f"zeroconf:{text}")._interfaces == ("127.0.0.1",)
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert warning.startswith("warning: --discovery zeroconf looks only on this machine")
+    assert repr(text.rpartition(",")[2]) in warning
 
 
 def test_a_word_that_is_none_of_them_is_refused_as_an_address(holon, tmp_path):

@@ -199,10 +199,8 @@ def discovery_of(
     from holon_actors.actors.remote.endpoints import named_peer  # noqa: PLC0415
 
     match kind:
-        case "zeroconf" if rest:
-            return mesh.ZeroconfDiscovery(interfaces=_split_at_commas(rest))
         case "zeroconf":
-            return mesh.ZeroconfDiscovery()
+            return _build_zeroconf(_split_at_commas(rest))
         case "dns":
             return mesh.DnsDiscovery(rest.partition("?")[0], peer=named_peer(rest) or None)
         case "etcd":
@@ -215,6 +213,19 @@ def discovery_of(
         return mesh.StaticDiscovery(_split_at_commas(where))
     except InvalidAddress as error:
         raise click.UsageError(f"--discovery: {error}") from error
+
+
+def _build_zeroconf(interfaces: list[str]) -> Discovery:
+    from holon_actors import ConfigError, mesh  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.cli.servers.logs import notice  # noqa: PLC0415
+
+    if interfaces:
+        try:
+            return mesh.ZeroconfDiscovery(interfaces=interfaces)
+        except ConfigError as error:
+            # Up to 0.9.0 the text after the colon was ignored, so such a command must still start.
+            notice(f"warning: --discovery zeroconf looks only on this machine: {error}")
+    return mesh.ZeroconfDiscovery()
 
 
 def _split_at_commas(text: str) -> list[str]:
