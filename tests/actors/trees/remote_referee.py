@@ -144,6 +144,12 @@ class RemoteReferee:
     def living(self) -> list[Instance]:
         return [each for each in self.instances if each.last_hook is None]
 
+    def is_restarting(self, address: str) -> bool:
+        last_hooks = [
+            instance.last_hook for instance in self.instances if instance.actor == address
+        ]
+        return last_hooks[-1:] == ["restarting"]
+
     def built(self, actor: Actor, plan: RemotePlan) -> Instance:
         address, node = str(actor.ref.address), actor.system.name
         parents = [each for each in self.living() if each.actor == str(actor.parent.address)]
@@ -155,7 +161,10 @@ class RemoteReferee:
         if not self.has_faults:
             twins = [each for each in self.living() if each.actor == address]
             self.require(not twins, f"{instance} runs beside {twins}")
-            has_parent = parents or plan.parent.kind in ("root", "pool")
+            # A child that was moving may start while its parent's `restarting` runs. It is stopped
+            # after that hook.
+            has_parent = parents or self.is_restarting(str(actor.parent.address))
+            has_parent = has_parent or plan.parent.kind in ("root", "pool")
             self.require(has_parent, f"{instance} has the unknown parent {actor.parent}")
         self.instances.append(instance)
         return instance
