@@ -124,7 +124,7 @@ def test_a_simulated_server_stops_as_its_cell_says(row, column, monkeypatch):
     check(observed, cell, SIMULATED_DRAIN_S if cell.uses_timeout else column.work_s)
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)  # The first test with Kafka also downloads and starts its broker.
 @pytest.mark.parametrize(("row", "column"), list_real_cells())
 async def test_a_command_stops_as_its_cell_says(row, column, request):
     cell = CELLS[row, column]
