@@ -150,7 +150,7 @@ def flow(fn: Any = None, **options: Any) -> Any:
             The flow keeps it as a stage of a composition.
         max_concurrency: how many calls of the flow may run at once on one engine, alone or as a
             stage. With process isolation, at most this many processes run it.
-        cancel_grace: how long a call in a worker process may go on after a cancellation or a
+        cancel_grace: how long a call in a worker process may keep running after a cancellation or a
             timeout, such as "30s". If it ends in that time, the process keeps its resources. The
             caller gets its error at once, and no further stage starts. Stages that share a process
             have the shortest of their times. On a composition, it is the default of the stages.
