@@ -71,9 +71,8 @@ METHOD_STARTED: Final = 60
 METHOD_ENDED: Final = 61  # (number) -> its error, or None
 FAILED_AT: Final = 62  # -> the message whose call has caused the next FAILED or FAILED_LATE
 FAILED_LATE: Final = 63  # -> the error of a call whose instance ends anyway
-FROM_METHOD: Final = (
-    65  # (number). This call has sent the next item, which ends the pipe's message.
-)
+# (number). This call has sent the next item, which ends the pipe's message.
+FROM_METHOD: Final = 65
 CANCEL_METHOD: Final = 64  # (number)
 
 # The name of the process's own `Admin`, below its actor. No child can have it.
