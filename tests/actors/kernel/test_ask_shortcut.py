@@ -1,6 +1,7 @@
 """An ask that an idle actor answers within its caller has the outcome of one from the mailbox."""
 
 import asyncio
+import traceback
 
 import pytest
 
@@ -114,6 +115,27 @@ async def test_a_lone_asker_lets_the_loop_run_after_at_most_128_asks(system, mon
         await quick.ask(None)
         callbacks.append(system._dispatcher.callbacks)
     assert max(map(callbacks.count, set(callbacks))) == 129  # The first has come from the mailbox.
+
+
+async def test_a_long_chain_of_asks_is_never_more_than_16_deep_on_the_stack(system, monkeypatch):
+    monkeypatch.setattr(dispatcher, "LONE_ASKER_S", 1000)
+    depths = []
+
+    class Link(Actor):
+        def __init__(self, successor):
+            self.successor = successor
+
+        async def receive(self, hops, sender):
+            frames = traceback.walk_stack(None)
+            depths.append(sum(frame.f_code is Link.receive.__code__ for frame, _ in frames))
+            return hops if self.successor is None else await self.ask(self.successor, hops + 1)
+
+    head = None
+    for _ in range(300):
+        head = system.spawn(Link, head)
+    for _ in range(3):
+        assert await head.ask(1) == 300
+    assert max(depths) <= 17  # The outermost ask may have come from the mailbox.
 
 
 async def test_an_asker_that_also_tells_is_not_alone(system, monkeypatch):
