@@ -476,9 +476,10 @@ class Operations:
         elif isinstance(content, Outcome):
             journal.take_outcome(record, content)
         elif isinstance(call, EventCall):
-            wait = call.wait
-            assert wait.timeout_s is not None
-            journal.fail(record, FlowTimeout(f"{wait.made_by}({call.name})", wait.timeout_s))
+            timeout_s = call.wait.timeout_s
+            if timeout_s is None:  # A deploy has removed the timeout, but the wait keeps its end.
+                timeout_s = result.at - record.started_at
+            journal.fail(record, FlowTimeout(f"{call.wait.made_by}({call.name})", timeout_s))
         else:
             journal.succeed(record, self._timer_result(call))
         return call

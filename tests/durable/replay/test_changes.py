@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from holon_actors import flow, flows
+from holon_actors import FlowTimeout, flow, flows
 from holon_actors.durable import JobPaused
 from tests.durable.kit import durable, simulated
 
@@ -170,6 +170,25 @@ async def test_a_sleep_that_has_started_keeps_its_end_when_others_change(
     await world.replace(node, version(after))
     await job
     assert ends_at <= world.sim.time() < ends_at + 2
+
+
+@pytest.mark.parametrize(
+    "build_wait",
+    [
+        lambda timeout: flows.wait_for_event("approved", timeout=timeout),
+        lambda timeout: flows.wait_for_any({"approved": bool, "denied": bool}, timeout=timeout),
+    ],
+)
+@simulated
+async def test_a_wait_for_an_event_keeps_its_end_when_its_timeout_is_removed(world, build_wait):
+    node = await world.start(flow(build_wait(100), name="job"))
+    job = await world.client.submit("job", 1)
+    await asyncio.sleep(5)
+    await world.replace(node, flow(build_wait(None), name="job"))
+    with pytest.raises(FlowTimeout) as raised:
+        await job
+    assert raised.value.seconds == pytest.approx(100, abs=1)
+    assert 100 <= world.sim.time() < 102
 
 
 @pytest.mark.parametrize("restart_at", [50, 103, 110])
