@@ -145,7 +145,7 @@ def test_a_workers_file_may_only_set_up_a_package_whose_tests_are_not_imported(
 
 
 @pytest.mark.system
-@pytest.mark.matrix
+@pytest.mark.full
 @pytest.mark.parametrize("integrations", ["[logs]", "[]"])
 async def test_sentry_has_a_scope_for_each_call_and_one_event_for_a_failed_job(
     start_holon, write, tmp_path, integrations

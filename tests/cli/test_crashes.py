@@ -65,6 +65,7 @@ def tested(holon, write):
     return run
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("case", [{"expected": -2}, {"expected": 6, "events": MORE}])
 def test_sleeps_timeouts_events_and_children_survive_each_crash(tested, case):

@@ -185,6 +185,7 @@ def test_a_time_limit_is_for_each_command(holon, flows_file):
     assert ended.code == 124
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_function_that_never_returns_does_not_keep_the_command_from_ending(real_holon, write):
     file = write(

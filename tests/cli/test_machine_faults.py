@@ -101,6 +101,7 @@ def test_a_restore_leaves_a_new_cluster_of_the_same_name_alone(name):
     assert not ClusterState.find(name).is_led_by_this_process
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.timeout(180)
 async def test_a_cluster_survives_a_logout_and_leaves_no_unrecorded_worker(name, tmp_path):

@@ -92,6 +92,7 @@ async def test_a_blocked_process_is_replaced_and_its_stack_is_logged(start) -> N
     assert (await served.post("/who"))["pid"] != pid
 
 
+@pytest.mark.full
 async def test_a_process_that_works_off_many_blocking_calls_is_kept(start) -> None:
     served = start(f"serve app.py {WATCHED}")
     pids = await asyncio.gather(*(served.post("/nap") for _ in range(16)))

@@ -158,7 +158,7 @@ async def load_on(served: Served, protocol: str = "http"):
             load.is_over = True
 
 
-@pytest.mark.matrix
+@pytest.mark.full
 @pytest.mark.parametrize("protocol", ["http", "grpc"])
 async def test_a_reload_under_load_loses_no_call(serve, protocol) -> None:
     age = ["--grpc-max-connection-age", "3s"] if protocol == "grpc" else []

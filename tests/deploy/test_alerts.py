@@ -155,6 +155,7 @@ def is_among(samples, name, labels, selected):
     )
 
 
+@pytest.mark.full
 @pytest.mark.services("redis")
 async def test_running_commands_have_every_series_that_the_rules_use(tmp_path):
     with ExitStack() as stack:

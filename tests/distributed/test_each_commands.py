@@ -26,6 +26,7 @@ def on() -> Iterator[str]:
     assert (worker.end()[0], coordinator.end()[0]) == (0, 0)
 
 
+@pytest.mark.full
 async def test_each_item_is_a_task_and_a_failed_one_is_named(on: str) -> None:
     run = ("run", f"{FLOWS}:halve", on, "--each", "--json", "--wait-for-workers=1min")
     assert await holon(*run, "--input=[2, 4]") == (0, "[1.0, 2.0]\n", "")

@@ -69,6 +69,7 @@ def test_short_tasks_keep_half_of_the_slots_beside_long_ones():
     run_cluster(scenario, [nap, report], workers=2, slots=2)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("ordered", [True, False])
 @pytest.mark.parametrize(

@@ -115,6 +115,7 @@ def slow_transfer(way):
     return scenario
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("way", WAYS)
 def test_a_call_over_a_slow_link_has_the_outcome_of_a_fast_one(way):
     seeds = runs(100, quick=1 if "replicated" in way else 5)

@@ -52,6 +52,7 @@ async def check_restored(address: str | Path) -> None:
         assert await engine.job("before") == "book yes"
 
 
+@pytest.mark.full
 async def test_a_sqlite_store_returns_to_its_backup(tmp_path):
     if shutil.which("sqlite3") is None:
         pytest.skip("sqlite3 is missing: install the package sqlite3")

@@ -206,6 +206,7 @@ async def test_graceful_restarts_repeat_no_step(engines, tmp_path):
     assert await engines.verify() == 0
 
 
+@pytest.mark.full
 async def test_a_step_that_kills_its_process_pauses_without_its_bystanders(engines, tmp_path):
     engines.use(tmp_path / "store.db", NEVER_S)
     bystanders = [await engines.client.submit("bystander") for _ in range(3)]

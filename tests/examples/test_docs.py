@@ -51,6 +51,7 @@ def test_a_snippet_runs(block, monkeypatch):
         asyncio.run(outcome)
 
 
+@pytest.mark.full
 def test_the_snippets_pass_a_type_check(tmp_path):
     untyped = "# mypy: allow-untyped-defs, allow-incomplete-defs, allow-untyped-calls\n"
     files = []

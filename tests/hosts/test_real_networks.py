@@ -38,7 +38,7 @@ def test_a_silent_name_server_holds_up_neither_other_links_nor_the_exit(start, t
     assert program.wait(30) == 0
 
 
-@pytest.mark.matrix
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("way", "mbit", "size"),
     [

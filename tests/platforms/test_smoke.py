@@ -103,6 +103,7 @@ def test_a_flow_runs_from_the_command_line():
     assert "Ada" in python(*HOLON, "run", target, "--input", "name=Ada")
 
 
+@pytest.mark.full
 def test_a_server_responds_shows_its_dashboard_and_stops_at_ctrl_c():
     options = "--http", "0", "--store", "jobs.db", "--dashboard", "0"
     with running(*HOLON, "serve", "shop.py", *options) as server:
@@ -125,6 +126,7 @@ def test_a_server_responds_shows_its_dashboard_and_stops_at_ctrl_c():
         assert server.wait() == 0
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("kind", STORES)
 def test_a_job_with_an_entity_survives_a_kill_and_a_schedule_fires(kind, monkeypatch):
     store = Path("jobs.db").absolute().as_posix()

@@ -174,7 +174,7 @@ async def exit_of(*command: str) -> tuple[int, str]:
     return code, json.loads(errors.splitlines()[-1])["error"]["type"]
 
 
-@pytest.mark.matrix
+@pytest.mark.full
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize(("name", "value", "code", "error"), COMMANDS)
 async def test_commands_exit_with_the_same_code(

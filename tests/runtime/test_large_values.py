@@ -125,6 +125,7 @@ async def test_a_worker_process_keeps_neither_its_last_input_nor_its_result():
         assert await engine.execute(count_kept_arrays) == (1, 0)
 
 
+@pytest.mark.full
 @pytest.mark.system
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems count memory differently")
 async def test_an_input_counts_once_against_the_limit_of_memory():

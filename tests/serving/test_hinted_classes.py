@@ -184,6 +184,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_script_exchanges_its_classes_with_a_worker_that_has_loaded_it(tmp_path: Path) -> None:
     script = tmp_path / "parcels.py"

@@ -85,6 +85,7 @@ LIMITS: dict[str, dict[str, Any]] = {
 }
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("load", [1.25, 5.0])
 @pytest.mark.parametrize("limits", LIMITS.values(), ids=list(LIMITS))

@@ -285,7 +285,7 @@ def here() -> str:
     return output(sys.executable, PROGRAM, hash_seed=0)
 
 
-@pytest.mark.matrix("3.15")
+@pytest.mark.full
 @pytest.mark.parametrize("version", PYTHONS)
 def test_everything_runs_the_same_on_every_python_and_hash_seed(version: str, here: str) -> None:
     assert len(here) > 50_000

@@ -137,6 +137,7 @@ async def test_a_node_that_restarts_on_its_port_is_a_new_incarnation(
     assert ups[0].incarnation < ups[1].incarnation
 
 
+@pytest.mark.matrix
 async def test_a_process_that_shuts_down_reports_it(
     here: ActorSystem, children: Children, endpoint: str
 ) -> None:

@@ -45,6 +45,7 @@ def names_in(news):
     return [row[2] for row in news.get("actors", {}).get("added", ())]
 
 
+@pytest.mark.full
 @pytest.mark.system
 async def test_the_page_of_the_manual_shows_its_shop(start_holon, environment, runtime_dir):
     environment["XDG_RUNTIME_DIR"] = str(runtime_dir)

@@ -25,6 +25,7 @@ def bank_with_process(bank):
     return bank
 
 
+@pytest.mark.full
 @pytest.mark.slow
 @pytest.mark.parametrize("form", [[], ["--json"]])
 def test_ps_fails_beyond_its_default_limit(holon, bank, form):

@@ -26,6 +26,7 @@ def test_a_program_is_found_asked_told_and_looked_at(app, real_holon, runtime_di
     assert real_holon("ask", "bank", "/user/ada", '{"type": "Balance"}', "--json").out == "5\n"
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_a_program_that_was_killed_is_unreachable_and_leaves_no_entry(app, real_holon, runtime_dir):
     process = app()

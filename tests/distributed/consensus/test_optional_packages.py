@@ -34,6 +34,7 @@ def compressed(tmp_path_factory):
     return folder
 
 
+@pytest.mark.full
 def test_a_group_works_without_them_and_its_data_can_be_read_with_them(tmp_path):
     assert run(tmp_path, 20, *OPTIONAL) == "20 1"
     assert run(tmp_path, 1, *OPTIONAL) == "21 1"

@@ -414,6 +414,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.full
 @pytest.mark.system
 def test_the_classes_of_a_script_may_move_to_a_module(tmp_path):
     def run(*arguments):

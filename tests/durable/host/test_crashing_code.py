@@ -59,6 +59,7 @@ def crashing_job(world, engines, place):
     return job
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("place", ["at once", "after a step", "after a sleep", "after a child"])
 @simulated

@@ -106,6 +106,7 @@ async def test_a_server_that_is_down_is_a_transient_failure():
     assert not is_transient(ConnectionRefusedError("connection refused by the mail server"))
 
 
+@pytest.mark.full
 async def test_serializable_jobs_on_one_row_all_succeed(balance, postgres_url):
     step = step_of(postgres_url, "async-psycopg", [[SERIALIZABLE, ADD]] * 400)
     async with DurableEngine(postgres_url, [step]) as engine:

@@ -165,6 +165,7 @@ def test_the_primary_is_found_wherever_the_servers_are_listed(servers, monkeypat
                 assert jobs.count() == 0
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("schema", ["default", "of the database", "of the URL"])
 async def test_a_first_call_needs_no_other_connection_of_its_pool(schema, postgres, postgres_url):
     database = postgres_url.rpartition("/")[2]

@@ -74,6 +74,7 @@ def test_classes_are_found_by_the_name_that_they_were_stored_under(tmp_path: Pat
     assert REGISTRY.find("other.glaze.fire.Pot") is None
 
 
+@pytest.mark.matrix
 @pytest.mark.system
 @pytest.mark.parametrize("isolation", ["inline", "process"])
 @pytest.mark.parametrize(

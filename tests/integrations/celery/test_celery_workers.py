@@ -24,6 +24,7 @@ def unfinished_jobs(shop):
     return [job for job in shop.jobs.jobs() if job.status not in ("done", "failed", "cancelled")]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     "pool",
     [
@@ -55,6 +56,7 @@ def test_a_shutdown_finishes_the_running_task_and_releases_the_others(shop, tmp_
     assert "Traceback" not in shop.log.read_text()
 
 
+@pytest.mark.full
 def test_a_job_ends_when_celery_or_an_operator_kills_its_task(shop):
     shop.start_celery_worker()
     overdue = shop.task("hang").apply_async(time_limit=0.2)
@@ -71,6 +73,7 @@ def test_a_job_ends_when_celery_or_an_operator_kills_its_task(shop):
     wait_until(lambda: not unfinished_jobs(shop))
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("start_first", "start_second", "number"),
     [

@@ -212,6 +212,7 @@ def test_a_command_for_celery_s_worker_names_what_to_use(shop):
         shop.app.control.ping()
 
 
+@pytest.mark.full
 def test_a_task_is_not_failed_for_a_process_that_dies_in_its_setup(shop):
     hanging = shop.start_hanging()
     shop.log.with_name("crash-in-setup").touch()

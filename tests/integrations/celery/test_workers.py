@@ -45,6 +45,7 @@ def test_two_workers_fire_a_schedule_once_and_also_run_flows(shop):
         assert len(shop.notes(name)) == 2
 
 
+@pytest.mark.full
 def test_a_schedule_publishes_while_all_processes_are_busy(shop):
     schedule = {"tick": {"task": "unknown", "schedule": 0.2}}
     shop.start_worker(beat_schedule=schedule)

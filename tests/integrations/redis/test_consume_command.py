@@ -7,6 +7,7 @@ import json
 import signal
 from pathlib import Path
 
+import pytest
 from redis.asyncio import Redis
 
 from tests.mesh.processes import started
@@ -59,6 +60,7 @@ embed = flow(_embed.batch(4, 3600.0), name="embed")
 """
 
 
+@pytest.mark.full
 async def test_records_reach_a_model_in_its_process_in_full_batches(
     client: Redis, redis_url: str, tmp_path: Path
 ) -> None:

@@ -143,6 +143,7 @@ def drop_on_a_terminal(place: list[str], answer: bytes, number: signal.Signals |
         return process.wait()
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("number", "answer", "left"),
     [(None, b"y\n", 0), (None, b"n\n", 1), (signal.SIGTERM, b"y\n", 1)],

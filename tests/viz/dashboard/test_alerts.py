@@ -195,6 +195,7 @@ def traceback_of(error: Exception) -> str:
     return "".join(traceback.format_exception(raised.value))
 
 
+@pytest.mark.full
 async def test_what_needs_attention_and_how_it_is_shown(dashboard: Dashboard) -> None:
     async with opened() as page:
         await page.goto(dashboard.address)

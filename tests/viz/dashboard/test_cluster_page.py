@@ -27,6 +27,7 @@ def invert_as_before(number: int) -> float:
     return 2 / number
 
 
+@pytest.mark.full
 async def test_an_operator_finds_the_failed_item_the_live_log_and_the_outdated_worker(
     tmp_path: Path,
 ) -> None:

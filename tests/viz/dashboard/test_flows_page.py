@@ -20,6 +20,7 @@ from tests.viz.dashboard.test_page import HOSTILE, sees
 pytestmark = test_page.pytestmark
 
 
+@pytest.mark.full
 async def test_two_clicks_lead_to_the_line_that_raised_before_the_page_was_opened(
     shop: ActorSystem, dashboard: Dashboard
 ) -> None:
@@ -52,6 +53,7 @@ async def test_two_clicks_lead_to_the_line_that_raised_before_the_page_was_opene
             assert await page.evaluate("document.documentElement.scrollWidth") <= 390
 
 
+@pytest.mark.full
 async def test_an_alert_names_the_flow_that_has_blocked_the_event_loop() -> None:
     @flow(isolation="inline")
     def hog(seconds: float) -> None:

@@ -180,6 +180,7 @@ async def is_narrow(page):
     return await page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
+@pytest.mark.full
 @in_browser
 async def test_an_operator_filters_jobs_and_resumes_or_cancels_a_selection(tmp_path):
     path = tmp_path / "store.db"

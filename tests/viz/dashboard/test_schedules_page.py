@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from holon_actors.durable import DurableEngine, Schedule
 from holon_actors.viz import Dashboard
 from tests.viz.dashboard.test_store_page import opened, pytestmark, shows
@@ -9,6 +11,7 @@ from tests.viz.dashboard.test_store_page import opened, pytestmark, shows
 __all__ = ["pytestmark"]
 
 
+@pytest.mark.full
 async def test_stored_schedules_are_paged_searched_and_shown_as_text(tmp_path):
     names = ["<img src=x>", *(f"report-{at:03}" for at in range(120))]
     async with (

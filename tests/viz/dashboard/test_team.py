@@ -129,6 +129,7 @@ async def test_an_operator_logs_in_and_repairs_an_outage_in_three_clicks(tmp_pat
         assert await engine.suspended() == []
 
 
+@pytest.mark.full
 @pytest.mark.services("browser")
 @pytest.mark.timeout(180)
 @pytest.mark.skipif(missing() is not None and not REQUIRED, reason=missing() or "")

@@ -149,6 +149,7 @@ async def write_notes(kv: KeyValueStore, stop: asyncio.Event, notes: list[int]) 
         number += 1
 
 
+@pytest.mark.full
 @pytest.mark.timeout(300)
 async def test_a_group_is_upgraded_and_taken_back_while_clients_work(
     upgrade: Upgrade, previous_release: Release
