@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from holon_transports.codec import wire_name
-from holon_transports.codec._classes.shapes import is_serializable
+from holon_transports.codec.classes.shapes import is_serializable
 from holon_transports.codec.registry import REGISTRY, Registry
 
 import holon_actors

@@ -2,7 +2,7 @@
 
 There are two kinds of limits. `memory` and `cpu` hold back *new* work while the whole process tree
 exceeds them. With isolation "process", `memory` and `cpu_time` are also limits of each execution.
-The probe that measures the processes (`_usage.py`) is an argument of the admission check, which
+The probe that measures the processes (`usage.py`) is an argument of the admission check, which
 does no I/O.
 """
 
@@ -99,7 +99,7 @@ class Usage:
 
 
 class UsageProbe(Protocol):
-    """Measures the process tree. `_usage.py` has the implementation for real processes."""
+    """Measures the process tree. `usage.py` has the implementation for real processes."""
 
     @property
     def cpu_count(self) -> float:
@@ -204,6 +204,6 @@ def probe_of(limits: ResourceLimits | None, clock: Callable[[], float]) -> Usage
     """Return what measures the usage, or None without limits."""
     if limits is None:
         return None
-    from holon_actors.runtime._usage import ProcessTree  # noqa: PLC0415  # slow to import
+    from holon_actors.runtime.usage import ProcessTree  # noqa: PLC0415  # slow to import
 
     return ProcessTree(clock)

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
-    from holon_actors.storage._group_commit import SharedSync, Told
     from holon_actors.storage.disk import Disk, File
     from holon_actors.storage.errors import (
         DiskFull,
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
         StorageError,
         SyncFailed,
     )
+    from holon_actors.storage.group_commit import SharedSync, Told
     from holon_actors.storage.os_disk import OsDisk
 else:
     __getattr__, __dir__ = on_first_use(__name__)

@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from holon_actors.storage._background import run_in_thread
+from holon_actors.storage.background import run_in_thread
 from holon_actors.util.posix import IS_POSIX
 
 if IS_POSIX:  # Elsewhere no `OsDisk` can be made.

@@ -23,8 +23,8 @@ import re
 from collections.abc import Callable
 from typing import Protocol, TypeAlias, TypeVar
 
-from holon_actors.storage._group_commit import Told
 from holon_actors.storage.errors import InvalidFileName
+from holon_actors.storage.group_commit import Told
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 T = TypeVar("T")

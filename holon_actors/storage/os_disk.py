@@ -21,9 +21,8 @@ from mmap import mmap
 from pathlib import Path
 from typing import Any, TypeAlias, TypeVar
 
-from holon_actors.storage._background import background_thread, end_of, run_in_thread
 from holon_actors.storage._fsync import Flusher, flush, flusher_of
-from holon_actors.storage._group_commit import SharedSync, Told, conclude
+from holon_actors.storage.background import background_thread, end_of, run_in_thread
 from holon_actors.storage.disk import Buffer, check_range, checked_name
 from holon_actors.storage.errors import (
     DiskLocked,
@@ -33,6 +32,7 @@ from holon_actors.storage.errors import (
     SyncFailed,
     storage_error,
 )
+from holon_actors.storage.group_commit import SharedSync, Told, conclude
 from holon_actors.typed_values.setting_checks import require_posix
 from holon_actors.util.forks import register_at_fork
 from holon_actors.util.posix import IS_POSIX

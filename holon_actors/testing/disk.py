@@ -16,8 +16,8 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from holon_actors.storage import FileMissing, StorageClosed, SyncFailed
-from holon_actors.storage._group_commit import SharedSync, Told
 from holon_actors.storage.disk import checked_name
+from holon_actors.storage.group_commit import SharedSync, Told
 from holon_actors.testing._choices.tape import Stream
 from holon_actors.testing._disk.device import Device
 from holon_actors.testing._disk.file import SimFile

@@ -29,7 +29,7 @@ def test_exit_handlers_can_be_run_early() -> None:
 
 
 def test_a_protocol_is_marked() -> None:
-    """For `holon_transports/codec/_classes/checks.py`."""
+    """For `holon_transports/codec/classes/checks.py`."""
 
     class Closes(Protocol):
         def close(self) -> None: ...
@@ -38,7 +38,7 @@ def test_a_protocol_is_marked() -> None:
 
 
 def test_the_generated_constructor_of_a_frozen_dataclass_is_marked() -> None:
-    """For `holon_transports/codec/_classes/shapes.py`."""
+    """For `holon_transports/codec/classes/shapes.py`."""
 
     @dataclass(frozen=True)
     class Point:

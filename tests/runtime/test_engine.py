@@ -30,8 +30,8 @@ from holon_actors.runtime import (
     WrongIsolation,
     WrongThread,
 )
-from holon_actors.runtime._usage import ProcessTree
 from holon_actors.runtime.resources import Usage
+from holon_actors.runtime.usage import ProcessTree
 from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_flows import (
     REQUEST,

@@ -17,8 +17,8 @@ import psutil
 import pytest
 
 from holon_actors.flows import flow
-from holon_actors.runtime import Engine, ResourceLimits, _usage, resources
-from holon_actors.runtime._usage import ProcessTree
+from holon_actors.runtime import Engine, ResourceLimits, resources, usage
+from holon_actors.runtime.usage import ProcessTree
 
 pytestmark = pytest.mark.system
 
@@ -121,9 +121,9 @@ def test_a_slow_count_of_shared_memory_takes_a_small_share_of_the_time(monkeypat
         reads.append(pid)
         return 50
 
-    monkeypatch.setattr(_usage, "_read_size", read_pss)
+    monkeypatch.setattr(usage, "_read_size", read_pss)
     # Each read takes 10 ms, so a count of two processes is repeated after 2 s.
-    monkeypatch.setattr(_usage, "time", SimpleNamespace(thread_time=lambda: 0.01 * len(reads)))
+    monkeypatch.setattr(usage, "time", SimpleNamespace(thread_time=lambda: 0.01 * len(reads)))
     tree = ProcessTree(count(0.0).__next__)
     assert tree._count_shmem({1: 60, 2: 60}, now=0.0) == 100
     assert tree._count_shmem({1: 60, 2: 500}, now=1.0) == 500

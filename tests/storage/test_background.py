@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from holon_actors.storage import _background as module
-from holon_actors.storage._background import background_thread
+from holon_actors.storage import background as module
+from holon_actors.storage.background import background_thread
 
 
 def niceness() -> int:

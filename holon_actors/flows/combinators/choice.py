@@ -20,9 +20,9 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows.calling.body import AsyncCall, Body, Part, SyncCall, Wiring, WrappingBody
-from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.combinators.streams import without_items
+from holon_actors.flows.combinators.types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import Rounds
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build

@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows.calling.body import AsyncCall, Wiring
 from holon_actors.flows.calling.stopping import chain, stops
-from holon_actors.flows.combinators._types import A, B
 from holon_actors.flows.combinators.group import HoldingExits, original_of
 from holon_actors.flows.combinators.streams import Streams, resumed_async
+from holon_actors.flows.combinators.types import A, B
 from holon_actors.flows.combinators.waiting import AroundBody, called_as_its_part
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, P, SyncFunction

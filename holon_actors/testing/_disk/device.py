@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from holon_actors.errors import ConfigError
 from holon_actors.storage import StorageClosed, StorageError, SyncFailed
-from holon_actors.storage._group_commit import Told
+from holon_actors.storage.group_commit import Told
 from holon_actors.testing._choices.chance import chance
 from holon_actors.testing._choices.tape import Stream
 from holon_actors.testing._loop.timing import Timing

@@ -14,9 +14,9 @@ from functools import partial
 from typing import Any
 
 from holon_actors.storage import DiskFull, StorageClosed, StorageError, SyncFailed
-from holon_actors.storage._background import end_of
-from holon_actors.storage._group_commit import SharedSync, Told, conclude
+from holon_actors.storage.background import end_of
 from holon_actors.storage.disk import Buffer, check_range
+from holon_actors.storage.group_commit import SharedSync, Told, conclude
 from holon_actors.testing._disk.device import Device
 from holon_actors.testing._disk.state import DiskState, Inode, Truncate, Write
 

@@ -13,8 +13,8 @@ from holon_transports.codec.registry import Registry
 from pydantic import BaseModel, Field
 
 from holon_actors import ActorRef, message
-from holon_actors.actors.admin._json_message import message_from
 from holon_actors.actors.admin.errors import MessageRejected
+from holon_actors.actors.admin.json_message import message_from
 
 if TYPE_CHECKING:
     from nowhere import Frame  # type: ignore[import-not-found]

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final, Literal, NewType, Optional, Protocol, 
 import numpy as np
 import numpy.typing as npt
 import pytest
-from holon_transports.codec._classes.checks import check_of
+from holon_transports.codec.classes.checks import check_of
 
 T = TypeVar("T")
 Ts = typing.TypeVarTuple("Ts")

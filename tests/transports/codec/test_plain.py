@@ -8,8 +8,8 @@ from typing import Any, ClassVar, Self
 
 import pytest
 from holon_transports.codec import Decoder, Encoder, register_message
-from holon_transports.codec._classes.definitions import Definition
-from holon_transports.codec._classes.run_builders import builder_of, one_by_one
+from holon_transports.codec.classes.definitions import Definition
+from holon_transports.codec.classes.run_builders import builder_of, one_by_one
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.codec.run import FIELDS_MAX
 from holon_transports.errors import CodecError

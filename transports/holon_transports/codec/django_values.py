@@ -12,7 +12,7 @@ import sys
 from operator import is_
 from typing import Any
 
-from holon_transports.codec._classes.checks import LEAVES
+from holon_transports.codec.classes.checks import LEAVES
 from holon_transports.errors import CodecError
 
 _FUNCTIONAL = "django.utils.functional"

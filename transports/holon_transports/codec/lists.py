@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import Any
 
 from holon_actors.util.huge_pages import copy_buffer
-from holon_transports.codec._classes.shapes import Role
 from holon_transports.codec._packing.marks import CLASSLESS
+from holon_transports.codec.classes.shapes import Role
 from holon_transports.codec.encoder import Encoder
 from holon_transports.codec.limits import Limits, new_packer
 

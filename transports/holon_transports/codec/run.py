@@ -16,8 +16,8 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from holon_transports.codec._classes.checks import LEAVES
-from holon_transports.codec._classes.shapes import Shape
+from holon_transports.codec.classes.checks import LEAVES
+from holon_transports.codec.classes.shapes import Shape
 
 # Fields of one run, at both ends. A higher value gives fewer items; but more messages are accepted
 # before their bytes are counted, and a hostile peer can cause more work with a single byte.

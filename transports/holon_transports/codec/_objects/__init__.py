@@ -1,6 +1,6 @@
 """Restores the user's objects as they were, for stored values and the values of flows.
 
-A message is rebuilt by its constructor (see `_classes`). That would not do for these objects,
+A message is rebuilt by its constructor (see `classes`). That would not do for these objects,
 because a validator or `__post_init__` that runs a second time may change them.
 
     structs       reads and restores dataclasses, models, named tuples and enums

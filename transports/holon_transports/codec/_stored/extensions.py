@@ -2,7 +2,7 @@
 
 An *extension* replaces each value of a class by one other value, which the codec can store.
 
-A *shape* says how to read and rebuild the values of a class (see `_classes.shapes`).
+A *shape* says how to read and rebuild the values of a class (see `classes.shapes`).
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from holon_transports.codec._classes.shapes import Field, Shape
+from holon_transports.codec.classes.shapes import Field, Shape
 
 EXTENSION = "extension"  # the kind of their shapes, which is stored
 
