@@ -19,7 +19,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-import holon_actors
 from holon_actors.actors.admin import _diagnostics, _stacks
 from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of
 from holon_actors.actors.admin._detail import detail_of
@@ -47,6 +46,7 @@ from holon_actors.actors.kernel.inspection.backlog import (
     get_executing_message,
     walk,
 )
+from holon_actors.version import __version__
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -169,7 +169,7 @@ class QueryHandler:
             system=system.name,
             endpoint=system.endpoint,
             pid=os.getpid(),
-            version=holon_actors.__version__,
+            version=__version__,
             python=sys.version.split()[0],
             uptime_s=system.clock() - self._since,
             actors=system.statistics().actors,

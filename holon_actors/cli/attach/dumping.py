@@ -11,13 +11,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-from holon_actors import __version__
 from holon_actors.actors import admin
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.cli.attach.connection import Attached, attached
 from holon_actors.cli.attach.targets import Access, AttachTarget
 from holon_actors.cli.attach.views import as_data
 from holon_actors.errors import HolonError
+from holon_actors.version import __version__
 
 _FORMAT = 1  # the version of the dump's layout
 _ACTORS_MAX = 10_000

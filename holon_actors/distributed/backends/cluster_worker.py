@@ -15,7 +15,6 @@ import asyncio
 from dataclasses import dataclass, replace
 from typing import Any
 
-from holon_actors import __version__
 from holon_actors.actors import Actor, ActorRef
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.distributed import messages
@@ -29,6 +28,7 @@ from holon_actors.distributed.backends.cluster import (
 from holon_actors.distributed.backends.submitter import Submitter
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling.worker import ANY_FLOW
+from holon_actors.version import __version__
 
 # A disconnected worker rejects batches for this long before it stops. Otherwise a batch that is on
 # its way there would count as having killed a worker, though it has never started.

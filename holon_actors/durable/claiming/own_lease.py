@@ -20,7 +20,6 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
-from holon_actors import __version__
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming.declarations import declaration_rows
 from holon_actors.durable.claiming.engine_process import this_process
@@ -33,6 +32,7 @@ from holon_actors.durable.rows import HOLON_VERSION, Lease, Peers, keys
 from holon_actors.storage.addresses import address_of
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.util.posix import IS_POSIX
+from holon_actors.version import __version__
 
 _RENEWALS = 4  # A lease is renewed this often within its duration.
 # After its lease has expired, an engine checks at this many renewals whether it still owns its

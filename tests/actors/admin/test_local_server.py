@@ -174,7 +174,7 @@ def test_a_mistake_of_the_admin_is_an_answer_like_any_other(elsewhere):
 
 
 def test_an_answer_that_cannot_travel_is_refused(elsewhere, monkeypatch):
-    monkeypatch.setattr("holon_actors.__version__", {1: object()})
+    monkeypatch.setattr("holon_actors.actors.admin._queries.__version__", {1: object()})
     with connected() as stream:
         assert asked(stream, GetIdentity()).error == "CodecError"
         assert isinstance(asked(stream, ListActors()), ActorPage)

@@ -23,7 +23,7 @@ def versions(system: ActorSystem) -> dict[str, str | None]:
 
 def start(sim: Simulation, name: str, version: str | None) -> ActorSystem:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(holon_actors, "__version__", version)
+        patch.setattr("holon_actors.actors.cluster.cluster.__version__", version)
         return sim.node(name)
 
 
@@ -68,7 +68,7 @@ def test_the_version_changes_when_a_node_restarts_with_another(after: str | None
         sim.crash("b")
         await asyncio.sleep(1)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(holon_actors, "__version__", after)
+            patch.setattr("holon_actors.actors.cluster.cluster.__version__", after)
             sim.restart("b")
             b = sim.node("b")
         await b.cluster.join(str(a.bind))
