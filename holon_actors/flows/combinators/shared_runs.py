@@ -35,6 +35,8 @@ from holon_actors.flows.running import (
     current_origin,
     current_step,
     earlier_attempts,
+    get_caller,
+    get_origin,
     shared_step,
 )
 from holon_actors.trace_context import current_trace
@@ -225,6 +227,16 @@ def _agreed_variables(callers: Sequence[VariableContext]) -> VariableContext:
         theirs = [other.get(variable, _UNSET) for other in other_callers]
         if variable is context_variable:
             value = _agreed_values(value, theirs)
+        elif variable is current_caller:
+            names = {get_caller(caller) for caller in callers}
+            if len(names) > 1:
+                continue
+            if any(their_value != value for their_value in theirs):
+                value = names.pop()  # One caller's loan may end before the run does.
+        elif variable is current_origin:
+            value = get_origin(first)
+            if not all(_same(value, get_origin(other)) for other in other_callers):
+                continue
         elif variable is current_trace and value is not None:
             if any(getattr(their_value, "baggage", "") != value.baggage for their_value in theirs):
                 value = replace(value, baggage="")
@@ -240,7 +252,7 @@ def _is_plumbing(variable: ContextVar[Any]) -> bool:
     """Return True for Holon's own variables that record where a run takes place and is traced. The
     run takes them from its first caller.
     """
-    of_one_caller = (current_caller, current_origin, current_sink, running_function)
+    of_one_caller = (current_sink, running_function)
     return variable.name.startswith("holon_") and variable not in of_one_caller
 
 

@@ -22,6 +22,7 @@ from holon_actors.telemetry.application_spans import (
     show_span,
 )
 from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.util.call_identity import ChosenCaller, mark_worker_call
 
 
 @contextmanager
@@ -40,6 +41,7 @@ def surrounded(
         if request.variables is not None:
             set_variables(request.variables)
         _describe_call(request)
+        stack.enter_context(mark_worker_call())
         if request.read_results is not None:
             from holon_actors.runtime.result_reading import RowCopier  # noqa: PLC0415
 
@@ -87,7 +89,10 @@ def surrounded(
 
 def _describe_call(request: WorkerRequest) -> None:
     """Set the variables that tell a flow for whom it runs, and in which attempt."""
-    running.current_caller.set(request.caller)
+    if request.caller is not None and request.is_caller_chosen:
+        running.current_caller.set(ChosenCaller(request.caller))
+    else:
+        running.current_caller.set(request.caller)
     running.earlier_attempts.set(request.earlier_attempts)
     if request.origin is not None:
         running.current_origin.set(running.Origin(*request.origin))
