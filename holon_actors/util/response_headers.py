@@ -15,7 +15,7 @@ _OF_SERVER = "the server sets it"
 _RESERVED = {
     "connection": _OF_SERVER,
     "content-length": _OF_SERVER,
-    "content-type": "return a FileResponse with content_type=",
+    "content-type": "return a FileResponse with content_type=, or a stream with media_type=",
     "set-cookie": "use Response(cookies=[Cookie(...)])",
     "transfer-encoding": _OF_SERVER,
     "x-trace-id": _OF_SERVER,

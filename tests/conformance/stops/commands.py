@@ -24,7 +24,7 @@ from holon_actors import (
 from holon_actors.durable import DurableEngine
 from holon_actors.integrations.grpc import GrpcClient
 from holon_actors.mesh import Router, StaticDiscovery
-from tests.conformance.stops import served
+from tests.conformance.stops import served, served_stream
 from tests.conformance.stops.scenarios import LEFT, Deployment, run_job
 from tests.conformance.stops.served import Clerk, work
 from tests.deploy.probing import killed_at_exit
@@ -83,10 +83,11 @@ class Command(Deployment):
 
 
 class Http(Command):
+    target = TARGET
     options: tuple[str, ...] = ()
 
     async def start(self):
-        announced = await self.start_command("serve", TARGET, "--http=0", *self.options)
+        announced = await self.start_command("serve", self.target, "--http=0", *self.options)
         self.client = await self.enter(HttpClient(await self.open_link(announced["http"])))
 
     async def call(self, order):
@@ -95,6 +96,13 @@ class Http(Command):
 
 class HttpProcesses(Http):
     options = ("--processes=2",)
+
+
+class HttpStream(Http):
+    target = served_stream.__name__
+
+    async def call(self, order):
+        return (await super().call(order)).decode()
 
 
 class Grpc(Command):
@@ -257,6 +265,7 @@ class DurableWorker(Command):
 ROWS = {
     "http": Http,
     "http-processes": HttpProcesses,
+    "http-stream": HttpStream,
     "grpc": Grpc,
     "mesh": Mesh,
     "worker": ClusterWorker,

@@ -25,7 +25,8 @@ class Cell:
     runs: int = 1
     uses_timeout: bool = False  # The server waits for its whole drain timeout, and exits with 1.
     last_steps_s: float = 1.0  # the time that it may take after its work, or after that timeout
-    warning: str | None = None  # a part of the only warning about the stop
+    warning: str | None = None  # a part of the first warning about the stop
+    second_warning: str | None = None
 
 
 def at_deadline(caller_gets: str, warning: str, last_steps_s: float = 1.0) -> Cell:
@@ -38,6 +39,10 @@ UNREAD = Cell(LEFT, runs=0)
 
 # The peer is dead.
 STALLED = Cell("HttpServerUnreachable", warning="0 upload(s) and 1 response(s)")
+STREAM_STALLED = replace(
+    at_deadline("HttpServerUnreachable", "calls cancelled at the drain timeout: 1", last_steps_s=7),
+    second_warning=STALLED.warning,
+)
 UNKNOWN = Cell("OutcomeUnknown")
 NO_COORDINATOR = Cell("CoordinatorUnreachable")
 NO_NODE = Cell("NodeUnreachable")
@@ -60,6 +65,7 @@ TABLE = {
     #                  idle  running  sending  receiving    dead peer       deadline
     "http":           (DONE, DONE,    DONE,    REJECTED,    STALLED,        CALL_CUT),
     "http-processes": (DONE, DONE,    DONE,    REJECTED,    STALLED,        CALL_CUT),
+    "http-stream":    (DONE, DONE,    DONE,    REJECTED,    STREAM_STALLED, CALL_CUT),
     "grpc":           (DONE, DONE,    LOST,    UPLOAD_LOST, LOST,           CALL_CUT),
     "mesh":           (DONE, DONE,    DONE,    DONE,        UNKNOWN,        TASK_CUT),
     "worker":         (DONE, DONE,    DONE,    DONE,        UNKNOWN,        TASK_CUT),
@@ -135,8 +141,7 @@ async def test_a_command_stops_as_its_cell_says(row, column, request):
     check(observed, cell, drain_s if cell.uses_timeout else column.work_s, SLACK_S)
     assert command.exit_code == (1 if cell.uses_timeout else 0)
     warnings = STOP_WARNING.findall(command.log)
-    if cell.warning is None:
-        assert warnings == []
-    else:
-        (warning,) = warnings
-        assert cell.warning in warning
+    expected_parts = [part for part in (cell.warning, cell.second_warning) if part is not None]
+    assert len(warnings) == len(expected_parts), warnings
+    for part, warning in zip(expected_parts, warnings, strict=True):
+        assert part in warning
