@@ -135,7 +135,8 @@ class _Builder:
 
     def _take_alias(self, event: Any) -> None:
         if event.anchor not in self._anchors:
-            raise self._rejected(event, f"*{event.anchor} has no value yet")
+            # The error does not repeat the name, which may be a password without quotes.
+            raise self._rejected(event, "an alias has no value yet: quote text that starts with *")
         value, count = self._anchors[event.anchor]
         self._count(event, count)
         self._add(event, deepcopy(value), count, None)

@@ -10,6 +10,7 @@ from importlib.util import find_spec
 from holon_actors.distributed.backends.cluster import Cluster
 from holon_actors.distributed.errors import NoWorkers
 from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.util.secret_texts import hide_password
 
 
 def cluster_at(url: object) -> Cluster:
@@ -26,11 +27,12 @@ def cluster_at(url: object) -> Cluster:
     scheme, separator, address = url.partition("://")
     if not separator or not address or scheme not in ("dask", "ray"):
         raise ConfigError(
-            f"backend={url!r}: expected 'dask://HOST:PORT', 'ray://auto' or 'ray://HOST:PORT'"
+            f"backend={hide_password(url)!r}:"
+            " expected 'dask://HOST:PORT', 'ray://auto' or 'ray://HOST:PORT'"
         )
     package = "distributed" if scheme == "dask" else "ray"
     if find_spec(package) is None:
-        raise MissingExtra(scheme, f"backend={url!r}")
+        raise MissingExtra(scheme, f"backend={hide_password(url)!r}")
     if scheme == "dask":
         from holon_actors.distributed.backends.dask_cluster import DaskCluster  # noqa: PLC0415
 

@@ -29,6 +29,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming import serializers
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.util.private_names import missing_private_name
+from holon_actors.util.secret_texts import hide_password
 
 INVALID_RECORD = 87  # Kafka's error code for a record that a topic does not accept
 NO_LEADER = -1  # in place of a broker's id, for a partition that is offline
@@ -250,7 +251,9 @@ def _check_addresses(bootstrap: str | list[str]) -> None:
     except ValueError:
         hosts = []
     if not any(host and 0 < port < 2**16 for host, port, _ in hosts):
-        raise ConfigError(f"Kafka at {bootstrap!r}: expected HOST:PORT, or several with commas")
+        raise ConfigError(
+            f"Kafka at {hide_password(bootstrap)!r}: expected HOST:PORT, or several with commas"
+        )
 
 
 def _tls_context(files: Mapping[str, Any]) -> Any:

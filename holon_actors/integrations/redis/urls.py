@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, quote, urlsplit
 
 from redis.asyncio.connection import parse_url
 
@@ -76,8 +76,11 @@ def parse(url: str) -> RedisUrl:
     login, at_sign, hosts = authority.rpartition("@")
     if "#" in url or (scheme != "unix" and "@" in path):
         raise ValueError("write # as %23, and / in a password as %2F")
+    # urllib would take a password's square brackets for an IPv6 address, and quote it in an error.
+    escaped_login = quote(login, safe="%:\t\r\n")
     if scheme == "unix":
-        return RedisUrl("", [], "", False, _options(url, query))
+        escaped_url = f"unix://{escaped_login}{rest.removeprefix(login)}"
+        return RedisUrl("", [], "", False, _options(escaped_url, query))
     addresses = [_address(host, _DEFAULT_PORTS[kind]) for host in hosts.split(",")]
     if len(addresses) > 1 and not kind:
         raise ValueError("several addresses need redis+cluster:// or redis+sentinel://")
@@ -86,7 +89,7 @@ def parse(url: str) -> RedisUrl:
         primary, _, path = path.partition("/")
         if not primary:
             raise ValueError("the name of the primary is missing: redis+sentinel://HOST:PORT/NAME")
-    options = _options(f"redis://{login}{at_sign}?{query}", query)
+    options = _options(f"redis://{escaped_login}{at_sign}?{query}", query)
     _set_database(options, path.strip("/"), kind)
     return RedisUrl(kind, addresses, primary, _uses_tls(base, options), options)
 
