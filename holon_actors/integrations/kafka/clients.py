@@ -250,7 +250,8 @@ def _check_addresses(bootstrap: str | list[str]) -> None:
         hosts = collect_hosts(bootstrap, randomize=False)
     except ValueError:
         hosts = []
-    if not any(host and 0 < port < 2**16 for host, port, _ in hosts):
+    # aiokafka would take the login of a URL for a part of the host, and log it at each attempt.
+    if not any(host and "@" not in host and 0 < port < 2**16 for host, port, _ in hosts):
         raise ConfigError(
             f"Kafka at {hide_password(bootstrap)!r}: expected HOST:PORT, or several with commas"
         )
