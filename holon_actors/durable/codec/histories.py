@@ -24,6 +24,8 @@ from pathlib import PurePath
 from typing import Any, NamedTuple
 from uuid import UUID
 
+from holon_actors.util.values.date_classes import unfreeze
+
 ITEMS_MIN = 16  # A shorter list is reduced in each call.
 # A list is recognized by the item at this index. The first ones, such as a system prompt, may be
 # new objects in each call.
@@ -33,7 +35,7 @@ _DEPTH_MAX = 32  # An item that is nested more deeply gets no snapshot.
 
 _IMMUTABLE = frozenset(
     {type(None), bool, int, float, str, bytes, Decimal, UUID}
-    | {dt.date, dt.time, dt.datetime, dt.timedelta}
+    | {unfreeze(dt.date), dt.time, unfreeze(dt.datetime), dt.timedelta}
 )
 _COLLECTIONS = frozenset({list, tuple, set, frozenset, dict})
 

@@ -19,6 +19,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
+from holon_actors.util.values.date_classes import unfreeze
 from holon_transports.codec._adapters.numpy import object_array
 from holon_transports.errors import CodecError
 
@@ -44,9 +45,9 @@ _LEAVES = {
     "bool": _Leaf(bool, pa.bool_()),
     "int": _Leaf(int, pa.int64()),
     "float": _Leaf(float, pa.float64()),
-    "date": _Leaf(dt.date, pa.date32()),
+    "date": _Leaf(unfreeze(dt.date), pa.date32()),
     "time": _Leaf(dt.time, pa.time64("us")),
-    "datetime": _Leaf(dt.datetime, pa.timestamp("us")),
+    "datetime": _Leaf(unfreeze(dt.datetime), pa.timestamp("us")),
     "timedelta": _Leaf(dt.timedelta, pa.duration("us")),
     # Arrow's decimals would give all values the same number of digits.
     "Decimal": _Leaf(Decimal, pa.large_string(), str, Decimal),
@@ -69,6 +70,7 @@ def to_arrow(values: list[Any], depth: int = 0) -> tuple[list[Any], Any]:
         missing = bytes(_MISSING_CODES[type(value)] for value in values if _is_missing(value))
         values = [None if _is_missing(value) else value for value in values]
         classes = set(map(type, values)) - {type(None)}
+    classes = set(map(unfreeze, classes))
     if len(classes) > 1:
         names = ", ".join(sorted(cls.__name__ for cls in classes))
         raise CodecError(f"it mixes values of the types {names}, and an Arrow column has one type")
@@ -90,7 +92,7 @@ def _is_missing(value: Any) -> bool:
 
 
 def _leaves_to_arrow(leaf: _Leaf, values: list[Any]) -> Any:
-    if leaf.cls in (dt.datetime, dt.time):
+    if leaf.cls in (unfreeze(dt.datetime), dt.time):
         zones = (value.tzinfo for value in values if value is not None)
         if any(zone is not None for zone in zones):
             name = leaf.cls.__name__
