@@ -31,6 +31,7 @@ from holon_actors.actors.process._forkserver_main import (
 )
 from holon_actors.actors.process.forkserver_process import ForkServerProcess, connect, disconnect
 from holon_actors.actors.process.stack_dumps import StackDumps
+from holon_actors.interprocess.interpreter import note_no_response, note_response
 from holon_actors.interprocess.log_records import LogReceiver
 
 _READ_MESSAGES = 64
@@ -146,7 +147,7 @@ class ForkServer:
                     message = CONTROL_MESSAGE.pack(START, token, 0)
                     socket.send_fds(self._control, [message], [link.fileno(), *_outputs()])
                 except OSError as error:
-                    self._owners.pop(token).process_unstarted(str(error))
+                    self._owners.pop(token).process_unstarted(note_no_response(str(error)))
                 else:
                     self._starting += 1
 
@@ -172,6 +173,7 @@ class ForkServer:
             self._owners.pop(token).process_ended(number)
             return
         self._starting -= 1
+        note_response()
         if kind == BEGUN:
             self._owners[token].process_started(number)
         elif kind == UNSTARTED:

@@ -40,6 +40,7 @@ from holon_actors.interprocess import known_classes
 from holon_actors.interprocess.context_parts import code_dumps, code_pickler
 from holon_actors.interprocess.error_parts import pack_error, type_name, unpack_error
 from holon_actors.interprocess.module_places import PLACES, with_places
+from holon_actors.interprocess.processes import advise_on_load_error
 from holon_actors.util.user_errors import error_text
 
 _TRACEBACK_CHARS = 16_000
@@ -77,7 +78,12 @@ def unpacked_spec(data: bytes) -> SpawnSpec:
     """Return the spec that was packed, and register its message classes. Raises any error of
     importing the actor's module.
     """
-    messages, parts = known_classes.loads(data)
+    try:
+        messages, parts = known_classes.loads(data)
+    except AttributeError as error:
+        if advice := advise_on_load_error(type(error).__name__, str(error)):
+            error.args = (f"{error}. {advice}",)
+        raise
     for name, cls in messages:
         register_message(cls, name=name)
     return SpawnSpec(*parts)

@@ -20,6 +20,7 @@ from holon_actors.actors.remote.error_codec import describe
 from holon_actors.distributed.backends.cluster import Outcome, Status
 from holon_actors.distributed.messages import BatchCrashed, BatchDone, RunBatch
 from holon_actors.distributed.packed import Packed
+from holon_actors.interprocess.processes import adopt_command_line, get_command_line
 
 _Watch = Callable[[Status], bool]
 
@@ -105,6 +106,7 @@ class _Process:
     def run(self, batch: RunBatch, code: Packed, watch: _Watch) -> Outcome | None:
         """Run a batch and return its outcome, or None if `watch` has cancelled it."""
         self.code = code.content
+        self._link.send(get_command_line())
         self._link.send((batch, code))
         latest: Status | Outcome = Status()
         while True:
@@ -132,6 +134,7 @@ def serve(descriptor: int, run: Callable[[RunBatch, Packed, _Watch], Outcome]) -
 
     with Connection(descriptor) as link, suppress(EOFError, ConnectionError):
         while True:
+            adopt_command_line(link.recv())
             batch, code = link.recv()
             try:
                 outcome = run(batch, code, watch)
