@@ -13,6 +13,7 @@ from holon_actors import ActorRef
 
 AHEAD_MAX = 64
 LENGTHS = [0, 1, 3, 3, AHEAD_MAX + 6]
+BUFFERS = [0, 0, 1, 5, 31, 32, math.inf]
 
 
 class Stream:
@@ -24,6 +25,7 @@ class Stream:
         self.length = rng.choice(LENGTHS)
         self.acts_after = rng.randint(0, self.length)  # The generator waits or fails there.
         self.is_open = False
+        self._buffer = rng.choice(BUFFERS)
         self._require = require
         self._breaks_after = rng.choice([None, None, None, 1, rng.randint(1, self.length + 1)])
         self._timeout_s = rng.choice([math.inf, math.inf, math.inf, rng.choice(delays_s) + 0.001])
@@ -46,7 +48,8 @@ class Stream:
 
     def make_items(self, start: int, stop: int) -> Iterator[int]:
         for number in range(start, stop):
-            self._require(number <= self._read_count + AHEAD_MAX, "a generator runs too far ahead")
+            ahead = number - self._read_count
+            self._require(ahead <= AHEAD_MAX + self._buffer, "a generator runs too far ahead")
             yield number
 
     def make_list(self) -> list[int]:
@@ -56,7 +59,7 @@ class Stream:
 
     async def read(self, ref: ActorRef[Any], message: object) -> bool:
         """Return whether the caller has stayed until the end."""
-        async with aclosing(ref.stream(message, self._timeout_s)) as items:
+        async with aclosing(ref.stream(message, self._timeout_s, buffer=self._buffer)) as items:
             async for item in items:
                 self._require(item == self._read_count, f"item {self._read_count} is {item}")
                 self._read_count += 1
