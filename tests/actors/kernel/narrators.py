@@ -142,3 +142,46 @@ class Client(Reporting):
     @handler(cancellable=True)
     async def consult(self, adviser: object, gate: str) -> str:
         return await self.ask(adviser, Adviser.advise(gate), math.inf)
+
+
+@remotable
+class Quitter(Reporting):
+    """Stops itself, and then raises. Its last hook waits at the gate "save"."""
+
+    def __init__(self, probe, quits_at_start=False):
+        super().__init__(probe)
+        self.quits_at_start = quits_at_start
+
+    def started(self):
+        if self.quits_at_start:
+            self.quit()
+
+    @handler
+    def quit(self) -> None:
+        self.stop()
+        raise ZeroDivisionError
+
+    @handler
+    def quit_by_reference(self) -> None:
+        self.ref.stop()
+        raise ZeroDivisionError
+
+    @handler
+    async def quit_later(self) -> None:
+        await asyncio.sleep(0)
+        self.quit()
+
+    @handler
+    def quit_by_timer(self) -> None:
+        self.schedule(0, Quitter.quit())
+
+    async def stopped(self):
+        await self.wait_at("save")
+        self.probe.tell("saved")
+
+
+@remotable
+class ConcurrentQuitter(Quitter):
+    @handler(concurrent=2)
+    async def quit_later(self) -> None:
+        await super().quit_later()

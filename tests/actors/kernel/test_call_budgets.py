@@ -49,6 +49,33 @@ class Driver(Actor):
         await self.ask(other, build())
 
 
+class Mayfly(Actor):
+    def receive(self, message, sender):
+        self.stop()
+
+
+class MayflyWithStarted(Mayfly):
+    def started(self):
+        self.is_open = True
+
+
+class MayflyWithStopped(Mayfly):
+    def stopped(self):
+        self.is_open = False
+
+
+class Breeder(Actor):
+    def receive(self, message, sender):
+        match message:
+            case cls, is_watched:
+                for _ in range(ROUNDS):
+                    child = self.spawn(cls)
+                    if is_watched:
+                        self.watch(child)
+                    child.tell("live")
+                return child
+
+
 async def count_calls_of_holon(operation):
     """Return the calls and resumptions of Holon's functions in each round of an operation."""
     count = 0
@@ -83,3 +110,24 @@ async def test_an_operation_keeps_to_its_budget_of_calls(monkeypatch, verb, cls,
     async with ActorSystem("test", **PATIENT) as system:
         operation = system.spawn(Driver).ask_future(verb(system.spawn(cls), build))
         assert await count_calls_of_holon(asyncio.wrap_future(operation)) <= budget
+
+
+@pytest.mark.parametrize(
+    ("cls", "is_watched", "budget"),
+    [
+        (Mayfly, False, 37.5),
+        (MayflyWithStarted, False, 59.5),
+        (MayflyWithStopped, False, 51.5),
+        (Mayfly, True, 74.5),
+    ],
+    ids=["plain", "started", "stopped", "watched"],
+)
+async def test_a_short_life_keeps_to_its_budget_of_calls(monkeypatch, cls, is_watched, budget):
+    async def breed(breeder):
+        youngest = await breeder.ask((cls, is_watched))
+        await youngest.wait_stopped()
+        await breeder.ask("a message behind all signals")
+
+    monkeypatch.setattr(dispatcher, "CALLBACK_S", 1000)
+    async with ActorSystem("test", **PATIENT) as system:
+        assert await count_calls_of_holon(breed(system.spawn(Breeder))) <= budget
