@@ -4,9 +4,11 @@ This module imports little, as each process of an actor loads it.
 """
 
 import asyncio
+import gc
 import itertools
 import math
 import threading
+import weakref
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -185,3 +187,37 @@ class ConcurrentQuitter(Quitter):
     @handler(concurrent=2)
     async def quit_later(self) -> None:
         await super().quit_later()
+
+
+class Model(Reporting, raises=MemoryError):
+    """Keeps a cache in a variable of each call. Only for a process, whose collector it disables."""
+
+    def started(self):
+        gc.disable()
+
+    def open_cache(self):
+        cache = Page([])
+        weakref.finalize(cache, self.probe.tell, "freed")
+        return cache
+
+    @handler
+    def fail_stream(self) -> Iterator[int]:
+        cache = self.open_cache()
+        yield len(cache.lines)
+        raise MemoryError
+
+    @handler(concurrent=2)
+    async def fail_call(self) -> None:
+        cache = self.open_cache()
+        await asyncio.sleep(0, cache)
+        raise MemoryError
+
+    @handler(concurrent=2)
+    async def hang_stream(self) -> AsyncIterator[None]:
+        yield await self.hang_ask()
+
+    @handler(cancellable=True)
+    async def hang_ask(self) -> None:
+        cache = self.open_cache()
+        self.probe.tell("hanging")
+        await asyncio.sleep(1e6, len(cache.lines))
