@@ -34,6 +34,18 @@ def threads_are_green() -> bool:
     return monkey is not None and bool(monkey.is_module_patched("threading"))
 
 
+def _has_eventlet_threads() -> bool:
+    patcher = sys.modules.get("eventlet.patcher")
+    return patcher is not None and bool(patcher.is_monkey_patched("thread"))
+
+
+def would_block(loop: asyncio.AbstractEventLoop) -> bool:
+    """Return whether a wait of this thread is sure to stop `loop`. A greenlet may see the running
+    loop of another one, which goes on during the wait.
+    """
+    return running_loop() is loop and not (threads_are_green() or _has_eventlet_threads())
+
+
 def call_in_native_thread(function: Callable[[], T]) -> T:
     """Call a function that waits in C code, while other greenlets run."""
     if not threads_are_green():
@@ -62,8 +74,7 @@ def halt_if_forked(pid: int) -> None:
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
     """Return an event loop for a new thread, which no other thread sees as running."""
-    eventlet_patcher = sys.modules.get("eventlet.patcher")
-    if eventlet_patcher is not None and eventlet_patcher.is_monkey_patched("thread"):
+    if _has_eventlet_threads():
         _keep_running_loops_apart(sys.modules["eventlet.hubs"].get_hub().greenlet)
     if not threads_are_green():
         return asyncio.new_event_loop()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import queue
 import threading
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -11,6 +12,7 @@ from typing import Any, TypeVar
 import pytest
 
 from holon_actors import (
+    Actor,
     ActorStopped,
     ActorSystem,
     AskDeadlock,
@@ -18,8 +20,19 @@ from holon_actors import (
     Bounded,
     LateAnswer,
     MailboxFull,
+    blocking,
 )
-from tests.actors.kit import Boom, Collector, Echo, Heard, HowMany, Ping, Scripted, on_thread
+from tests.actors.kit import (
+    PATIENT,
+    Boom,
+    Collector,
+    Echo,
+    Heard,
+    HowMany,
+    Ping,
+    Scripted,
+    on_thread,
+)
 
 T = TypeVar("T")
 
@@ -199,3 +212,13 @@ async def test_asks_that_race_with_the_end_of_their_actor_all_end(system: ActorS
         assert all(
             outcome == n or isinstance(outcome, ActorStopped) for n, outcome in enumerate(outcomes)
         )
+
+
+@pytest.mark.parametrize("dispatcher", ["loop", "thread"])
+def test_an_empty_queue_of_a_handler_is_no_timeout(dispatcher):
+    class Shelf(Actor, raises=queue.Empty):
+        def receive(self, message, sender):
+            return queue.SimpleQueue().get_nowait()
+
+    with blocking.ActorSystem("script", **PATIENT) as system, pytest.raises(queue.Empty):
+        system.spawn(Shelf, dispatcher=dispatcher).ask("take")

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from contextvars import Context
 from functools import partial
 
+from holon_actors.errors import ConfigError
+
 # The attribute in which a loop keeps its `_ReaderThread`.
 _THREAD = "holon_reader_thread"
 
@@ -32,7 +34,14 @@ class _ReaderThread:
     """Watches the descriptors of one loop, and ends when the last one is removed."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        from tornado.platform.asyncio import SelectorThread  # noqa: PLC0415  # only on Windows
+        try:
+            from tornado.platform.asyncio import SelectorThread  # noqa: PLC0415  # only on Windows
+        except ImportError as error:
+            raise ConfigError(
+                f"links need an event loop with add_reader, which {type(loop).__name__} lacks; with"
+                " QtAsyncio, create a blocking system before QtAsyncio.run, or use qasync; on"
+                " Windows, install tornado"
+            ) from error
 
         self._loop = loop
         self._selector = SelectorThread(loop)

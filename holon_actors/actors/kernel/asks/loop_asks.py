@@ -1,0 +1,51 @@
+"""Ends an ask from another event loop, if the loop of the system stands still.
+
+The timer of an ask is on the system's loop, so it cannot fire then. That happens when a fixture of
+pytest-asyncio holds the system, and the test has a loop of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from holon_actors.actors.errors import AskTimeout
+from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.ref import ActorRef
+
+T = TypeVar("T")
+
+# A game or a window may run the system's loop in short steps. Its own timer gets this much longer.
+_MARGIN_S = 1.0
+_STANDS_STILL = (
+    "the event loop of the system is not running; with pytest-asyncio, give the test the"
+    " loop_scope of its fixture"
+)
+
+
+async def await_from_other_loop(
+    reply: Awaitable[T], ref: ActorRef[Any], message: Any, timeout: float | None
+) -> T:
+    """Await the reply to an ask of `ref`. Raises `AskTimeout` if the system's loop runs neither at
+    the start of the ask nor after its timeout.
+    """
+    system_loop = ref.system._loop
+    limit_s = ref.system.ask_timeout if timeout is None else timeout
+    if system_loop is None or system_loop.is_running() or limit_s == math.inf:
+        return await reply
+    pending_reply = asyncio.ensure_future(reply)
+    try:
+        if type(limit_s) in DURATION_TYPES:
+            limit_s = parse_timeout(limit_s)
+        while True:
+            await asyncio.wait([pending_reply], timeout=max(limit_s, 0) + _MARGIN_S)
+            if pending_reply.done():
+                return pending_reply.result()
+            if not system_loop.is_running():
+                raise AskTimeout(ref.address, type(message).__name__, limit_s, 0, _STANDS_STILL)
+    finally:
+        pending_reply.cancel()
