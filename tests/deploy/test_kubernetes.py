@@ -32,7 +32,10 @@ def name_of(document: Any) -> str | None:
     return f"{document['kind']}-{document['metadata']['name']}" if document else None
 
 
-each_document = pytest.mark.parametrize("document", documents(), ids=name_of)
+MESH_SERVICE, MESH = yaml.safe_load_all((KUBERNETES / "mesh.yaml").read_text())
+DNS_TTL_S = 30  # in the default Corefile of Kubernetes
+
+each_document = pytest.mark.parametrize("document", [*documents(), MESH_SERVICE, MESH], ids=name_of)
 each_workload = pytest.mark.parametrize("workload", workloads(), ids=name_of)
 
 
@@ -80,10 +83,26 @@ def test_ports_are_those_that_the_command_listens_at(workload: Document) -> None
     }
 
 
-@each_workload
+def test_a_pod_of_the_mesh_has_time_to_start_and_serves_until_routers_know_its_replacement() -> (
+    None
+):
+    container = container_of(MESH)
+    assert container["startupProbe"]["httpGet"] == container["livenessProbe"]["httpGet"]
+    program, sleep_s = container["lifecycle"]["preStop"]["exec"]["command"]
+    assert program == "sleep"
+    assert int(sleep_s) > DNS_TTL_S
+    values = {variable["name"]: variable.get("value") for variable in container["env"]}
+    waits = values["HOLON_DRAIN_DELAY"], settings_of("node")["--drain-timeout"].default
+    drain_s = sum(DURATION.convert(wait, None, None) for wait in waits)
+    grace_s = MESH["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]
+    assert grace_s >= int(sleep_s) + drain_s + 10
+
+
+@pytest.mark.parametrize("workload", [*workloads(), MESH], ids=name_of)
 def test_pods_may_do_nothing_that_they_need_not(workload: Document) -> None:
     pod = workload["spec"]["template"]["spec"]
     assert pod["securityContext"]["runAsNonRoot"]
+    assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
     assert pod["automountServiceAccountToken"] is False
     security = container_of(workload)["securityContext"]
     assert security == {
