@@ -104,6 +104,7 @@ nav:
           - how-to/state-per-key.md
           - how-to/reminders.md
       - Frameworks:
+          - how-to/embed-actors.md
           - how-to/django.md
           - how-to/django-admin.md
           - how-to/sqlalchemy.md
@@ -129,6 +130,7 @@ nav:
           - how-to/consume-kafka-or-redis.md
           - how-to/read-avro-change-events.md
       - Test:
+          - how-to/test-actors.md
           - how-to/testing-routes.md
           - how-to/testing-jobs.md
           - how-to/crash-testing.md

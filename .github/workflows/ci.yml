@@ -35,6 +35,7 @@ jobs:
           - python 3.14
           - python 3.14t
           - torch
+          - neighbours
           - lowest
           - services kafka
           - services redis
@@ -59,7 +60,7 @@ jobs:
             3.11
           cache: pip
           cache-dependency-path: requirements-dev.txt
-      - if: contains(fromJSON('["system", "python", "python 3.14", "python 3.14t", "torch", "lowest", "services redis", "services prometheus"]'), matrix.part)
+      - if: contains(fromJSON('["system", "python", "python 3.14", "python 3.14t", "torch", "neighbours", "lowest", "services redis", "services prometheus"]'), matrix.part)
         uses: mamba-org/setup-micromamba@v2 # for the Pythons, servers and PyTorch from conda-forge
       - if: matrix.part != 'services hosts'
         run: .ci/run $BREADTH ${{ matrix.part }}

@@ -70,6 +70,7 @@ def read_until(demo, start):
     assert any(line.startswith(start) for line in demo.stdout), demo.stderr.read()
 
 
+@pytest.mark.full
 async def test_the_demo_prints_what_the_readme_shows(demo, temporary):
     (block,) = [block for block in blocks() if block.source.endswith("/test_demo.py")]
     shown = dict(commands(block.text))[DEMO]

@@ -42,6 +42,7 @@ SYSTEM_DIRECTORIES = (
     "deploy",
     "distributed/consensus/processes",
     "models",
+    "neighbours",
     "planted",
     "soak",
     "transports/zeromq",
