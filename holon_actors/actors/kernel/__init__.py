@@ -17,6 +17,23 @@ Terms that all modules here use:
 - A *signal* is a message from the kernel, such as `Terminated`. See `signals.py`.
 - A *pipe* is the task that `Actor.pipe_to_self` starts.
 
+The modules:
+
+- What users write: start with `actor`. `handlers`, `handler_messages` and `buried_handlers` are for
+  `@handler`, `message` for `@message`, and `reply` for deferred replies.
+- Reaching an actor: a `ref` has an `address`, and `groups` names sets of references.
+  `current_system` finds the system for a reference that is unpickled.
+- Running it: `mailbox` has the queues, and `dispatcher` gives the turns. `running` finds the actor
+  of the calling code, and `remote_dispatcher` is what the kernel knows of `Remote`.
+- Failures: `supervision` has the strategies, and `supervisor` the ready-made parent. `component`
+  supervises Holon's own parts.
+- What the kernel reports: `signals` to actors, `watchers` to other code, and `events` to
+  subscribers, all with the words of `reasons`. `snapshot` describes the living actors.
+- The system: `system_base` has its loop and tasks, and `forked` disables it in a forked process.
+- The subpackages: `cells` queue and handle messages, and `lifecycle` starts, restarts and stops
+  actors. `asks` has timeouts and callers on other threads, and `streams` the methods that yield.
+  `pools` and `remote_children` add kinds of cells, and `inspection` serves logs, traces and tools.
+
 Where to make a change:
 
 - How a `@handler` method becomes a message: `handlers.py` and `handler_messages.py`.
