@@ -45,6 +45,11 @@ class Child:
     stop, also for a restart, before its code is cancelled. Without it, the child keeps the
     `shutdown` of its class, and a `Supervisor` in the same process waits for its own children. Any
     other child has 5 seconds. The other arguments are those of `ActorSystem.spawn`.
+
+    A class's `shutdown` applies twice: first to the current message, and then to the `stopped` or
+    `restarting` hook. A `Child`'s `shutdown` overrides the class's. It is the total time for the
+    message, the hook, and the stop of the actor's own children. With `drain=True`, the time starts
+    after the queued messages have been handled.
     """
 
     cls: type[Actor]
