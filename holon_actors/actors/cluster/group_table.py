@@ -22,9 +22,24 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from holon_actors.actors.errors import InvalidAddress
+from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.message import DeadLetterSuppression, message
 
 Entry: TypeAlias = tuple[str, str]  # a membership: the group's name, and the actor's address
+
+
+def is_entry(entry: object) -> bool:
+    """Return whether a value is an `Entry` that other nodes can read."""
+    match entry:
+        case tuple((str(name), str(address))):
+            try:
+                name.encode()
+                Address.parse(address)
+            except (UnicodeError, InvalidAddress):
+                return False
+            return True
+    return False
 
 
 @message(name="holon.cluster.groups.v1.snapshot")
@@ -90,6 +105,8 @@ class GroupTable:
         self._received: dict[str, _Received] = {}
         # The streams to this node that were lost, without their entries.
         self._lost: dict[str, _Received] = {}
+        # The memberships of non-voters, which open no streams.
+        self._relayed: dict[str, dict[Entry, None]] = {}
         # For each listed entry, the number of nodes that have made it.
         self._counts: dict[Entry, int] = {}
 
@@ -131,6 +148,10 @@ class GroupTable:
 
     # --- the memberships of this node ---
 
+    def list_own(self) -> tuple[Entry, ...]:
+        """Return the memberships that this node has made."""
+        return tuple(self._own)
+
     def set_own(self, entry: Entry, *, is_member: bool) -> GroupEffects:
         """Start or end a membership of this node."""
         if not _set(self._own, entry, is_member):
@@ -169,6 +190,16 @@ class GroupTable:
                 if self._streams.get(address) == received.stream:
                     self.close(address)
                 return GroupEffects()
+
+    def set_relayed(self, address: str, entries: Iterable[Entry]) -> GroupEffects:
+        """Replace the listed memberships of a non-voter."""
+        before = self._relayed.pop(address, {})
+        after = dict.fromkeys(entries)
+        if after:
+            self._relayed[address] = after
+        removed = self._count((entry for entry in before if entry not in after), -1)
+        added = self._count((entry for entry in after if entry not in before), 1)
+        return GroupEffects(changed=removed + added)
 
     def lose(self, address: str) -> GroupEffects:
         """Remove the memberships of a node, as it has stopped or the link to it is lost."""

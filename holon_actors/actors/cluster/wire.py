@@ -89,26 +89,27 @@ def unpack(
     """
     try:
         return _unpack(source, plain, members_max, versions, to)
-    except _Unfit as unfit:
+    except Unfit as unfit:
         raise InvalidGossip(source, str(unfit)) from None
 
 
-class _Unfit(Exception):
+class Unfit(Exception):
     """Invalid data, with the reason. `unpack` turns it into an `InvalidGossip`."""
 
 
 def _unpack(
     source: str, plain: object, members_max: int, versions: Sequence[object], to: Sequence[object]
 ) -> messages.Message:
-    code, packed_states, *rest = _list(plain, 2, 8)
-    kind = _KINDS[_number(code, len(_KINDS) - 1)]
+    code, packed_states, *rest = check_list(plain, 2, 8)
+    kind = _KINDS[check_number(code, len(_KINDS) - 1)]
     member_states = tuple(
-        _unpack_member_state(item, members_max) for item in _list(packed_states, 1, members_max)
+        _unpack_member_state(item, members_max)
+        for item in check_list(packed_states, 1, members_max)
     )
-    _check(member_states[0].address == source, "the first record is not the sender's")
+    check(member_states[0].address == source, "the first record is not the sender's")
 
     names = [field.name for field in fields(kind) if field.name in _FIELDS]
-    _check(len(rest) == len(names), f"{kind.__name__} must have {len(names)} fields")
+    check(len(rest) == len(names), f"{kind.__name__} must have {len(names)} fields")
     values = {name: _FIELDS[name](value) for name, value in zip(names, rest, strict=True)}
     return kind(**values, member_states=_with_versions(member_states, versions), to=_addressee(to))
 
@@ -116,8 +117,8 @@ def _unpack(
 def _addressee(plain: Sequence[object]) -> messages.Addressee | None:
     if not plain:
         return None
-    incarnation, is_seed, *_ = _list(plain, 2, 8)
-    return messages.Addressee(_number(incarnation), _flag(is_seed))
+    incarnation, is_seed, *_ = check_list(plain, 2, 8)
+    return messages.Addressee(check_number(incarnation), _flag(is_seed))
 
 
 def _with_versions(
@@ -125,109 +126,115 @@ def _with_versions(
 ) -> tuple[MemberState, ...]:
     if not versions:
         return member_states
-    _check(len(versions) == len(member_states), "expected one version for each record")
+    check(len(versions) == len(member_states), "expected one version for each record")
     return tuple(
-        replace(member, version=_version(version))
+        replace(member, version=check_version(version))
         for member, version in zip(member_states, versions, strict=True)
     )
 
 
 def _unpack_member_state(plain: object, members_max: int) -> MemberState:
-    address, name, incarnation, refutation, state, voter, witnesses, votes = _list(plain, 8, 8)
+    address, name, incarnation, refutation, state, voter, witnesses, votes = check_list(plain, 8, 8)
     member = MemberState(
-        _text(address),
-        _name(name),
-        _number(incarnation),
-        _number(refutation),
-        _STATES[_number(state, len(_STATES) - 1)],
+        check_address(address),
+        check_system_name(name),
+        check_number(incarnation),
+        check_number(refutation),
+        _STATES[check_number(state, len(_STATES) - 1)],
         _flag(voter),
-        tuple(_text(item) for item in _list(witnesses, 0, members_max)),
-        tuple(_unpack_vote(item) for item in _list(votes, 0, members_max)),
+        tuple(check_address(item) for item in check_list(witnesses, 0, members_max)),
+        tuple(_unpack_vote(item) for item in check_list(votes, 0, members_max)),
     )
     _check_form(member)
     return member
 
 
 def _unpack_vote(plain: object) -> Vote:
-    accuser, stamp, members = _list(plain, 3, 3)
-    return Vote(_text(accuser), _number(stamp), _number(members))
+    accuser, stamp, members = check_list(plain, 3, 3)
+    return Vote(check_address(accuser), check_number(stamp), check_number(members))
 
 
 def _check_form(member: MemberState) -> None:
     """Check that a member state is in normal form, the only form that a node itself produces."""
     accusers = [vote.accuser for vote in member.votes]
-    _check(
+    check(
         _ascending(member.witnesses) and _ascending(accusers),
         "witnesses or votes are unsorted or repeated",
     )
-    _check(
+    check(
         bool(accusers) == (member.state == "suspect"), "a suspect must have votes, and others none"
     )
-    _check(not (member.voter and member.witnesses), "a voter must not have witnesses")
+    check(not (member.voter and member.witnesses), "a voter must not have witnesses")
     if not member.present:
-        _check(member == member.ended(member.state), "a final record has extra data")
+        check(member == member.ended(member.state), "a final record has extra data")
 
 
 def _ascending(items: Sequence[str]) -> bool:
     return all(one < other for one, other in pairwise(items))
 
 
-def _check(condition: bool, reason: str) -> None:
+def check(condition: bool, reason: str) -> None:
+    """Raise `Unfit` unless the condition holds."""
     if not condition:
-        raise _Unfit(reason)
+        raise Unfit(reason)
 
 
-def _list(value: object, least: int, most: int) -> Sequence[Any]:
+def check_list(value: object, least: int, most: int) -> Sequence[Any]:
+    """Return a list of a permitted length, or raise `Unfit`."""
     if not isinstance(value, list | tuple) or not least <= len(value) <= most:
-        raise _Unfit(f"expected a list of {least} to {most} items")
+        raise Unfit(f"expected a list of {least} to {most} items")
     return value
 
 
-def _number(value: object, most: int = NUMBER_MAX) -> int:
+def check_number(value: object, most: int = NUMBER_MAX) -> int:
+    """Return an integer from 0 to `most`, or raise `Unfit`."""
     if type(value) is not int or not 0 <= value <= most:
-        raise _Unfit(f"expected an integer from 0 to {most}")
+        raise Unfit(f"expected an integer from 0 to {most}")
     return value
 
 
-def _text(value: object) -> str:
+def check_address(value: object) -> str:
+    """Return the address of a member, or raise `Unfit`."""
     if not isinstance(value, str) or not _ENDPOINT.fullmatch(value):
-        raise _Unfit(f"expected an address of up to {_TEXT_MAX} characters")
+        raise Unfit(f"expected an address of up to {_TEXT_MAX} characters")
     return value
 
 
-def _name(value: object) -> str:
+def check_system_name(value: object) -> str:
+    """Return the name of a system, or raise `Unfit`."""
     # The name may become part of an address, or of the name of a key file.
     try:
-        return check_name(_text(value))
+        return check_name(check_address(value))
     except InvalidAddress as error:
-        raise _Unfit(str(error)) from None
+        raise Unfit(str(error)) from None
 
 
-def _version(value: object) -> str | None:
+def check_version(value: object) -> str | None:
+    """Return a version or None, or raise `Unfit`."""
     if value is None:
         return None
     if isinstance(value, str) and _VERSION.fullmatch(value):
         return value
-    raise _Unfit("expected a version of up to 64 visible ASCII characters")
+    raise Unfit("expected a version of up to 64 visible ASCII characters")
 
 
 def _seeds(value: object) -> tuple[str, ...]:
-    return tuple(_text(item) for item in _list(value, 1, _SEEDS_MAX))
+    return tuple(check_address(item) for item in check_list(value, 1, _SEEDS_MAX))
 
 
 def _flag(value: object) -> bool:
     if not isinstance(value, bool):
-        raise _Unfit("expected true or false")
+        raise Unfit("expected true or false")
     return value
 
 
 # For each field that a message may have beside `member_states`: the function that checks it.
 _FIELDS: dict[str, Callable[[object], Any]] = {
-    "number": _number,
-    "target": _text,
-    "incarnation": _number,
-    "refutation": _number,
-    "digest": _number,
+    "number": check_number,
+    "target": check_address,
+    "incarnation": check_number,
+    "refutation": check_number,
+    "digest": check_number,
     "whole": _flag,
     "final": _flag,
     "seeds": _seeds,

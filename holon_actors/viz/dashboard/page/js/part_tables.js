@@ -121,7 +121,7 @@ export function showNodes(container, members, links) {
     const link = unlistedLinks.get(endpoint);
     if (link) unlistedLinks.delete(link.endpoint);
     return [
-      member.name,
+      member.voter === false ? `${member.name} (non-voter)` : member.name,
       member.address,
       member.version ?? "unknown", // Holon 0.1.0 does not report its version.
       tag(member.state, member.state === "alive"),
