@@ -6,6 +6,7 @@ docstring of `kernel.pools` defines the other terms.
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 from collections.abc import Collection
 
@@ -21,8 +22,13 @@ from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.cell import Pin, RemoteCell, check_remote
 from holon_actors.actors.placement.host_link import HostLink
+from holon_actors.actors.placement.hosts import MANY_HOSTS
 from holon_actors.actors.placement.spec import Remote
 from holon_actors.errors import ConfigError
+
+# An update walks all workers. Among many hosts, news is gathered for this long for each host, so
+# that the updates take the same share of the time at any size.
+_BATCH_S_PER_HOST = 0.000_2
 
 
 class NodeStaffing(Staffing):
@@ -41,11 +47,14 @@ class NodeStaffing(Staffing):
         self._places: dict[Cell, tuple[HostLink, int]] = {}
         self._staffed: dict[HostLink, None] = {}  # The hosts that have been given their workers.
         self._is_update_due = False
+        self._batch_timer: asyncio.TimerHandle | None = None
         self._hosts = system._placement.hosts(spec, settings.cls, pool)
-        self._hosts.listeners[self._update_soon] = None
+        self._hosts.listeners[self._on_hosts_changed] = None
 
     def close(self) -> None:
-        del self._hosts.listeners[self._update_soon]
+        if self._batch_timer is not None:
+            self._batch_timer.cancel()
+        del self._hosts.listeners[self._on_hosts_changed]
         self._hosts.release(self._pool)
 
     # --- hosts ---
@@ -63,6 +72,27 @@ class NodeStaffing(Staffing):
         if not hosts:
             self._hosts.warn_of_none()
         return hosts
+
+    def _on_hosts_changed(self) -> None:
+        if self.members and self._hosts.candidate_count > MANY_HOSTS:
+            self._start_batch()
+        else:
+            self._update_soon()
+
+    def _start_batch(self) -> None:
+        """Adapt the pool after a short time, once for all new hosts and workers."""
+        if self._batch_timer is None:
+            system = self._pool.system
+            delay_s = self._hosts.candidate_count * _BATCH_S_PER_HOST
+            self._batch_timer = system.loop.call_later(
+                delay_s, self._finish_batch, context=system._context.copy()
+            )
+
+    def _finish_batch(self) -> None:
+        self._batch_timer = None
+        if self._pool.stop_reason is None:
+            self.update_routing()
+            self._update_soon()
 
     def _update_soon(self) -> None:
         """Adapt the pool in a later callback, as the hosts or the workers may have changed."""
@@ -153,8 +183,12 @@ class NodeStaffing(Staffing):
 
     def note_ready(self, cell: Cell) -> None:
         """Give a worker its share of the messages, as it has started."""
-        if cell in self.starting:
-            del self.starting[cell]
+        if cell not in self.starting:
+            return
+        del self.starting[cell]
+        if self.starting and self._hosts.candidate_count > MANY_HOSTS:
+            self._start_batch()
+        else:
             self.update_routing()
 
     def dismiss(self, cell: Cell) -> None:

@@ -107,3 +107,48 @@ def test_a_pool_reads_the_members_once_for_all_that_a_seed_reports(monkeypatch):
 
     Simulation(0).run(scenario)
     JOURNAL.clear()
+
+
+def calls_to_start_a_pool(host_count):
+    """Return the function calls until a pool routes to a worker on each of so many hosts."""
+    profile = cProfile.Profile()
+
+    async def scenario(sim):
+        names = [f"host-{number}" for number in range(host_count)]
+        remote = Remote(*(sim.node(name).bind for name in names))
+        with profile:
+            pool = sim.node("app").spawn_pool(Worker, size=PerNode(1), dispatcher=remote)
+            await asyncio.sleep(0.2)
+        assert {await pool.ask(Work(0)) for _ in names} == set(names)
+
+    Simulation(0, strategy="fifo").run(scenario)
+    JOURNAL.clear()
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+@pytest.mark.full
+@pytest.mark.slow
+def test_the_start_of_a_pool_costs_the_same_for_each_host():
+    calls_to_start_a_pool(2)  # for the imports
+    assert calls_to_start_a_pool(280) <= 4.8 * calls_to_start_a_pool(70)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("routing", ["round-robin", "least-loaded", "first-free", "broadcast"])
+def test_batches_include_late_hosts_and_drop_lost_ones(routing, monkeypatch):
+    for module in ("hosts", "pool_staffing"):
+        monkeypatch.setattr(f"holon_actors.actors.placement.{module}.MANY_HOSTS", 1)
+
+    async def scenario(sim):
+        scene = Scene(sim)
+        home = await scene.start("a", "b")
+        pool = home.spawn_pool(Worker, size=PerNode(1), dispatcher=Remote(), routing=routing)
+        await pool.ask(Work(0))
+        sim.crash("b")
+        await scene.add("c")
+        await asyncio.sleep(3)
+        replies = await asyncio.gather(*(pool.ask(Work(number)) for number in range(4)))
+        assert {name for reply in replies for name in reply} == {"a", "c"}
+
+    Simulation(0).run(scenario)
+    JOURNAL.clear()
