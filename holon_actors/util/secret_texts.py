@@ -24,7 +24,7 @@ def digest_secrets(*values: object) -> str:
     return blake2b(ascii(values).encode(), key=_DIGEST_KEY, digest_size=16).hexdigest()
 
 
-def hide_password(address: str) -> str:
+def hide_password(address: object) -> str:
     """Return a URL or a connection string, which may be malformed, with `***` for its password."""
     text = str(address)  # A rejected address may be of another type.
     option = re.search(_OPTION, text)

@@ -11,6 +11,7 @@ import torch
 from holon_actors import flows
 from holon_actors.distributed import slices
 from holon_actors.util.values.item_copies import snapshot
+from holon_actors.util.values.map_inputs import snapshot_input
 
 
 @dataclass
@@ -84,3 +85,23 @@ async def test_each_caller_of_a_batch_gets_a_copy_of_its_row(shape):
     rows = await asyncio.gather(batched("tea"), batched("cake"))
     assert [row.tolist() for row in rows] == buffer.tolist()
     assert [row.untyped_storage().nbytes() for row in rows] == [buffer[0].nbytes] * 2
+
+
+@pytest.mark.parametrize("holder", [list, tuple, lambda items: dict(enumerate(items))])
+@pytest.mark.parametrize("make_weights", [torch.nn.Parameter, torch.Tensor.requires_grad_])
+def test_an_optimizer_in_an_item_of_a_map_trains_the_weights_beside_it(holder, make_weights):
+    weights = make_weights(torch.ones(2))
+    batch = torch.ones(2)
+    copied = snapshot_input(holder([weights, torch.optim.SGD([weights], lr=1), batch]))
+    batch.zero_()
+    sent = pickle.loads(pickle.dumps(copied))
+    (sent[0] * sent[2]).sum().backward()
+    sent[1].step()
+    assert sent[0].tolist() == [0, 0]
+
+
+def test_weights_that_no_object_holds_are_copied_for_a_map():
+    weights = torch.nn.Parameter(torch.ones(2))
+    copied, _ = snapshot_input((weights, torch.nn.Linear(2, 2)))
+    weights.data.zero_()
+    assert copied.tolist() == [1, 1]

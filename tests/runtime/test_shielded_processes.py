@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 
 import pytest
@@ -82,3 +83,12 @@ async def test_a_shield_still_shares_the_process_of_the_stage_before_it():
     make_lock = flow(lambda _: threading.Lock(), isolation="process")
     async with Engine() as engine:
         assert await engine.execute(make_lock | flows.shield(flow(bool, isolation="process")))
+
+
+async def test_the_limit_of_a_shielded_flow_gives_it_processes_of_its_own():
+    process_id = flow(lambda: os.getpid(), isolation="process")
+    limited = flow(flows.shield(process_id), max_concurrency=1)
+    async with Engine() as engine:
+        shared_process = await engine.execute(process_id)
+        (own_process,) = set(await asyncio.gather(*(engine.execute(limited) for _ in range(3))))
+    assert own_process != shared_process

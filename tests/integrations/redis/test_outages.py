@@ -62,6 +62,7 @@ async def test_a_server_that_is_away_for_a_minute_is_waited_for_and_no_entry_is_
             gate.set()
             await wait_out_outage(consumer, caplog)
             assert "unreachable" in str(consumer.why_not_ready)
+            assert "127.0.0.1" not in str(consumer.why_not_ready)
             server.start()
             await until(lambda: consumer.counts["done"] >= 30, within_s=90.0)
         async with Redis.from_url(server.url) as client:
