@@ -1,6 +1,6 @@
 # The manual as a site with navigation and search: `make docs`, or `mkdocs serve` while you write.
 site_name: Holon
-site_description: Typed, composable flows that run on supervised actors.
+site_description: An actor runtime for Python, with typed flows that run on supervised actors.
 site_dir: build/site
 strict: true
 
@@ -57,159 +57,159 @@ validation:
   anchors: warn
 
 extra:
-  # Pages that have moved, as `old.md: how-to/new.md`. The old address leads to the new one.
+  # Pages that have moved, as `old.md: new.md#section`. The old address leads to the new one.
   redirects:
     api.md: http-routes.md
-    responses.md: http-headers.md
+    responses.md: http-routes.md#set-headers-and-cookies
     every-call.md: how-to/every-call.md
     ordering.md: how-to/ordering.md
     tenants.md: how-to/tenants.md
     compensation.md: how-to/compensation.md
     how-to/upgrade-raft.md: raft-operation.md
     upgrading-older.md: repository/CHANGELOG.md
+    how-to/add-routes.md: http-routes.md#add-routes
+    how-to/authenticate.md: http-routes.md#authenticate-callers
+    how-to/set-headers-and-cookies.md: http-routes.md#set-headers-and-cookies
+    http-headers.md: http-routes.md#set-headers-and-cookies
+    how-to/mount-in-fastapi.md: serving.md#mount-flows-in-fastapi
+    how-to/progress.md: durable.md#show-progress-and-output
+    how-to/schedule.md: durable.md#schedule-a-job
+    how-to/resume.md: durable.md#resume-a-failed-job
+    job-workers.md: durable.md#which-worker-runs-a-job
+    concepts/replay.md: durable.md#steps-and-replay
+    how-to/change-code.md: code-changes.md#deploy-changed-code-safely
+    how-to/state-per-key.md: entities.md
+    how-to/spread-a-map.md: cluster.md#spread-a-map-over-workers
+    how-to/consume-kafka-or-redis.md: kafka.md
+    how-to/deploy.md: deploy.md#deploy-a-server
+    how-to/back-up.md: store.md#back-up-jobs-and-entities
+    concepts/retries.md: retries.md
+    concepts/security.md: security.md
+    concepts/actors.md: concepts/overview.md#actors-and-entities
+    concepts/clusters.md: concepts/overview.md#clusters
+    storage-formats.md: upgrading.md#storage-formats
 
 # A page without a label is listed under its title.
 nav:
   - Home: index.md
-  - Tutorials:
+  - Start:
       - installation.md
-      - tour.md
-      - tutorial.md
       - actors-tutorial.md
-      - Migration: migration.md
-  - How-to:
-      - APIs:
-          - how-to/add-routes.md
-          - how-to/authenticate.md
-          - how-to/use-a-database.md
-          - how-to/set-headers-and-cookies.md
-          - how-to/mount-in-fastapi.md
+      - tour.md
+      - concepts/overview.md
+  - Actors:
+      - Actors: actors.md
+      - dispatchers.md
+      - Nodes and membership: nodes.md
+      - remote-children.md
+      - Values between processes: values.md
+      - Simulation: simulation.md
+      - How-to:
+          - how-to/test-actors.md
+          - how-to/spread-actors.md
+          - how-to/exactly-one.md
+          - how-to/embed-actors.md
+          - how-to/simulate-faults.md
+          - how-to/property-based-tests.md
+  - Flows and the engine:
+      - tutorial.md
+      - Flows: flows.md
+      - Engine: engine.md
+      - Resources: resources.md
+      - Retries: retries.md
+      - Differences between the ways of running: differences.md
+      - Debugging: debugging.md
+      - How-to:
+          - how-to/configure.md
+          - how-to/cpu-bound-work.md
           - how-to/every-call.md
+          - how-to/retry-after.md
           - how-to/several-files.md
+          - how-to/debug-a-flow.md
+  - Clusters:
+      - Coordinators and workers: cluster.md
+      - Service mesh: mesh.md
+      - Raft: raft.md
+      - Operating Raft: raft-operation.md
+      - How-to:
+          - how-to/score-a-table.md
+          - how-to/add-a-machine.md
+          - how-to/replicate-coordinators.md
+          - how-to/change-raft-members.md
+          - how-to/recover-raft.md
+  - Serving:
+      - HTTP and gRPC: serving.md
+      - HTTP routes, results and callers: http-routes.md
+      - How-to:
+          - how-to/serve-a-model.md
+          - how-to/use-a-database.md
           - how-to/chat.md
+          - how-to/testing-routes.md
+  - Operation:
+      - Deployment: deploy.md
+      - Command line: command-line.md
+      - Security: security.md
+      - troubleshooting.md
+      - Metrics and run reports: observability.md
+      - All metrics: reference/metrics.md
+      - Logging: logging.md
+      - Tracing: tracing.md
+      - Dashboard: dashboard.md
+      - Performance: performance.md
+      - Migration: migration.md
+      - Upgrading: upgrading.md
+      - Changelog: repository/CHANGELOG.md
+      - How-to:
+          - how-to/monitor.md
+          - how-to/sentry.md
+  - Add-ons:
       - Jobs:
+          - Durable jobs: durable.md
+          - Limits and keys: job-limits.md
+          - Cancellation: cancellation.md
+          - Code changes: code-changes.md
+          - Transactions: transactions.md
           - how-to/enqueue.md
-          - how-to/schedule.md
           - how-to/customer-schedules.md
           - how-to/tenants.md
           - how-to/ordering.md
-          - how-to/retry-after.md
-          - how-to/progress.md
           - how-to/streaming.md
-      - Workflows:
           - how-to/approval.md
           - how-to/messages.md
           - how-to/charge-once.md
           - how-to/compensation.md
-          - how-to/state-per-key.md
+          - how-to/managing-jobs.md
+          - how-to/fork.md
+          - how-to/testing-jobs.md
+          - how-to/crash-testing.md
+      - Entities:
+          - Entities: entities.md
           - how-to/reminders.md
+      - The store:
+          - Operating the store: store.md
+          - how-to/postgres.md
+      - Brokers and backends:
+          - Kafka: kafka.md
+          - Redis: redis.md
+          - how-to/read-avro-change-events.md
+          - Dask and Ray: dask-and-ray.md
       - Frameworks:
-          - how-to/embed-actors.md
           - how-to/django.md
           - how-to/django-admin.md
+          - Django's tasks: django-tasks.md
           - how-to/sqlalchemy.md
           - how-to/celery.md
           - how-to/celery-to-flows.md
           - how-to/thespian.md
           - how-to/agents.md
           - how-to/other-agents.md
-      - Repair and change:
-          - how-to/managing-jobs.md
-          - how-to/resume.md
-          - how-to/fork.md
-          - how-to/change-code.md
-      - Scale:
-          - how-to/cpu-bound-work.md
-          - how-to/serve-a-model.md
-          - how-to/spread-a-map.md
-          - how-to/score-a-table.md
-          - how-to/add-a-machine.md
-          - how-to/spread-actors.md
-          - how-to/exactly-one.md
-          - how-to/replicate-coordinators.md
-          - how-to/consume-kafka-or-redis.md
-          - how-to/read-avro-change-events.md
-      - Test:
-          - how-to/test-actors.md
-          - how-to/testing-routes.md
-          - how-to/testing-jobs.md
-          - how-to/crash-testing.md
-          - how-to/simulate-faults.md
-          - how-to/property-based-tests.md
-          - how-to/debug-a-flow.md
-      - Operate:
-          - how-to/configure.md
-          - how-to/deploy.md
-          - how-to/monitor.md
-          - how-to/sentry.md
-          - how-to/change-raft-members.md
-          - how-to/recover-raft.md
-          - how-to/back-up.md
-          - how-to/postgres.md
-  - troubleshooting.md
-  - Concepts:
-      - concepts/overview.md
-      - concepts/replay.md
-      - concepts/retries.md
-      - concepts/actors.md
-      - concepts/clusters.md
-      - concepts/security.md
-      - concepts/glossary.md
-  - Guide:
-      - Flows:
-          - Flows: flows.md
-          - Engine: engine.md
-          - Resources: resources.md
-          - Retries: retries.md
-          - Values between processes: values.md
-          - Differences between the ways of running: differences.md
-          - Debugging: debugging.md
-          - Simulation: simulation.md
-      - Jobs and entities:
-          - Durable jobs: durable.md
-          - Limits and keys: job-limits.md
-          - job-workers.md
-          - Cancellation: cancellation.md
-          - Code changes: code-changes.md
-          - Entities: entities.md
-          - Transactions: transactions.md
-          - Django's tasks: django-tasks.md
-          - Operating the store: store.md
-      - Serving:
-          - HTTP and gRPC: serving.md
-          - HTTP routes, results and callers: http-routes.md
-          - HTTP status, headers and cookies: http-headers.md
-          - Kafka: kafka.md
-          - Redis: redis.md
-      - Actors and clusters:
-          - Actors: actors.md
-          - dispatchers.md
-          - Nodes and membership: nodes.md
-          - remote-children.md
-          - Coordinators and workers: cluster.md
-          - Dask and Ray: dask-and-ray.md
-          - Service mesh: mesh.md
-          - Raft: raft.md
-          - Operating Raft: raft-operation.md
-      - Operation:
-          - Deployment: deploy.md
-          - Security: security.md
-          - Metrics and run reports: observability.md
-          - All metrics: reference/metrics.md
-          - Logging: logging.md
-          - Tracing: tracing.md
-          - Dashboard: dashboard.md
-          - Performance: performance.md
-          - Upgrading: upgrading.md
-          - Changelog: repository/CHANGELOG.md
-          - Storage formats: storage-formats.md
-      - Command line: command-line.md
   - Reference:
+      - concepts/glossary.md
       - Commands: reference/commands.md
       - Python API:
           - Overview: reference/index.md
-          - Flows: reference/flows.md
           - Actors: reference/actors.md
+          - Flows: reference/flows.md
           - Engine: reference/runtime.md
           - Serving: reference/serving.md
           - HTTP: reference/http.md
@@ -235,3 +235,4 @@ nav:
   - Contribute:
       - Contributing: repository/CONTRIBUTING.md
       - Architecture: repository/ARCHITECTURE.md
+      - Storage formats: repository/FORMATS.md

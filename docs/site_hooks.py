@@ -33,9 +33,9 @@ _BOOSTS = {"how-to": 2, "concepts": 2, "reference": 0.5, "repository": 0.25}
 _REDIRECT = """<!doctype html>
 <html lang="en">
 <title>This page has moved</title>
-<script>location.replace("{url}" + location.hash)</script>
-<noscript><meta http-equiv="refresh" content="0; url={url}"></noscript>
-<a href="{url}">This page has moved.</a>
+<script>location.replace("{url}" + (location.hash || "{section}"))</script>
+<noscript><meta http-equiv="refresh" content="0; url={url}{section}"></noscript>
+<a href="{url}{section}">This page has moved.</a>
 </html>
 """
 
@@ -106,13 +106,14 @@ def _listed(item: StructureItem, site_url: str) -> Iterator[str]:
 
 def _redirect(old: str, new: str, files: Files, config: MkDocsConfig) -> File:
     """Return a file at the address of the page `old` that sends the browser to the page `new`."""
-    target = files.get_file_from_path(new)
+    page, mark, anchor = new.partition("#")
+    target = files.get_file_from_path(page)
     if target is None:
         raise PluginError(f"{old} redirects to {new}, which does not exist")
     if files.get_file_from_path(old) is not None:
         raise PluginError(f"{old} has a redirect, but still exists")
     moved = File.generated(config, old, content="")
-    content = _REDIRECT.format(url=target.url_relative_to(moved))
+    content = _REDIRECT.format(url=target.url_relative_to(moved), section=mark + anchor)
     return File.generated(config, moved.dest_uri, content=content)
 
 

@@ -97,6 +97,24 @@ class RetryAfter(HolonError):
 
     Attributes: `seconds` for a duration, and `until` for a time. The other one is None.
 
+    What each layer does with it, and what `current_call().attempt` counts there:
+
+    - `retry` waits. It counts its attempts, for all stages within it.
+    - `retry` in a durable job stores the wait. It counts each step's starts, also after crashes and
+      resumes.
+    - An engine waits, if the deadline and the retry budget allow it. It counts the starts of the
+      execution.
+    - A consumer waits, and the message keeps its slot. It counts the attempts of the message.
+    - An entity waits before it retries a stored message or a reminder. The attempt is always 1.
+    - For a mesh router, a coordinator and a server, it is an ordinary exception. The count starts
+      at 1 on each node or worker.
+
+    Nested `retry` calls in one composition share a count, and a child job has its own count.
+
+    Do not use `attempt` as a unique number, because it can repeat when two layers retry. For
+    example, a consumer runs a flow with `retries=2`, which sees 1, 2 and 3. In the consumer's
+    second attempt, the count starts at 2, so the flow sees 2, 3 and 4.
+
     Args:
         duration_or_datetime: seconds, a string such as "2m", a `timedelta`, or a `datetime` with a
             time zone. A negative duration or a time in the past does not wait.

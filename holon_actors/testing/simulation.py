@@ -322,6 +322,15 @@ class Simulation:
     def store(self) -> SimStore:
         """Return the store of the simulation, for `DurableEngine(sim.store())`. It is the same for
         all nodes, and survives their crashes. For partitions it is a node named "store".
+
+        Its clock is never skewed. A `FaultPlan` can cause the faults `store_delay`, `store_loss`,
+        `store_late` and `store_no_response`, and the random plans of `swarm()` draw on all four. To
+        cause a fault at a chosen moment, assign a `StoreProfile` to `sim.store().profile`.
+
+        A wait of weeks takes only a moment, because idle engines do not poll in a simulation. An
+        engine does poll while faults or delays affect the store or the network path to it. It also
+        polls while its own clock drifts by more than 10%. A simulation ends after one day, unless
+        you raise its `time_max`.
         """
         session = self._running
         if session.store is not None:

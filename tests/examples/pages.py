@@ -44,7 +44,7 @@ _SAVED = re.compile(r"(?:save as|append to) (\S+)")
 
 
 def page_name(path: Path) -> str:
-    """Return a name that no other page has, such as "docs/how-to/deploy.md"."""
+    """Return a name that no other page has, such as "docs/how-to/monitor.md"."""
     return path.relative_to(REPOSITORY).as_posix()
 
 

@@ -24,6 +24,7 @@ ALL_PAGES = [
     *sorted(reference.DIRECTORY.glob("*.md")),
     *(REPOSITORY / name for name in ("ARCHITECTURE.md", "CONTRIBUTING.md", "benchmarks/README.md")),
     REPOSITORY / "CHANGELOG.md",
+    REPOSITORY / "FORMATS.md",
     REPOSITORY / "examples" / "README.md",
     REPOSITORY / "benchmarks" / "against-peers.md",
 ]

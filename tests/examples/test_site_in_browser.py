@@ -31,10 +31,10 @@ QUESTIONS = {
     "How do I enqueue from Django?": "/how-to/django/",
     "Retry after a 429?": "/how-to/retry-after/",
     "Limit one customer?": "/how-to/tenants/",
-    "Show progress?": "/how-to/progress/",
+    "Show progress?": "/durable/",
     "Test a wait of three days?": "/how-to/testing-jobs/",
-    "Deploy changed code safely?": "/how-to/change-code/",
-    "Why did a step run twice?": "/concepts/replay/",
+    "Deploy changed code safely?": "/code-changes/",
+    "Why did a step run twice?": "/durable/",
     "How do I add a machine?": "/how-to/add-a-machine/",
 }
 

@@ -29,6 +29,10 @@ _EPILOG = """
 It never creates the store. A store from `HOLON_STORE` or a configuration file is shown beside the
 local system, if exactly one is running.
 
+On a serving command, `--dashboard PORT` serves one dashboard for a command's store and all its
+processes. The port stays the same after a reload. A coordinator's dashboard also shows the actors
+of each worker that you have started with --bind, --dashboard or `HOLON_ATTACH=1`.
+
 JSON of `dashboard`: once it has started, `address`, `system`.
 """
 

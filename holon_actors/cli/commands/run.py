@@ -66,6 +66,21 @@ stderr. A blank cell that its type rejects becomes `None` if the type allows tha
 takes the default. If the flow rejects the table (with --keep-going, all its rows), it is read again
 as a spreadsheet saves it: with titles, similar column names, and local numbers and dates.
 
+That second reading goes by the flow's type hints. The header is then the first line with all
+required fields, in which letter case, spaces, hyphens and underscores do not matter. A column of
+numbers or dates is read in the one spelling that fits all its cells: a decimal comma, grouped
+digits, day or month first, or English month names. If two fit, as for a year of two digits, the
+file is rejected as ambiguous.
+
+One mistyped cell must not multiply a column by 1,000. So `1.250` becomes 1250 only in a column of
+integers, and only if the table's fractions have decimal commas. In a file with semicolons, `1,250`
+never becomes 1250. Semicolons without any fraction count as a sign of decimal commas, so `2.000`
+and `1.500` alone are 2000 and 1500 for an `int`.
+
+A field that has a `BeforeValidator` gets its cells as they are, because it may expect the file's
+own spelling. `holon call`, `holon test` and a submit by name convert no cells, so they need a plain
+table.
+
 In YAML, values on which YAML versions disagree, such as `no` and `012`, stay strings, with a note
 on stderr.
 

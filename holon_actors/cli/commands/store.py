@@ -33,13 +33,30 @@ _HOW_TO_CONTINUE = (
     " --restart"
 )
 
+_EPILOG = """
+For `copy`: if an engine on another machine has crashed, wait until its lease has expired. For
+PostgreSQL, create the database, and use the role that is to own the tables. Put the password into
+PGPASSWORD, because other users can see a command line.
+
+`copy` needs little memory, whatever the size of the store. Timers keep their due times, so the
+clocks of both stores have to agree. Afterwards, start the engines and clients with the new address.
+Never start an engine on the source again, or jobs run twice.
+
+`copy` exits with 2 if the target is not empty, or if the source has a running engine. It exits with
+1 if a process writes to either store during the copy. No engine can open an incomplete copy. After
+a failure, copy again with --restart, which deletes an incomplete copy but never a complete store.
+
+JSON of `store copy`: `source`, `target`, `rows`, `bytes`.
+
+JSON of `store schema`: `sql`.
+"""
+
 
 @click.command(
     name="store",
     cls=VerbCommand,
     verbs=_VERBS,
-    epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`.\n\n"
-    "JSON of `store schema`: `sql`.",
+    epilog=_EPILOG,
 )
 @click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
 @click.option("--schema", metavar="NAME", help="The PostgreSQL schema, for `store schema`.")

@@ -31,6 +31,16 @@ def proto_of(
 
     If you serve several versions of a flow, the one added last has the flow's name. The others have
     names such as `price_1_0`. An excluded field keeps its number, as a reserved one.
+
+    With a lock file, your changes have these effects:
+
+    - Add or reorder fields, or rename a class: the existing fields keep their numbers.
+    - Remove a field: its number is reserved.
+    - Rename a field: it becomes a new field.
+    - Change a field's type: the server refuses to start.
+
+    Without a lock, add new fields only at the end. Even that renumbers pydantic's computed fields,
+    so the server warns about them.
     """
     try:
         from holon_actors.integrations.grpc import descriptors, proto_text  # noqa: PLC0415

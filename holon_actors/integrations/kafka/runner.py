@@ -103,6 +103,57 @@ class KafkaRunner(Consumer):
 
         runner = KafkaRunner(bootstrap="localhost:9092", topic="orders", group="shop", flow=print)
         # `await runner.run()` consumes until SIGTERM or Ctrl-C.
+
+    Rejected records:
+
+    Kafka can refuse a write for good. For example, a record may exceed the topic's
+    `max.message.bytes`, or lack a key in a compacted topic. The runner's own limit is 1 MiB, which
+    `max_request_size` in `client` changes. The flow does not run again after such a refusal. What
+    the runner does depends on what was rejected:
+
+    - A result: it dead-letters the record. Without exactly-once, other items of a `split` may be
+      written.
+    - A dead letter without a key: it adds a key and the header `holon-keyless`. `replay` removes
+      both.
+    - A dead letter, for any other reason: it writes the dead letter again, without the stack trace.
+
+    If Kafka still refuses the dead letter, or you set no `dlq`, the record blocks its partition.
+    The runner logs the reason and retries the write every 10 seconds, so it continues once you have
+    changed the topic.
+
+    A distant broker:
+
+    If your results are large and the broker is far away, raise `max_batch_size` in `client`, as to
+    262144. aiokafka sends one batch for each partition of `output` in each round trip, and a batch
+    has 16 KiB by default.
+
+    With results of 10 kB, one partition and a round trip of 50 ms, that took a runner from 16 to
+    287 results a second, and with exactly-once from 13 to 228. The producer of aiokafka alone went
+    from 16 to 391. The figures are from one run on two busy cores, with a proxy on loopback that
+    delays the broker's responses.
+
+    A larger batch has two costs:
+
+    - It must not exceed the `max.message.bytes` of `output` and `dlq`. Kafka would reject it, and
+      the runner would write its records one by one.
+    - If Kafka rejects one record, the runner tries each record of that batch alone. With small
+      results, that can hold up a partition for a minute instead of seconds.
+
+    These settings of `client` behave differently in a runner:
+
+    - `auto_offset_reset`: `"earliest"` by default. It applies to your topic, not to the retry topic
+      or `holon dlq`.
+    - `isolation_level`: `"read_committed"` by default. `holon dlq` reads only committed dead
+      letters.
+    - `acks`, `enable_idempotence`: `"all"` and true by default. Exactly-once requires both.
+    - `rebalance_timeout_ms`: `timeout` plus 15 seconds by default.
+    - `request_timeout_ms`, `max_poll_interval_ms`: the consumer's defaults grow with `timeout`.
+    - `max_poll_records`: 500 by default.
+    - `fetch_max_bytes`: an eighth of `buffer_size` by default.
+    - `partition_assignment_strategy`: also takes names, which are tried in turn: by default
+      `["roundrobin", "range"]`.
+    - `bootstrap_servers`, `group_id`: rejected if they differ from `bootstrap` and `group`.
+    - `enable_auto_commit=True`, `auto_commit_interval_ms`, `transactional_id`: rejected.
     """
 
     def __init__(

@@ -100,6 +100,8 @@ class RedisLock:
     - If Holon cannot release the lock when the block exits, it logs the failure and the lock
       expires.
     - `holon_actors.LockLost` catches the loss of both a Redis lock and a Raft lock.
+
+    The connection of a released lock stays open for up to 30 s, for the next lock.
     """
 
     _shared: SharedClient  # set while a task takes or holds the lock

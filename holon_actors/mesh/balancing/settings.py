@@ -37,6 +37,14 @@ class BalancerSettings:
     A slow node loses calls, but no other node gets more than twice its share for that reason.
     Cancelled and rejected calls never make a node look fast, or an outlier. Timeouts at a busy node
     do not count as failures.
+
+    An exception from your flow does not count as a failure of the node, because the input may be at
+    fault. But if one node returns far more exceptions than the others, the router *ejects* it: the
+    node gets no calls for 30 seconds. The time grows if it happens again.
+
+    The router compares the nodes every ten seconds. For that it needs five nodes that each had a
+    hundred calls in that time. It ejects at most a tenth of the nodes, or one node if there are
+    fewer than ten.
     """
 
     failures_max: int = 5  # failures in a row after which an endpoint is ejected

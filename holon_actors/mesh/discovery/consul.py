@@ -44,6 +44,13 @@ class ConsulDiscovery(Announcer):
     - `ssl`: for HTTPS, if the agent has a private certificate or requires a client certificate.
 
     Raises `ConfigError` if an argument is malformed, and `MissingExtra` without aiohttp.
+
+    A command takes the token from `--discovery-token-file`, or from `HOLON_DISCOVERY_TOKEN`. If you
+    pass no Consul token, a command uses `CONSUL_HTTP_TOKEN_FILE` or `CONSUL_HTTP_TOKEN`. A node's
+    token needs `service:write` on the service `holon`. A router's token needs `service:read` on it,
+    and `node:read`.
+
+    Certificates work as for `EtcdDiscovery`.
     """
 
     def __init__(

@@ -38,6 +38,10 @@ class DnsDiscovery:
     The records' TTL decides when the query is repeated. While DNS does not respond, the known nodes
     stay in use. Raises `ConfigError` if the name or a nameserver is malformed, and `MissingExtra`
     without dnspython.
+
+    Some name servers reject or ignore queries for SRV records that they lack. After three such
+    failures in a row, a router treats those records as missing, and tries the name itself or its
+    address records.
     """
 
     def __init__(

@@ -45,6 +45,18 @@ class EtcdDiscovery(Announcer):
     - `ssl`: for HTTPS, if etcd has a private certificate or requires a client certificate.
 
     Raises `ConfigError` if an argument is malformed, and `MissingExtra` without aiohttp.
+
+    An etcd user needs read and write permission for the key prefix. If etcd requires both a user
+    and a client certificate, log in with a password, and use a certificate without a common name
+    (CN). Holon uses etcd's HTTP API, which rejects a certificate with a CN in that case.
+
+    For a command, put a URL with `user:password@` into `HOLON_DISCOVERY` or `HOLON_DISCOVERY_FILE`.
+    Give it a private authority with `--discovery-ca`, and a client certificate with
+    `--discovery-cert` and `--discovery-key`. In Python, pass
+    `ssl=ssl.create_default_context(cafile=...)`, and call `load_cert_chain` on that context.
+
+    Certificates need `https://` URLs. You can renew them while a command runs. Holon reads a login
+    or a token at startup, and never logs a URL or a token.
     """
 
     def __init__(

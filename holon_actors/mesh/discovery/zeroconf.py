@@ -36,6 +36,14 @@ class ZeroconfDiscovery:
     Raises `ConfigError` if an argument is malformed, and `MissingExtra` without zeroconf.
 
     A killed node stays listed for up to 75 minutes, but gets no calls.
+
+    A local node whose `advertise=` is an IP address that the machine lacks counts as one of another
+    machine.
+
+    - Give each machine its own host name, or each node its own `instance=`. Two nodes of one name
+      may be listed as one.
+    - On a machine with several networks, a router may also list the nodes of a network that is not
+      in its `interfaces=`. Use `service_type=` to keep them apart.
     """
 
     def __init__(

@@ -48,7 +48,7 @@ async def test_an_order_in_the_topic_gets_its_price(broker):
     await topics.make(f"{orders}.dead")
     await topics.fill(orders, b'{"name": "tea", "quantity": 2}')
     line = CONSUME.replace("orders", orders).replace("prices ", f"{prices} ")
-    with consuming(line.replace("shop", orders), 9092, int(broker.address.rpartition(":")[2])):
+    with consuming(line.replace("shop", orders), 9092, broker.port, "kafka"):
         await topics.until_committed(orders, group=orders, least=1)
     assert [record.value for record in await topics.read(prices)] == [b"7.0"]
 
@@ -98,7 +98,7 @@ async def test_paid_orders_get_their_customers_key_though_the_registry_restarts(
     unknown = change("c", None, "paid", schema_id=8)
     await topics.fill("db.orders", unknown)
     (port,) = free_ports(1)
-    with consuming(READ_CHANGES, 9092, broker.port, "read-avro-change-events", port):
+    with consuming(READ_CHANGES, 9092, broker.port, "how-to/read-avro-change-events", port):
         async with TestServer(make_registry(), port=port):
             await topics.until_committed("db.orders", group="billing", least=1)
         updates = change("u", "new", "paid"), change("u", "paid", "paid")
