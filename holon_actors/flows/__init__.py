@@ -3,6 +3,17 @@
 The most common names are imported eagerly. All others are loaded on first use, so that importing
 this package stays fast.
 
+The modules:
+
+- Start with `flow` and `decorator`. `fluent` has the methods that lead to `combinators/`.
+- What a flow declares: `meta`, `route`, `resources`, `stages`, `requirements` and `durations`.
+- Inputs and outcomes: `inputs`, `results`, `errors` and `retrying`.
+- What running code can read: `running`, `context` and `clock`.
+- What the code of a job calls: `steps` and `job_output`.
+- Looking at a flow: `graph` and `probe`.
+- Finding a flow by its name: `loading` and `loading_errors`.
+- Sending a flow: `composition_codec` and `pickled_names`.
+
 Where to make a change:
 
 - An input that can be read only once: `read_once/`.

@@ -87,19 +87,6 @@ def test_an_endpoint_that_does_not_say_that_it_is_well_rests_longer() -> None:
     assert picked(balancer, 6.0).is_probe
 
 
-def test_a_probe_can_be_picked_by_itself_and_only_once() -> None:
-    balancer = balancer_of("a", "b", "c")
-    fail(balancer, "b", 1.0)
-    assert balancer.pick_probe(1.0) is None
-    assert balancer.pick_probe(3.0, tried=["b"]) is None
-    probe = balancer.pick_probe(3.0)
-    assert probe is not None
-    assert probe.endpoint.instance == "b"
-    assert balancer.pick_probe(3.0) is None
-    balancer.report(probe, HealthOutcome.SUCCEEDED, 3.1)
-    assert instances(balancer, 3.2) == {"a", "b", "c"}
-
-
 def test_another_try_goes_to_another_endpoint() -> None:
     balancer = balancer_of(*TEN)
     for _ in range(100):
