@@ -52,14 +52,15 @@ def test_similar_texts_get_similar_vectors(client):
 
 
 def test_the_chunks_add_up_to_the_whole_answer_with_whole_characters(client):
-    prompt = "Repeat exactly: お茶 🍵"
-    (whole,) = chat(client, prompt, max_tokens=40).choices
-    chunks = chat(client, prompt, max_tokens=40, stream=True)
+    # So small a model repeats a text only after examples.
+    roles = ["user", "assistant"] * 3 + ["user"]
+    messages = [{"role": role, "content": "お茶 🍵"} for role in roles]
+    request = {"model": "smol", "messages": messages, "max_tokens": 12}
+    (whole,) = client.chat.completions.create(**request).choices
+    chunks = client.chat.completions.create(**request, stream=True)
     text = "".join(chunk.choices[0].delta.content for chunk in chunks)
     assert text == whole.message.content
-    assert "お茶" in text
-    # The limit of tokens may fall within the last character.
-    assert "\ufffd" not in text.rstrip("\ufffd")
+    assert text.startswith("お茶 🍵")
 
 
 def test_the_model_outlives_a_bad_prompt_and_a_client_that_hangs_up(client):

@@ -55,4 +55,4 @@ def test_a_frozen_program_has_threads_and_says_why_it_has_no_processes(run_pytho
     reply, result, *errors = printed.splitlines()
     assert (reply, result) == ("1", "2")
     assert ["frozen" in error for error in errors] == [True] * 4, errors
-    assert (project / "starts").read_text().count("start") == 2
+    assert (project / "dist/bundled/starts").read_text().count("start") == 2

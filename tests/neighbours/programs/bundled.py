@@ -7,7 +7,7 @@ from meters import Meter
 
 from holon_actors import HolonError, blocking, flow
 
-starts = Path("starts")
+starts = Path(sys.executable).with_name("starts")
 with starts.open("a") as file:
     file.write("start\n")
 start_count = len(starts.read_text().splitlines())
