@@ -2,7 +2,7 @@
 
 Run `python -m benchmarks.publish` on an idle machine. A page marks the place of a table with a
 comment such as `<!-- figures: actors -->`. If a measurement fails, no page is changed.
-With names of tables as arguments, it measures and writes only those, and leaves the README alone.
+With names of tables as arguments, it measures and writes only those, and their rows in the README.
 """
 
 import re
@@ -60,23 +60,32 @@ def publish(root: Path, only: Sequence[str] = ()) -> None:
     """Measure all tables, or `only` these, and replace them in the pages below `root`."""
     if not TABLES.keys() >= set(only):
         sys.exit(f"the tables are: {', '.join(TABLES)}")
-    tables = dict.fromkeys(only or [*TABLES, "headlines"], _HEAD)
-    for name in only or TABLES:
+    tables = dict.fromkeys(only or TABLES, _HEAD)
+    for name in tables:
         for row in TABLES[name]:
-            lines = _measure_row(row)
-            print("".join(lines), end="", flush=True)
-            tables[name] += "".join(lines)
-            if row.is_headline and not only:
-                tables["headlines"] += lines[0]
+            lines = "".join(_measure_row(row))
+            print(lines, end="", flush=True)
+            tables[name] += lines
+    readme, manual = (root / page for page in PAGES)
+    _replace_tables(manual, tables)
+    _replace_tables(readme, {"headlines": _select_headlines(manual.read_text("utf-8"))})
 
+
+def _select_headlines(manual_text: str) -> str:
+    """Return the table of the README, whose lines are copies of the manual's."""
+    labels = [row.label for rows in TABLES.values() for row in rows if row.is_headline]
+    starts = tuple(f"| {label} |" for label in labels)
+    lines = manual_text.splitlines(keepends=True)
+    return _HEAD + "".join(line for line in lines if line.startswith(starts))
+
+
+def _replace_tables(page: Path, tables: dict[str, str]) -> None:
     def new_table(mark: re.Match[str]) -> str:
         if mark[1] not in tables:
             return mark[0]
         return f"<!-- figures: {mark[1]} -->\n\n{tables[mark[1]]}"
 
-    for page in PAGES:
-        path = root / page
-        path.write_text(_MARKED_TABLE.sub(new_table, path.read_text("utf-8")), "utf-8")
+    page.write_text(_MARKED_TABLE.sub(new_table, page.read_text("utf-8")), "utf-8")
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ class Row(NamedTuple):
 
 
 _DASK = ("Dask, default", "Dask, direct")
+_THESPIAN_AND_ASYNCIO = ("Thespian", "asyncio")
 
 TABLES = {
     # This table is first, so that a run without free-threaded Python fails at once.
@@ -32,8 +33,24 @@ TABLES = {
     ),
     # This table is second, so that a run without PyTorch fails early too.
     "model": (Row("http-minilm", "A request to MiniLM, in batches of 32", ("LitServe",)),),
+    "savina": (
+        Row("savina-counting", "Counting: a message of a flood", ("Pykka", "asyncio")),
+        Row(
+            "savina-ring",
+            "A message in a ring of 100 actors",
+            _THESPIAN_AND_ASYNCIO,
+            is_headline=True,
+        ),
+        Row("savina-ring-async", "The ring with async handlers", _THESPIAN_AND_ASYNCIO),
+        Row("savina-big", "Big: a message among 120 actors", _THESPIAN_AND_ASYNCIO),
+        Row("savina-banking", "Banking: a transfer with an ask", ("xoscar", "asyncio")),
+        Row("savina-fibonacci", "Fibonacci: the life of an actor", _THESPIAN_AND_ASYNCIO),
+        Row(
+            "savina-skynet", "Skynet: the life of an actor", _THESPIAN_AND_ASYNCIO, is_headline=True
+        ),
+    ),
     "actors": (
-        Row("ping-pong", "Ping-pong between two actors", ("Thespian",), is_headline=True),
+        Row("ping-pong", "Ping-pong between two actors", ("Thespian",)),
         Row("ask-actor", "Asks between async actors", ("xoscar",), is_headline=True),
         Row("ask-actor-3.14", "The same on Python 3.14", ("xoscar",)),
         Row("ask-actor-typed", "Asks of an async `@handler` method", ("xoscar",)),

@@ -6,6 +6,7 @@ Sizes differ, so that measurements last about as long; values are rates or per-i
 from benchmarks.core_works import CORE_WORKS
 from benchmarks.network_works import NETWORK_WORKS
 from benchmarks.observed_works import OBSERVED_WORKS
+from benchmarks.savina_works import SAVINA_WORKS
 from benchmarks.stage_works import STAGE_WORKS
 from benchmarks.units import (
     GIGABYTES_PER_S,
@@ -465,4 +466,5 @@ WORKS: tuple[Work, ...] = (
     *OBSERVED_WORKS,
     *STAGE_WORKS,
     *CORE_WORKS,
+    *SAVINA_WORKS,
 )

@@ -42,7 +42,8 @@ def test_one_table_can_be_written_alone(root):
     old_lines = "".join(texts(REPOSITORY)).splitlines()
     changed = [new for new, old in zip(new_lines, old_lines, strict=True) if new != old]
     labels = [line.split("|")[1].strip() for line in changed]
-    assert labels == [row.label for row in TABLES["actors"]]
+    headlines = [row.label for row in TABLES["actors"] if row.is_headline]
+    assert labels == headlines + [row.label for row in TABLES["actors"]]
 
 
 def test_a_missing_peer_leaves_the_pages_as_they_are(root, monkeypatch):
