@@ -36,7 +36,7 @@ PAGES = [
 ]
 
 _BLOCK = re.compile(
-    r"^(?:<!-- (?P<source>.+?) -->\n)?```(?P<language>\w+)\n(?P<text>.*?)^```$",
+    r"^(?:<!-- (?P<source>[^\n]+?) -->\n)?```(?P<language>\w+)\n(?P<text>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
 _OUTPUT = re.compile(r"output of (\S+)(?: until (.+))?")
