@@ -33,6 +33,7 @@ _POLL_POSITION_MAX = 3  # Voters take turns to poll. The later ones share this l
 class _Probe:
     missing: list[Row]  # The members that have shown no sign of life so far.
     started_at: float
+    may_adopt: bool  # This node has reached most voters throughout the probe.
     due_at: float = NEVER
     dials: int = 0
 
@@ -120,11 +121,16 @@ class FailureDetector:
             if member.state == "alive" and not self._links.is_busy(address)
         ]
 
+    def _reaches_majority(self) -> bool:
+        return len(self._list_able_voters()) >= majority(len(self._swim.present))
+
     def _probe_doubts(self, now: float) -> None:
-        if self._doubt_probe is not None:
-            if not self._advance(self._doubt_probe, now):
+        probe = self._doubt_probe
+        if probe is not None:
+            probe.missing = [row for row in probe.missing if row in self._doubts]
+            if not self._advance(probe, now):
                 return
-            for row in self._doubt_probe.missing:
+            for row in probe.missing:
                 self._roster.merge(row._replace(is_suspect=True), now)
             self._doubt_probe = None
         due = []
@@ -149,7 +155,7 @@ class FailureDetector:
     # --- probes ---
 
     def _start_probe(self, rows: list[Row], now: float) -> _Probe:
-        probe = _Probe(rows, started_at=now)
+        probe = _Probe(rows, started_at=now, may_adopt=self._reaches_majority())
         self._dial(probe, now)
         return probe
 
@@ -162,6 +168,8 @@ class FailureDetector:
         """Take the next step of a probe if it is due. Return whether the probe has finished."""
         if now < probe.due_at:
             return False
+        if not self._reaches_majority():
+            probe.may_adopt = False
         dialled = filter(self._is_current, probe.missing)
         probe.missing = []
         for row in dialled:
@@ -169,7 +177,7 @@ class FailureDetector:
                 self._outbox.effects.silent.append(row.address)
                 probe.missing.append(row)
             elif find_peer(self._links, row) is not None:
-                self._note_reached(row, now)
+                self._note_reached(row, probe, now)
             elif self._links.peer_at(row.address) is not None:
                 probe.missing.append(row)  # Another process has the member's address.
             # Otherwise the member runs, but is too busy for a handshake.
@@ -178,7 +186,7 @@ class FailureDetector:
         self._dial(probe, now)
         return False
 
-    def _note_reached(self, row: Row, now: float) -> None:
+    def _note_reached(self, row: Row, probe: _Probe, now: float) -> None:
         """End the doubt about a member, but take it from no keeper that this node is unaware of.
 
         This node may be the one that was cut off, and its feed would spread its suspicions. So a
@@ -187,7 +195,7 @@ class FailureDetector:
         if row.is_suspect:
             if row.keeper != self._roster.address:
                 self._roster.merge(row.kept_by(row.keeper), now)
-        elif len(self._list_able_voters()) >= majority(len(self._swim.present)):
+        elif probe.may_adopt:
             self._feeds.adopt(row, now)
 
     # --- polls ---
