@@ -216,3 +216,20 @@ def test_a_node_shows_why_its_health_check_fails(holon, seed, write, start_host)
     write("app.py", "from holon_actors import flow\nshout = flow(str.upper)\nprobe = lambda: False")
     _, fields = start_host("--port", "0", "--health-check", "app.py:probe")
     assert "the health check returned False" in holon("mesh", "--on", fields["address"]).out
+
+
+@pytest.mark.system
+def test_a_non_voter_hosts_actors_and_is_marked(holon, seed, start_boss, start_host):
+    boss = start_boss()
+    start_host("--join", seed, "--label", "gpu", "--non-voter")
+    address = host_of(boss)
+    members = json.loads(holon("attach", seed, "members", "--json").out)
+    assert {member["address"]: member["voter"] for member in members} == {
+        seed: True,
+        address: False,
+    }
+
+
+def test_a_non_voter_needs_seeds():
+    with pytest.raises(click.UsageError, match="--non-voter needs --join"):
+        node.command.main(["app.py", "--port", "0", "--non-voter"], standalone_mode=False)
