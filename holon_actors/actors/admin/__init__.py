@@ -1,8 +1,21 @@
 """Lets tools such as `holon attach` and the dashboard inspect and control a running system.
 
-The actor `/system/admin` (`actor.py`) answers the requests that `messages`, `pause_messages` and
-`watch_messages` define. A client reaches it over a link like any actor, or on the same machine
-through a Unix socket (`_local_server`) that it finds in the `runtime_folder`.
+The actor `/system/admin` answers their requests. A client reaches it over a link like any actor, or
+on the same machine through a Unix socket.
+
+The modules:
+
+- The protocol: `messages`, `pause_messages` and `watch_messages` define the requests and replies,
+  and `errors` the errors. `_plain` shows a program's values to a client, and `json_message` builds
+  a program's message from a client's JSON.
+- The entry: `install` starts the admin `actor`. `_local_server` serves the Unix socket, with the
+  frames of `framing`, and clients find it in the `runtime_folder`.
+- Reading: `_queries` answers from `_actor_list` (pages of actors), `_detail` (one actor),
+  `_stacks`, `_diagnostics` (the facts of a node) and `_history` (its last events).
+- Live views: `_live_view` answers from `_actor_watch`, which keeps all actors in a `change_table`.
+- Tracing: `_tracing` records messages, and `_trace_buffer` holds them for the client.
+- Control: `_control` delivers a message or stops an actor, and `_pausing` steps through a mailbox.
+- `_processes` extends the requests to the actors within the process of a process actor.
 """
 
 from holon_actors.actors.admin.errors import (
