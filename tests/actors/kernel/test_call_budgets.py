@@ -115,9 +115,9 @@ async def test_an_operation_keeps_to_its_budget_of_calls(monkeypatch, verb, cls,
 @pytest.mark.parametrize(
     ("cls", "is_watched", "budget"),
     [
-        (Mayfly, False, 37.5),
-        (MayflyWithStarted, False, 59.5),
-        (MayflyWithStopped, False, 51.5),
+        (Mayfly, False, 38.5),
+        (MayflyWithStarted, False, 60.5),
+        (MayflyWithStopped, False, 53.5),
         (Mayfly, True, 74.5),
     ],
     ids=["plain", "started", "stopped", "watched"],

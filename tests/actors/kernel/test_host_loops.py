@@ -80,6 +80,19 @@ def test_an_ask_times_out_if_the_loop_of_its_system_stands_still(
         asyncio.run(ask(paused_system.lookup(f"/user/{name}")))
 
 
+@pytest.mark.system
+def test_an_ask_of_another_node_times_out_if_the_local_loop_stands_still(
+    paused_system, monkeypatch
+):
+    async def find_remote_actor():
+        return paused_system.ref("holon://gone@127.0.0.1:1/user/actor")
+
+    ref = paused_system.loop.run_until_complete(find_remote_actor())
+    monkeypatch.setattr(loop_asks, "_MARGIN_S", 0)
+    with pytest.raises(AskTimeout, match="event loop of the system is not running"):
+        asyncio.run(ref.ask(1, 0.001))
+
+
 def test_a_loop_that_runs_in_steps_answers_an_ask_from_another_loop(paused_system):
     with asyncio.Runner() as caller:
         asking = caller.get_loop().create_task(paused_system.lookup("/user/actor").ask("hello"))

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from holon_actors import Actor, ActorSystem, DeadLetter, Terminated
+from holon_actors.actors.process_child.parent_calls import ParentCalls, Reply
 from tests.actors.kit import Collector, Heard, Scripted, iterate_until, on_process
 from tests.actors.process.kit import Add, Counter, Tell
 
@@ -110,3 +112,14 @@ async def test_its_parent_and_its_own_reference_are_found_in_sets(system: ActorS
         return await me.ask(child, child)
 
     assert await system.spawn(Scripted, ask_child).ask(None) == (True, True)
+
+
+def test_the_time_of_reading_the_pipe_counts_against_the_timeout_of_a_future() -> None:
+    elapsed_s = []
+    system = SimpleNamespace(
+        clock=lambda: sum(elapsed_s), _dispatcher=SimpleNamespace(on_loop=True)
+    )
+    silent_pipe = SimpleNamespace(next_message=elapsed_s.append)
+    reply = Reply(ParentCalls(SimpleNamespace(system=system), silent_pipe, int))
+    with pytest.raises(TimeoutError):
+        reply.result(timeout=1e6)

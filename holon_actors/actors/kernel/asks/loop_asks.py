@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.errors import AskTimeout
@@ -28,7 +27,7 @@ _STANDS_STILL = (
 
 
 async def await_from_other_loop(
-    reply: Awaitable[T], ref: ActorRef[Any], message: Any, timeout: float | None
+    reply: asyncio.Future[T], ref: ActorRef[Any], message: Any, timeout: float | None
 ) -> T:
     """Await the reply to an ask of `ref`. Raises `AskTimeout` if the system's loop runs neither at
     the start of the ask nor after its timeout.
@@ -37,15 +36,14 @@ async def await_from_other_loop(
     limit_s = ref.system.ask_timeout if timeout is None else timeout
     if system_loop is None or system_loop.is_running() or limit_s == math.inf:
         return await reply
-    pending_reply = asyncio.ensure_future(reply)
     try:
         if type(limit_s) in DURATION_TYPES:
             limit_s = parse_timeout(limit_s)
         while True:
-            await asyncio.wait([pending_reply], timeout=max(limit_s, 0) + _MARGIN_S)
-            if pending_reply.done():
-                return pending_reply.result()
+            await asyncio.wait([reply], timeout=max(limit_s, 0) + _MARGIN_S)
+            if reply.done():
+                return reply.result()
             if not system_loop.is_running():
                 raise AskTimeout(ref.address, type(message).__name__, limit_s, 0, _STANDS_STILL)
     finally:
-        pending_reply.cancel()
+        reply.cancel()
