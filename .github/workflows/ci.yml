@@ -63,9 +63,9 @@ jobs:
       - if: contains(fromJSON('["system", "python", "python 3.14", "python 3.14t", "torch", "neighbours", "lowest", "services redis", "services prometheus"]'), matrix.part)
         uses: mamba-org/setup-micromamba@v2 # for the Pythons, servers and PyTorch from conda-forge
       - if: matrix.part != 'services hosts'
-        run: .ci/run $BREADTH ${{ matrix.part }}
+        run: .ci/run ${{ env.BREADTH }} ${{ matrix.part }}
       - if: matrix.part == 'services hosts' # network namespaces need root
-        run: sudo --preserve-env env "PATH=$PATH" .ci/run $BREADTH ${{ matrix.part }}
+        run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ env.BREADTH }} ${{ matrix.part }}
 
   smoke:
     name: smoke test on ${{ matrix.system }}
