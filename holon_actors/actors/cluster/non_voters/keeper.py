@@ -132,22 +132,22 @@ class Keeper:
             for row in sorted(rows, key=lambda row: not row.has_vote):
                 if self.roster.is_news(row):
                     self._merge_row(source, row, now)
-            known = self.roster.rows.get(source)
-            sender = rows[0] if kind == wire.HELLO else known
-            if known is None or sender is None:
+            stored_row = self.roster.rows.get(source)
+            sender = rows[0] if kind == wire.HELLO else stored_row
+            if stored_row is None or sender is None:
                 continue
-            is_member = known.is_present and known.life == sender.life
-            if kind == wire.HELLO and is_member and not known.is_voter:
-                self._feeds.adopt(known, now)
+            is_member = stored_row.is_present and stored_row.life == sender.life
+            if kind == wire.HELLO and is_member and not stored_row.is_voter:
+                self._feeds.adopt(stored_row, now)
             self._correct(sender, rows)
 
     def _correct(self, sender: Row, rows: list[Row]) -> None:
         """Tell a node which of its members are gone, as a new feed leaves those out."""
         corrections = []
         for row in rows:
-            known = self.roster.rows.get(row.address, row)
-            if known.life > row.life:
-                corrections.append(known)
+            stored_row = self.roster.rows.get(row.address, row)
+            if stored_row.life > row.life:
+                corrections.append(stored_row)
         if corrections and find_peer(self._links, sender) is not None:
             self._outbox.post_changes(sender, corrections)
 
@@ -155,13 +155,13 @@ class Keeper:
         """Merge a newer row, unless it is a suspicion that the member's keeper can judge better. A
         voter that was cut off returns with one against every non-voter.
         """
-        known = self.roster.rows.get(row.address, row)
-        is_new_suspicion = row.state == "suspect" and not known.is_suspect
-        if is_new_suspicion and known.life == row.life and not row.is_voter:
+        stored_row = self.roster.rows.get(row.address, row)
+        is_new_suspicion = row.state == "suspect" and not stored_row.is_suspect
+        if is_new_suspicion and stored_row.life == row.life and not row.is_voter:
             if row.address in self._feeds:
                 self.roster.merge(row.kept_by(self.roster.address), now)
                 return
-            if known.keeper != source and known.keeper in self._feeds:
+            if stored_row.keeper != source and stored_row.keeper in self._feeds:
                 return
         self._learn(row, now)
 
@@ -169,9 +169,9 @@ class Keeper:
         if row.is_voter or row.address == self.roster.address:
             self._tell_swim(row, now)
             return
-        known = self.roster.rows.get(row.address)
-        if known is not None and known.is_voter:  # A voter has restarted as a non-voter.
-            self._tell_swim(known.ended(DOWN), now)
+        stored_row = self.roster.rows.get(row.address)
+        if stored_row is not None and stored_row.is_voter:  # A voter has restarted as a non-voter.
+            self._tell_swim(stored_row.ended(DOWN), now)
         self.roster.merge(row, now)
 
     # --- voters ---
