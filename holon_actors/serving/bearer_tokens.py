@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import hmac
-import logging
 from collections.abc import Collection
 
 from holon_actors.errors import ConfigError
-
-_log = logging.getLogger("holon_actors")
 
 
 class _NoTokens(tuple[str, ...]):
@@ -24,20 +21,15 @@ class BearerTokens:
     """The tokens that a server accepts. Without any, this object is false and anyone may call."""
 
     def __init__(self, tokens: Collection[str]) -> None:
-        self._were_given = tokens is not NO_TOKENS
         if isinstance(tokens, str):
             tokens = [tokens]
         # `accept` strips the tokens of clients in the same way.
         self._tokens = [token.strip().encode() for token in tokens]
+        self.are_missing = tokens is not NO_TOKENS and not self._tokens
         if not all(self._tokens):
             raise ConfigError("tokens=: an empty token would admit every client")
         if any(len(token.splitlines()) > 1 for token in self._tokens):
             raise ConfigError("tokens=: a token has a line break, which no client can send")
-
-    def warn_if_open(self, server: str, *, has_authenticator: bool) -> None:
-        """Log a warning if the server was given tokens, but there are none and no other guard."""
-        if self._were_given and not self._tokens and not has_authenticator:
-            _log.warning("%s(tokens=...) is empty, so the server is open to every client", server)
 
     def __bool__(self) -> bool:
         return bool(self._tokens)

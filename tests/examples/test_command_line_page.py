@@ -20,7 +20,7 @@ EACH = dict(each for name in COMMANDS for each in commands(name))
 
 @pytest.mark.parametrize("name", EACH)
 def test_the_table_of_a_command_has_the_options_of_its_help_and_no_others(name):
-    printed = EACH[name].get_help(click.Context(EACH[name]))
+    printed = EACH[name].get_help(click.Context(EACH[name], help_option_names=["-h", "--help"]))
     options = printed.partition("\nOptions:\n")[2].partition("\n\n")[0]
     in_help = set(re.findall(r"^  (?:-\w, )?(--[a-z-]+)", options, re.MULTILINE))
     in_table = set(re.findall(r"^\| (?:`-\w`, )?`(--[a-z-]+)", SECTIONS[name], re.MULTILINE))
@@ -39,7 +39,7 @@ def test_the_help_of_a_command_describes_its_json(name):
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_the_text_after_the_options_has_a_heading_of_its_own(name):
-    printed = EACH[name].get_help(click.Context(EACH[name]))
+    printed = EACH[name].get_help(click.Context(EACH[name], help_option_names=["-h", "--help"]))
     assert "JSON of" in printed.partition("\nDetails:\n")[2]
 
 
