@@ -168,5 +168,10 @@ async def test_an_unchanged_result_is_encoded_once_although_it_refers_to_its_res
     def page(number: int, *, viewer=needs(login)) -> Page:
         return Page(viewer=viewer)
 
+    # pydantic 2.10 itself reads a computed field twice for each encoding.
+    Page(viewer=SimpleNamespace(role="guest")).model_dump_json()
+    roles_of_one_encoding = roles.copy()
+    roles.clear()
+
     assert (await post(page)).json() == {"role": "guest"}
-    assert roles == ["guest"]
+    assert roles == roles_of_one_encoding
