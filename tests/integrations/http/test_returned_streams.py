@@ -4,7 +4,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Generator, Iterable, Iterator
 from contextlib import aclosing
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
 import pytest
 from pydantic import BaseModel
@@ -33,6 +33,8 @@ class StoredRow(Row):
     password: str
 
 
+Item = TypeVar("Item")
+Model = TypeVar("Model", bound=BaseModel)
 Rows = TypeAliasType("Rows", Iterator[Row])
 SHOWN = {"id": 1, "name": "Ada"}
 EVENTS = {"Accept": "text/event-stream"}
@@ -54,6 +56,9 @@ with_each_hint = pytest.mark.parametrize(
         Iterator[Annotated[Row, {"has": "no hash"}]],
         Row | Iterator,
         Row | Iterator[Any],
+        Row | Iterator[object],
+        Row | Iterator[Item],
+        Row | Iterator[BaseModel],
     ],
 )
 
@@ -81,6 +86,16 @@ async def test_grpc_sends_the_same_fields(hint):
     yielding, _ = make_flows(hint)
     async with GrpcServer(flows=[yielding]) as server, GrpcClient(server.address) as client:
         assert [row async for row in client.stream("yielding")] == [SHOWN]
+
+
+@pytest.mark.parametrize("item_hint", [BaseModel, BaseModel | str, Model])
+async def test_an_optional_iterator_of_any_model_sends_whole_models(item_hint):
+    @flow
+    def rows() -> Iterator[item_hint] | None:
+        yield Row(**SHOWN)
+
+    async with in_process([rows]) as http:
+        assert (await http.post("/rows")).json() == SHOWN
 
 
 def test_generated_grpc_clients_keep_the_untyped_message_of_an_optional_iterator():
