@@ -95,6 +95,14 @@ class Keeper:
             self._announce_leave(now)
         return self._outbox.take()
 
+    def run_round_now(self, now: float) -> RosterEffects:
+        """Merge the received rows and send the feeds, without waiting for the next round."""
+        if self.roster.me.is_present:
+            self._copy_voters(now)
+            self._link_check_at = now
+            self._run_round(now)
+        return self._outbox.take()
+
     def down(self, address: str, now: float) -> RosterEffects:
         """Declare a member down without a majority."""
         row = self.roster.rows[address]

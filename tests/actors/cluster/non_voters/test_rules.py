@@ -39,6 +39,23 @@ async def test_an_idle_host_with_a_group_has_one_link_and_sends_only_pings(site)
     assert [member["name"] for member in facts["members"] if member["voter"]] == voters
 
 
+@pytest.mark.parametrize("voter_count", [1, 3])
+def test_a_voter_lists_the_hosts_and_their_groups_when_its_join_returns(voter_count):
+    async def scenario(sim):
+        site = Site(sim)
+        await site.form(voter_count, 2)
+        site.add_actor("host-0")
+        await site.agree()
+        for _ in ("the first start", "a restart"):
+            await site.start("voter-late")
+            newcomer = site.systems["voter-late"]
+            assert states(newcomer) == dict.fromkeys(site.systems, "alive")
+            assert len(newcomer.cluster.groups.members("group")) == 1
+            await site.stop("voter-late")
+
+    Simulation(0).run(scenario)
+
+
 @simulated
 async def test_the_voters_decide_although_most_members_have_crashed(site):
     voters, hosts = await site.form(3, 8)
