@@ -18,7 +18,7 @@ from holon_actors.actors.cluster.non_voters import wire
 from holon_actors.actors.cluster.non_voters.effects import Links, Outbox, RosterEffects, find_peer
 from holon_actors.actors.cluster.non_voters.failures import FailureDetector
 from holon_actors.actors.cluster.non_voters.feeds import Feeds
-from holon_actors.actors.cluster.non_voters.roster import DOWN, Roster, Row
+from holon_actors.actors.cluster.non_voters.roster import DOWN, LEFT, Roster, Row
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 from holon_actors.actors.cluster.view import NEVER
@@ -73,8 +73,11 @@ class Keeper:
         self, source: str, message: wire.RosterMessage, rows: list[Row], now: float
     ) -> RosterEffects:
         """Handle a message from the node at `source`."""
+        first_row = rows[0]
+        if first_row.address == source and first_row.end == LEFT and not first_row.is_voter:
+            self._relay_leave(first_row)
         if not self.roster.me.is_present:
-            return RosterEffects()
+            return self._outbox.take()
         if message.kind == wire.POLL:
             self._failures.on_poll(source, message.poll, rows, now)
         elif message.kind == wire.MISSING:
@@ -130,6 +133,17 @@ class Keeper:
         if not any(row.address in self._feeds for row in non_voters):
             for row in self._rng.sample(non_voters, min(len(non_voters), self._settings.fanout)):
                 self._outbox.post_changes(row, [self.roster.me])
+
+    def _relay_leave(self, row: Row) -> None:
+        """Tell the other voters at once that a non-voter has left, even if this node has left too.
+
+        A voter that stops before the next round would otherwise wait for a link to that non-voter.
+        """
+        for member in self._swim.present.values():
+            peer = find_peer(self._links, Row.of_voter(member))
+            is_fed = member.address in self._feeds and not self._links.is_busy(member.address)
+            if peer is not None and is_fed:
+                self._outbox.post_changes(peer, [row])
 
     # --- received rows ---
 

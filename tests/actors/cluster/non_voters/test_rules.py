@@ -134,6 +134,28 @@ async def test_hosts_hear_of_all_voters_that_leave_together(site):
 
 
 @simulated
+async def test_a_voter_that_stops_right_after_the_hosts_does_not_wait_for_them(site):
+    await site.form(1, 2)
+    await site.start("voter-late")
+    await asyncio.sleep(1)
+    started_at = site.sim.time()
+    await site.stop("host-0", "host-1")
+    await site.stop("voter-late")
+    assert site.sim.time() - started_at < 0.5
+    assert "may be lost" not in site.log.text
+
+
+@simulated
+async def test_a_keeper_that_has_just_left_passes_on_the_leave_of_its_host(site):
+    await site.form(3, 1)
+    leavers = [site.systems[site.keeper_of("host-0")], site.systems["host-0"]]
+    await asyncio.gather(*(system.cluster.leave() for system in leavers))
+    await site.stop(*(system.name for system in leavers))
+    await site.agree(within=20)
+    assert not site.subjects(MemberDown)
+
+
+@simulated
 async def test_hosts_warn_once_without_a_voter_and_bring_its_successor_back(site):
     await site.form(1, 2)
     site.crash("voter-0", "host-1")
