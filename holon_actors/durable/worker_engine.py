@@ -64,7 +64,7 @@ class WorkerEngine:
     def store_failure(self, connection: StoreConnection) -> str | None:
         """Return why the store is unavailable, or None. Until the start, `connection` decides."""
         runner = self.engine._runner
-        return (connection if runner is None else runner.connection).failure
+        return (connection if runner is None else runner.connection).why_unavailable
 
     def entity_types(self) -> list[str]:
         """Return the names of the entities that the engine hosts."""

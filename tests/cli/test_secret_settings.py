@@ -2,7 +2,11 @@
 
 import signal
 
+import httpx
 import pytest
+
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize(
@@ -33,3 +37,21 @@ def test_a_server_warns_if_the_name_of_its_token_file_is_empty(
     server.stdout.readline()
     server.send_signal(signal.SIGTERM)
     assert "the server is open to every client" in str(server.communicate()[1])
+
+
+@pytest.mark.system
+async def test_the_probe_of_a_worker_does_not_name_its_database(start_holon, flows_file):
+    health_port, closed_port = free_ports(2)
+    store = f"postgresql://shop@127.0.0.1:{closed_port}/shop"
+    worker = start_holon("worker", flows_file, "--store", store, "--health", health_port)
+
+    def read_probe():
+        try:
+            return httpx.get(f"http://127.0.0.1:{health_port}/readyz", timeout=60).text
+        except httpx.ConnectError:
+            return ""
+
+    await until(lambda: "unavailable" in read_probe())
+    assert read_probe() == "the store is unavailable\n"
+    worker.kill()
+    assert str(closed_port) in str(worker.communicate()[1])

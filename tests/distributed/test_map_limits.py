@@ -15,10 +15,10 @@ from holon_actors import ConfigError, flow
 from holon_actors.distributed import PoisonTask
 from holon_actors.distributed.client import feeder
 from holon_actors.distributed.client.open_job import OpenedJob
-from holon_actors.distributed.client.sources import snapshot
 from holon_actors.distributed.messages import HoldJob, OpenJob
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.combinators.keep_going import keep_going
+from holon_actors.util.values.item_copies import snapshot
 from tests.distributed.kit import run_cluster, this_worker
 
 

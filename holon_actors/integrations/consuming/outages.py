@@ -26,8 +26,7 @@ def log_failure(source: Source, error: Exception) -> str:
     """Log why a request to the broker has failed, and return a reason for the probes."""
     reason = failure_reason(source, error)
     _logger.warning("%s: %s", source.name, reason)
-    if isinstance(error, source.unreachable_errors) and not isinstance(error, BrokerRefused):
-        # Probes need no token, and the text of the error names the host and the port.
+    if isinstance(error, getattr(source, "private_errors", ())):
         return f"the broker is unreachable: {type(error).__name__}"
     return reason
 

@@ -193,6 +193,7 @@ class RedisSource:
     ) -> None:
         self.name = f"stream {settings.stream}"
         self.unreachable_errors = error_kinds()
+        self.private_errors = self.unreachable_errors  # redis-py names the host and the port.
         self.lag: int | None = None
         self.last_response: float | None = None
         self._failures: tuple[type[Exception], ...] = (BrokerRefused, *self.unreachable_errors)
