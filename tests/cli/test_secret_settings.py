@@ -40,7 +40,10 @@ def test_a_server_warns_if_the_name_of_its_token_file_is_empty(
 
 
 @pytest.mark.system
-async def test_the_probe_of_a_worker_does_not_name_its_database(start_holon, flows_file):
+async def test_the_probe_of_a_worker_does_not_name_its_database(
+    start_holon, flows_file, environment, tmp_path_factory
+):
+    environment["XDG_RUNTIME_DIR"] = str(tmp_path_factory.mktemp("run"))
     health_port, closed_port = free_ports(2)
     store = f"postgresql://shop@127.0.0.1:{closed_port}/shop"
     worker = start_holon("worker", flows_file, "--store", store, "--health", health_port)
@@ -53,5 +56,5 @@ async def test_the_probe_of_a_worker_does_not_name_its_database(start_holon, flo
 
     await until(lambda: "unavailable" in read_probe())
     assert read_probe() == "the store is unavailable\n"
-    worker.kill()
+    worker.terminate()
     assert str(closed_port) in str(worker.communicate()[1])
