@@ -1,6 +1,6 @@
 # The manual as a site with navigation and search: `make docs`, or `mkdocs serve` while you write.
 site_name: Holon
-site_description: An actor runtime for Python, with typed flows that run on supervised actors.
+site_description: Typed, composable flows that run on supervised actors.
 site_dir: build/site
 strict: true
 
