@@ -1,4 +1,4 @@
-"""Installed outside of a checkout, Holon is complete, and runs the commands of the README."""
+"""Installed outside of a checkout, Holon is complete, and runs the commands of the tutorial."""
 
 from __future__ import annotations
 
@@ -62,14 +62,14 @@ def installed(request, tmp_path):
 
 
 @pytest.mark.full
-def test_an_installation_has_every_file_and_runs_the_job_of_the_readme(installed):
+def test_an_installation_has_every_file_and_runs_the_job_of_the_tutorial(installed):
     site, files = installed
     assert {"holon_actors/viz/dashboard/page/index.html", "holon_transports/py.typed"} <= files
     assert [name for name in files if not (site / name).exists()] == []
 
-    readme = [block for block in blocks() if block.page == "README.md"]
-    program = next(block for block in readme if block.saved_as == "orders.py")
-    session = readme[readme.index(program) + 1]
+    tutorial = [block for block in blocks() if block.page == "docs/tutorial.md"]
+    program = next(block for block in tutorial if "durable=True" in block.text)
+    session = tutorial[tutorial.index(program) + 1]
     with shell() as opened:  # it restores the environment
         os.environ["PATH"] = f"{site / 'bin'}{os.pathsep}{os.environ['PATH']}"
         os.environ["PYTHONPATH"] = str(site)
@@ -78,6 +78,7 @@ def test_an_installation_has_every_file_and_runs_the_job_of_the_readme(installed
         opened.save(program.saved_as, program.text)
         for command in commands(session.text):
             # Without `env`, the shell would run `holon` in this process.
-            code, printed = opened.run(command._replace(line=f"env {command.line}"))
+            line = f"env {command.line}" if command.line.startswith("holon") else command.line
+            code, printed = opened.run(command._replace(line=line))
             assert code == 0, (command.line, printed)
             assert not command.output or same(command.output, printed, False), printed
