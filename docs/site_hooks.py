@@ -29,7 +29,8 @@ _LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
 _IMAGE = re.compile(r'(?:(?<= src=")|(?<= srcset="))[^"]+')
 _LANGUAGES = {".py": "python", ".json": "json", ".yaml": "yaml", ".service": "ini"}
 # By directory: the search prefers the page for a task or an idea to signatures and source files.
-_BOOSTS = {"how-to": 2, "concepts": 2, "reference": 0.5, "repository": 0.25}
+# The guide to jobs has several such tasks and ideas as sections.
+_BOOSTS = {"how-to": 2, "concepts": 2, "durable.md": 2, "reference": 0.5, "repository": 0.25}
 _REDIRECT = """<!doctype html>
 <html lang="en">
 <title>This page has moved</title>
