@@ -129,4 +129,4 @@ async def test_the_old_address_of_a_page_leads_to_the_new_one_with_its_anchor(si
     async with reading(site) as page:
         for old, new in redirects.items():
             await page.goto(f"/{old.removesuffix('.md')}/#rules", wait_until="commit")
-            await page.wait_for_url(f"/{new.removesuffix('.md')}/#rules")
+            await page.wait_for_url(f"/{new.partition('.md')[0]}/#rules")

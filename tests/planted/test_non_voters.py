@@ -10,6 +10,8 @@ from holon_actors.actors.cluster.swim import Swim
 from tests.actors.cluster.non_voters import scenarios
 from tests.planted.kit import assert_found
 
+# `test_right_programs.py` runs this one without a bug.
+scenario = scenarios.only_a_majority_of_voters_decides
 set_relayed = GroupTable.set_relayed
 
 
