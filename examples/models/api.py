@@ -17,9 +17,8 @@ from holon_actors.integrations.http import Route, StreamingResponse
 
 TOKENS_MAX = 1024
 TokenCount = Annotated[int, Field(ge=1, le=TOKENS_MAX)]
-Pieces = AsyncGenerator[
-    tuple[str, str | None], None
-]  # texts, of which the last has a finish reason
+# A piece is a text and a finish reason, which only the last piece has.
+Pieces = AsyncGenerator[tuple[str, str | None], None]
 
 
 # --- chat ---

@@ -4,8 +4,9 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Generator, Iterable, Iterator
 from contextlib import aclosing
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, Protocol, TypeVar
 
+import numpy as np
 import pytest
 from pydantic import BaseModel
 from typing_extensions import TypeAliasType
@@ -31,6 +32,16 @@ class Row(BaseModel):
 
 class StoredRow(Row):
     password: str
+
+
+class HasId(Protocol):
+    id: int
+
+
+class PlainRow:
+    id = 1
+    name = "Ada"
+    password = "private"
 
 
 Item = TypeVar("Item")
@@ -59,6 +70,9 @@ with_each_hint = pytest.mark.parametrize(
         Row | Iterator[object],
         Row | Iterator[Item],
         Row | Iterator[BaseModel],
+        Row | Iterator[HasId],
+        Row | Iterator[HasId | None],
+        Row | Iterator[Any | None],
     ],
 )
 
@@ -96,6 +110,26 @@ async def test_an_optional_iterator_of_any_model_sends_whole_models(item_hint):
 
     async with in_process([rows]) as http:
         assert (await http.post("/rows")).json() == SHOWN
+
+
+@pytest.mark.parametrize(
+    ("item_hint", "item", "sent"),
+    [
+        (PlainRow, PlainRow(), SHOWN),
+        (HasId, Summary(id=1, total=2), {"id": 1, "total": 2}),
+        (np.ndarray, np.ones(2), [1, 1]),
+        (dict, {"id": 1, "delta": "A"}, {"id": 1, "delta": "A"}),
+    ],
+)
+async def test_items_of_a_class_without_declared_fields_are_sent_under_a_union(
+    item_hint, item, sent
+):
+    @flow
+    def rows() -> Row | Iterator[item_hint]:
+        yield item
+
+    async with in_process([rows]) as http:
+        assert (await http.post("/rows")).json() == sent
 
 
 def test_generated_grpc_clients_keep_the_untyped_message_of_an_optional_iterator():
