@@ -35,6 +35,23 @@ async def test_each_replay_has_the_time_of_the_original_entry(client, place):
     assert times == [5, 5, 5]
 
 
+def read_origin(_):
+    call = current_call()
+    return f"{call.headers.get('tenant')} {call.timestamp and call.timestamp.second}"
+
+
+@pytest.mark.parametrize("isolation", ["thread", "process"])
+async def test_a_sync_flow_has_the_headers_and_the_time_of_each_entry(client, place, isolation):
+    output = f"{place['stream']}-origins"
+    for second, tenant in enumerate(["north", "south"], 1):
+        await client.xadd(place["stream"], {"data": 1, "tenant": tenant}, id=f"{second}000-0")
+    reader = flow(read_origin, isolation=isolation)
+    async with RedisStreamConsumer(flow=reader, output=output, **place) as consumer:
+        await until(lambda: consumer.counts["done"] == 2)
+    origins = [fields[b"data"] for _, fields in await client.xrange(output)]
+    assert sorted(origins) == [b'"north 1"', b'"south 2"']
+
+
 @pytest.mark.parametrize(("options", "outcome"), [({}, "done"), ({"idempotent": False}, "dead")])
 async def test_a_keyed_entry_that_a_shutdown_abandons_runs_again_if_it_may(
     client, place, options, outcome
