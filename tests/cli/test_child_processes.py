@@ -62,8 +62,9 @@ def test_a_module_in_a_child_reads_the_arguments_of_the_script(run_script, argum
     assert run_script(USE, *arguments) == [str(arguments)] * 2
 
 
-def test_the_options_of_a_command_do_not_reach_a_child(real_holon, write):
-    write("settings.py", SETTINGS)
+@pytest.mark.parametrize("edit", ["", "sys.argv.insert(1, '-b')", "sys.argv[0] = 'app'"])
+def test_the_options_of_a_command_do_not_reach_a_child(real_holon, write, edit):
+    write("settings.py", f"{SETTINGS}\n    {edit}\n")
     ran = real_holon("run", "settings.py", "--json")
     assert ran.code == 0
     assert "--json" not in ran.out
