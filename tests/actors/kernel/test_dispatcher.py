@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from holon_actors import Actor, ActorSystem, BlockingHandler
+from holon_actors.actors.kernel import dispatcher
 from tests.actors.kit import Echo, Heard, Note, Ping, Scripted, iterate_until, iterations, virtual
 
 
@@ -20,15 +23,19 @@ def spin(system: ActorSystem, seconds: float) -> None:
 
 @pytest.mark.parametrize("kind", ["sync", "async", "async after a wait"])
 async def test_a_handler_that_blocks_the_loop_is_named(
-    kind: str, caplog: pytest.LogCaptureFixture
+    kind: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # By the real clock, a busy machine would make other steps slow too.
+    clock = SimpleNamespace(now=time.monotonic())
+    monkeypatch.setattr(dispatcher, "_clock_of", lambda _: lambda: clock.now)
+
     async def later(me: Any, message: Any, sender: Any) -> None:
         if kind == "async after a wait":
             await asyncio.sleep(0)
-        spin(me.system, 0.06)
+        clock.now += 0.06
 
     def at_once(me: Any, message: Any, sender: Any) -> None:
-        spin(me.system, 0.06)
+        clock.now += 0.06
 
     async with ActorSystem("test", slow_handler=0.05) as system:
         blocked = Heard(system, BlockingHandler)
@@ -38,7 +45,7 @@ async def test_a_handler_that_blocks_the_loop_is_named(
         assert len(blocked) == 1
         event = blocked[0]
         assert (event.ref, event.message_type) == (ref, "Note")
-        assert event.seconds >= 0.06
+        assert event.seconds == pytest.approx(0.06)
         for fact in (str(ref.address), "Note", f"{event.seconds:.3f} s"):
             assert fact in caplog.text
 
