@@ -26,7 +26,7 @@ def log_failure(source: Source, error: Exception) -> str:
     """Log why a request to the broker has failed, and return a reason for the probes."""
     reason = failure_reason(source, error)
     _logger.warning("%s: %s", source.name, reason)
-    if isinstance(error, getattr(source, "private_errors", ())):
+    if hasattr(source, "is_private") and source.is_private(error):
         return f"the broker is unreachable: {type(error).__name__}"
     return reason
 

@@ -185,8 +185,8 @@ class Source(Protocol):
     Errors of the kinds in `unreachable_errors` mean that the broker cannot be reached at the
     moment. The session waits and retries after those, and after `BrokerRefused`.
 
-    A source may list some of those kinds as `private_errors`. Their text goes only to the log, and
-    not to the probes, which need no token.
+    A source may have a method `is_private(error)`. The text of such an error goes only to the log,
+    and not to the probes, which need no token.
     """
 
     name: str  # names the topic or stream in logs

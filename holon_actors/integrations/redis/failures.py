@@ -36,6 +36,7 @@ OUTAGES: tuple[type[Exception], ...] = (
 # 6.2 puts a prefix of its own before the code.
 _CODE = re.compile(r"(?:^|@user_script: ?\d+: +-)([A-Z]{3,}) ")
 _TEMPORARY = ("BUSY", "CLUSTERDOWN", "LOADING", "MISCONF", "NOREPLICAS", "TRYAGAIN")
+_REPLICA = "the server is a replica"
 _DENIED_IN_SCRIPT = ("The user executing the script can't", "ACL failure in script")
 
 
@@ -52,7 +53,7 @@ def classified(error: exceptions.ResponseError) -> exceptions.RedisError:
         or (code == "UNBLOCKED" and "instance state changed" in text)
     )
     if is_replica:
-        return exceptions.ConnectionError(f"the server is a replica: {text}")
+        return exceptions.ConnectionError(f"{_REPLICA}: {text}")
     if type(error) is not exceptions.ResponseError:
         return error
     if code == "OOM":
@@ -60,6 +61,16 @@ def classified(error: exceptions.ResponseError) -> exceptions.RedisError:
     if any(phrase in text for phrase in _DENIED_IN_SCRIPT):
         return exceptions.NoPermissionError(text)
     return TemporaryError(text) if code in _TEMPORARY else error
+
+
+def may_name_address(error: Exception) -> bool:
+    """Return whether redis-py has worded an outage, which it does with the host and the port.
+
+    The server's own responses name only its state.
+    """
+    if isinstance(error, exceptions.ResponseError | exceptions.BusyLoadingError):
+        return False
+    return isinstance(error, OUTAGES) and not str(error).startswith(_REPLICA)
 
 
 def name_command(error: exceptions.NoPermissionError, command: Sequence[Any]) -> None:

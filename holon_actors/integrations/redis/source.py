@@ -193,7 +193,6 @@ class RedisSource:
     ) -> None:
         self.name = f"stream {settings.stream}"
         self.unreachable_errors = error_kinds()
-        self.private_errors = self.unreachable_errors  # redis-py names the host and the port.
         self.lag: int | None = None
         self.last_response: float | None = None
         self._failures: tuple[type[Exception], ...] = (BrokerRefused, *self.unreachable_errors)
@@ -260,6 +259,12 @@ class RedisSource:
             except BrokerRefused as rejected:
                 if is_not_permitted(rejected):
                     _logger.warning("%s: dead letters cannot be written: %s", self.name, rejected)
+
+    def is_private(self, error: Exception) -> bool:
+        """Return whether the text of an error must stay out of the probes."""
+        from holon_actors.integrations.redis import failures  # noqa: PLC0415  # needs the extra
+
+        return failures.may_name_address(error)
 
     async def probe(self) -> None:
         """See `Source`. In a cluster, the key leads to the server that has the stream."""
