@@ -4,6 +4,7 @@ import asyncio
 import decimal
 import gc
 import os
+import signal
 import sys
 import threading
 import time
@@ -210,6 +211,22 @@ def count_soft_shutdown_from_the_end_of_the_task(**_):
     can_never_finish = "solo" in sys.argv  # The signal's handler has interrupted the task.
     if app.conf.worker_soft_shutdown_timeout:
         sys.modules["celery.worker.worker"].sleep = sleep
+
+
+@signals.worker_ready.connect
+def start_soft_shutdown_outside_of_green_tasks(sender, **_):
+    """Celery waits in the greenlet that the signal interrupts, so that task could never finish."""
+    start_shutdown = signal.getsignal(signal.SIGQUIT)
+
+    def handle(_, frame):
+        if app.current_task:
+            signal.setitimer(signal.ITIMER_REAL, 0.005)
+        else:
+            start_shutdown(signal.SIGQUIT, frame)
+
+    if app.conf.worker_soft_shutdown_timeout and sender.pool.is_green:
+        signal.signal(signal.SIGQUIT, handle)
+        signal.signal(signal.SIGALRM, handle)
 
 
 @app.task
