@@ -55,7 +55,7 @@ endif
 test-all: test test-system test-services ## run all three tiers
 
 soak: $(VENV)/.installed-dev ## run the seeded tests with SOAK=50 times the full number of seeds, for hours
-	HOLON_SOAK=$(SOAK) HOLON_SOAK_SEEDS=10000 $(PYTEST) --timeout 7200 --seeded $(ARGS)
+	HOLON_SOAK=$(SOAK) $(PYTEST) --timeout 7200 --seeded $(ARGS)
 
 check: format lint types imports docs test ## run the static checks and the quick tests
 
