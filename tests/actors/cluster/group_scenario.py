@@ -11,6 +11,7 @@ NODES = ("a", "b", "c", "d")
 GROUPS = ("red", "green")
 SETTLE_S = 40
 LOSS_S = 3
+CONGESTED_LOSS_S = 5  # A packet that arrives late makes its link count as congested.
 PAUSES_S = (0, 0, 0, 0.001, 0.001, 0.01, 0.05, 0.1, 0.3, 0.3, 2, 2, 9)
 
 
@@ -151,7 +152,7 @@ class World:
         others = set(self.sim.nodes) - {name}
         if others:
             self.sim.network.partition({name}, others)
-            await asyncio.sleep(LOSS_S + 2)
+            await asyncio.sleep(CONGESTED_LOSS_S + 2)
             stale = view_of(self.systems[name]) - self.made[name]
             assert not stale, f"{name} is cut off, and still lists {sorted(stale)}"
 
