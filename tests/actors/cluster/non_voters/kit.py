@@ -98,16 +98,17 @@ class Site:
             if isinstance(event, kind) and (observers is None or observer in observers)
         }
 
-    def find_disagreement(self):
+    def find_disagreement(self, without=()):
+        systems = {name: system for name, system in self.systems.items() if name not in without}
         running = {
             member
-            for name, system in self.systems.items()
+            for name, system in systems.items()
             for member in system.cluster.members
             if member.name == name
         }
         added = {str(actor.address) for actors in self.actors.values() for actor in actors}
-        for name, system in self.systems.items():
-            members = system.cluster.members
+        for name, system in systems.items():
+            members = [member for member in system.cluster.members if member.name not in without]
             present = {member for member in members if member.state in ("alive", "suspect")}
             if present != running:
                 return f"the members of {name} differ by {sorted(map(str, present ^ running))}"
@@ -116,9 +117,11 @@ class Site:
                 return f"the group of {name} differs by {sorted(listed ^ added)}"
         return None
 
-    async def agree(self, within=5):
-        """Wait until every node lists just the running nodes as alive, and just their actors."""
+    async def agree(self, within=5, without=()):
+        """Wait until every node lists just the running nodes as alive, and just their actors. The
+        nodes in `without` are ignored.
+        """
         deadline = self.sim.time() + within
-        while disagreement := self.find_disagreement():
+        while disagreement := self.find_disagreement(without):
             assert self.sim.time() < deadline, disagreement
             await asyncio.sleep(0.25)

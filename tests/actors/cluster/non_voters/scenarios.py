@@ -1,8 +1,9 @@
 """Seeded properties of a cluster with non-voters. `tests/planted` has a bug for each."""
 
 import asyncio
+from dataclasses import replace
 
-from holon_actors import MemberDown, SelfDown
+from holon_actors import MemberDown, MemberJoined, SelfDown
 from tests.actors.cluster.non_voters.kit import Site, names
 
 PAUSES_S = (0, 0.05, 0.2, 0.5, 1, 2, 4, 7, 12)
@@ -74,6 +75,57 @@ async def a_host_that_most_voters_reach_stays_alive(sim):
     assert not wrongly_down, f"{sorted(wrongly_down)} went down although most voters reach them"
 
 
+async def hosts_stay_with_the_majority_of_the_voters(sim):
+    """A minority of the voters is cut off from the others, but every host reaches all of them."""
+    site = Site(sim)
+    voters, hosts = await site.form(pick(sim, "voters", (3, 3, 5)), 2)
+    minority = voters[: 1 + sim.draw("cut off", len(voters) // 2)]
+    sim.network.partition(minority, voters[len(minority) :])
+    await asyncio.sleep(pick(sim, "seconds until the newcomers", (20, 20, 8, 0)))
+    newcomers = names("host-new", 3)
+    for name in newcomers:
+        await site.start(name)
+        await pause(sim)
+    for name in hosts + newcomers:
+        site.add_actor(name)
+    await site.agree(within=40, without=minority)
+    site.heal()
+    await site.agree(within=60)
+
+
+async def a_host_that_returns_brings_back_no_voter(sim):
+    """While a host is away, voters leave for good, and restarts make the others forget them."""
+    site = Site(sim)
+    voters, (host,) = await site.form(3, 1)
+    retired = names("voter-retired", 1 + sim.draw("retired", 3))
+    await site.start(*retired)
+    await site.agree(within=20)
+    has_left = sim.draw("leaves", 2)
+    if has_left:
+        await site.systems[host].cluster.leave()
+    else:
+        # A shorter memory saves simulating the half hour after which a host doubts its voters.
+        core = site.systems[host].cluster._roster_shell.core
+        core._settings = replace(core._settings, forget_after_s=20)
+        await asyncio.sleep(1)
+        pick(sim, "absence", (sim.network.isolate, sim.pause))(host)
+        await asyncio.sleep(15)
+    await site.stop(*retired)
+    for name in voters * pick(sim, "rolling restarts", (2, 2, 1, 0)):
+        await site.stop(name)
+        await asyncio.sleep(1)
+        await site.start(name)
+        await asyncio.sleep(2)
+    site.events.clear()
+    site.heal()
+    if has_left:
+        await site.join(host)
+    await asyncio.sleep(15)
+    returned = site.subjects(MemberJoined, voters) & set(retired)
+    assert not returned, f"{sorted(returned)} have come back"
+    await site.agree(within=30)
+
+
 async def disturb(site, everybody):
     """Do one random thing to a random node."""
     sim = site.sim
@@ -129,5 +181,7 @@ async def views_and_groups_agree_after_the_faults(sim):
 PROPERTIES = (
     only_a_majority_of_voters_decides,
     a_host_that_most_voters_reach_stays_alive,
+    hosts_stay_with_the_majority_of_the_voters,
+    a_host_that_returns_brings_back_no_voter,
     views_and_groups_agree_after_the_faults,
 )
