@@ -14,7 +14,8 @@ The modules:
   `_stacks`, `_diagnostics` (the facts of a node) and `_history` (its last events).
 - Live views: `_live_view` answers from `_actor_watch`, which keeps all actors in a `change_table`.
 - Tracing: `_tracing` records messages, and `_trace_buffer` holds them for the client.
-- Control: `_control` delivers a message or stops an actor, and `_pausing` steps through a mailbox.
+- Control: `_control` delivers a message, stops an actor or declares a member down, and `_pausing`
+  steps through a mailbox.
 - `_processes` extends the requests to the actors within the process of a process actor.
 """
 
@@ -31,6 +32,7 @@ from holon_actors.actors.admin.messages import (
     Asked,
     Deliver,
     Done,
+    DownMember,
     GetFacts,
     GetIdentity,
     GetStacks,
@@ -86,6 +88,7 @@ __all__ = [
     "AttachError",
     "Deliver",
     "Done",
+    "DownMember",
     "FindActors",
     "GetActorChanges",
     "GetFacts",

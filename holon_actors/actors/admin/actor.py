@@ -110,6 +110,8 @@ class Admin(Actor):
                 return self._run(_control.deliver(self.system, self._queries, message))
             case messages.StopActor():
                 return self._run(_control.stop(self._queries, message))
+            case messages.DownMember():
+                return _control.declare_down(self.system, message)
             case _ if isinstance(message, LIVE):
                 return self._run(self._live.answer(message))
             case _ if isinstance(message, PAUSING):

@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
@@ -16,6 +17,8 @@ from holon_actors import (
     MemberSuspected,
     SelfDown,
 )
+from holon_actors.actors.admin import Done, DownMember
+from holon_actors.actors.admin._control import declare_down
 from holon_actors.actors.admin._diagnostics import facts_of
 from holon_actors.testing import Simulation, eventually
 from tests.actors.cluster.non_voters.kit import Site, simulated, states
@@ -92,6 +95,52 @@ async def test_a_host_drops_the_suspicions_of_its_former_keeper(site):
     site.crash("voter-0")
     site.heal()
     await site.agree(within=20)
+
+
+@simulated
+async def test_hosts_change_their_keepers_rarely_while_no_voter_has_a_majority(site):
+    _, hosts = await site.form(3, 2)
+    site.crash("voter-2")
+    site.sim.network.partition(["voter-0"], ["voter-1"])
+    await asyncio.sleep(45)
+    keepers = []
+    for _ in range(30):
+        keepers.append([site.keeper_of(host) for host in hosts])
+        await asyncio.sleep(1)
+    assert sum(before != after for before, after in pairwise(keepers)) <= 2 * len(hosts)
+    site.heal()
+    await site.agree(within=30)
+
+
+@simulated
+async def test_a_returning_host_tells_a_restarted_lone_voter_of_the_others(site):
+    voters, _ = await site.form(3, 1)
+    await site.systems["host-0"].cluster.leave()
+    site.sim.network.partition(["voter-0", "host-0"], voters[1:])
+    site.crash("voter-0")
+    site.seeds = ["sim://voter-0"]
+    await site.start("voter-0")
+    await site.join("host-0")
+    await asyncio.sleep(15)
+    for name in ("voter-0", "host-0"):
+        assert [states(site.systems[name])[voter] for voter in voters[1:]] == ["suspect"] * 2
+    assert not site.subjects(MemberDown, ["host-0"]) & set(voters[1:])
+
+
+@simulated
+async def test_a_restarted_voter_gets_its_vote_once_an_operator_declares_the_third_down(site):
+    def list_votes():
+        members = facts_of(site.systems["host-0"])["members"]
+        return [member["name"] for member in members if member["has_vote"]]
+
+    voters, _ = await site.form(3, 1)
+    assert list_votes() == voters
+    site.crash(*voters[1:])
+    await site.start("voter-1")
+    await asyncio.sleep(10)
+    assert list_votes() == ["voter-0", "voter-2"]
+    assert declare_down(site.systems["host-0"], DownMember("voter-2")) == Done()
+    await eventually(lambda: list_votes() == voters[:2], within=20)
 
 
 @simulated
