@@ -66,6 +66,18 @@ async def test_the_texts_of_a_request_are_embedded_in_order(client):
     assert [row.embedding for row in response.data] == [[3], [6]]
 
 
+@pytest.mark.parametrize(("encoding", "sent"), [("float", [3]), ("base64", "AABAQA==")])
+async def test_a_vector_has_the_encoding_that_was_asked_for(client, encoding, sent):
+    response = await client.embeddings.create(model="any", input="tea", encoding_format=encoding)
+    assert response.data[0].embedding == sent
+
+
+async def test_a_stream_may_ask_for_the_usage_of_tokens(client):
+    options = {"stream": True, "stream_options": {"include_usage": True}}
+    chunks = await client.chat.completions.create(**to_request("tea"), **options)
+    assert "".join([chunk.choices[0].delta.content async for chunk in chunks]) == "tea"
+
+
 async def test_a_bad_request_is_rejected_and_the_model_stays(client):
     pid = await complete(client, "pid")
     for call in (complete, open_stream):
