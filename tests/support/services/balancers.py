@@ -29,13 +29,20 @@ class _Balancer(ServiceProcess):
 
 
 @contextmanager
-def running_balancer(name: str, directory: Path, ports: Mapping[int, int]) -> Iterator[str]:
-    """Run "haproxy" or "nginx", and yield its URL. `ports` replaces the ports of the manual."""
+def running_balancer(
+    name: str, directory: Path, ports: Mapping[int, int], changes: Mapping[str, str] | None = None
+) -> Iterator[str]:
+    """Run "haproxy" or "nginx", and yield its URL. `ports` replaces the ports of the manual, and
+    `changes` some of its settings.
+    """
     program = shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
     if program is None:
         skip_or_fail(ServiceMissing(f"{name} is not installed"))
     (settings,) = re.findall(rf"```{name}\n(.*?)```", _MANUAL.read_text(), re.DOTALL)
     settings = re.sub(r"\b80\d\d\b", lambda port: str(ports[int(port[0])]), settings)
+    for old_setting, new_setting in (changes or {}).items():
+        assert old_setting in settings
+        settings = settings.replace(old_setting, new_setting)
     file = directory / f"{name}.conf"
     if name == "haproxy":
         file.write_text(f"global\n    maxconn 500\n{settings}")
