@@ -46,6 +46,7 @@ class PlainRow:
 
 Item = TypeVar("Item")
 Model = TypeVar("Model", bound=BaseModel)
+AnyRow = TypeVar("AnyRow", bound=Row)
 Rows = TypeAliasType("Rows", Iterator[Row])
 SHOWN = {"id": 1, "name": "Ada"}
 EVENTS = {"Accept": "text/event-stream"}
@@ -69,6 +70,8 @@ with_each_hint = pytest.mark.parametrize(
         Row | Iterator[Any],
         Row | Iterator[object],
         Row | Iterator[Item],
+        Row | Iterator[AnyRow],
+        Summary | Iterator[AnyRow | None],
         Row | Iterator[BaseModel],
         Row | Iterator[HasId],
         Row | Iterator[HasId | None],
@@ -162,6 +165,22 @@ async def count():
     for number in range(20):
         await asyncio.sleep(0)
         yield f"{number}\n"
+
+
+@in_both_forms
+async def test_a_stream_ignores_an_idempotency_key_and_a_whole_result_does_not(wrap):
+    runs = []
+
+    @flow
+    async def numbers(streams: bool):
+        runs.append(streams)
+        return wrap(count()) if streams else len(runs)
+
+    async with in_process([numbers]) as http:
+        for streams in (True, True, False, False):
+            response = await http.post("/numbers", json=streams, headers={"Idempotency-Key": "a"})
+            assert (response.status_code, len(response.text.split())) == (200, 20 if streams else 1)
+    assert runs == [True, True, False]
 
 
 @in_both_forms

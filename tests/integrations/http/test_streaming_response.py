@@ -7,6 +7,7 @@ import threading
 from contextlib import AsyncExitStack
 
 import aiohttp
+import anyio
 import httpx
 import pytest
 from pydantic import BaseModel
@@ -241,13 +242,33 @@ async def test_400_open_async_streams_take_no_threads(wrap):
         assert threading.active_count() < threads_before + 5
 
 
-async def test_an_upload_stays_open_for_the_stream():
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+@pytest.mark.parametrize("wrap", [lambda file: file, anyio.wrap_file], ids=["sync", "async"])
+async def test_a_file_is_closed_when_its_stream_ends(wrap, method, tmp_path):
+    (tmp_path / "export").write_bytes(BODY * 100)
+    with (tmp_path / "export").open("rb") as file:
+        async with serving([make_export(lambda: wrap(file))]) as send:
+            reply = await send(f"{method} /export")
+            assert reply.body == (BODY * 100 if method == "GET" else b"")
+            await until(lambda: file.closed)
+
+
+async def test_a_buffer_in_memory_can_be_sent_again():
+    buffer = io.BytesIO(BODY)
+    async with serving([make_export(lambda: buffer)]) as send:
+        for _ in range(2):
+            buffer.seek(0)
+            assert (await send("GET /export")).body == BODY
+
+
+@pytest.mark.parametrize("headers", [{}, {"Idempotency-Key": "a"}])
+async def test_an_upload_stays_open_for_the_stream(headers):
     @flow(http="POST /echo")
     def echo(upload: UploadFile) -> StreamingResponse:
         return StreamingResponse(upload.file)
 
     async with serving([echo]) as send:
-        assert (await send("POST /echo", data=BODY * 50_000)).body == BODY * 50_000
+        assert (await send("POST /echo", data=BODY * 50_000, headers=headers)).body == BODY * 50_000
 
 
 async def test_a_resource_of_the_call_closes_first_with_one_warning(caplog):
@@ -285,12 +306,6 @@ async def test_holons_client_gets_all_bytes_from_call_and_an_error_from_stream(m
 
 def export_pieces() -> StreamingResponse:
     return StreamingResponse(PIECES)
-
-
-async def test_it_fails_under_an_idempotency_key(caplog):
-    async with serving([export_pieces]) as send:
-        assert (await send("POST /export_pieces", headers={"Idempotency-Key": "a"})).status == 500
-    assert CAUSE in caplog.text
 
 
 @pytest.mark.system
