@@ -12,7 +12,7 @@ import pytest
 
 from holon_actors import ActorStopped, ActorSystem
 from holon_actors.util.loops.eager_tasks import steps_in
-from tests.actors.kit import Scripted, ended, iterations
+from tests.actors.kit import Echo, Scripted, ended, iterations
 
 
 async def answer_later(me: Any, message: Any, sender: Any) -> Any:
@@ -109,6 +109,22 @@ async def test_a_sync_handler_is_not_reentered_by_an_eager_task(system: ActorSys
     await system.spawn(Scripted, handle).ask(1)
     await tasks[0]
     assert steps == [("begin", 1), ("end", 1), ("begin", 2), ("end", 2)]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks came with Python 3.12")
+async def test_an_eager_ask_of_a_constructor_waits_until_the_actor_is_built(
+    system: ActorSystem,
+) -> None:
+    loop = asyncio.get_running_loop()
+    loop.set_task_factory(asyncio.eager_task_factory)  # type: ignore[attr-defined,unused-ignore]
+    tasks: list[asyncio.Task[Any]] = []
+
+    class Impatient(Echo):
+        def __init__(self) -> None:
+            tasks.append(asyncio.create_task(self.ref.ask("hello")))
+
+    system.spawn(Impatient)
+    assert await asyncio.gather(*tasks) == ["hello"]
 
 
 # --- context steps ---
