@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 import random
 import time
 from collections.abc import Iterator
@@ -22,7 +24,8 @@ from holon_actors import (
 )
 from holon_actors.actors.tracing import trace_actors, untrace_actors
 from holon_actors.telemetry.tracer import SpanRecord, Tracer
-from tests.actors.kit import Collector, Echo, HowMany, iterate_until
+from tests.actors.kit import Boom, Collector, Echo, HowMany, Latch, iterate_until, on_thread
+from tests.support.waiting import until
 
 
 @contextmanager
@@ -147,3 +150,26 @@ async def test_actors_that_answer_each_other_for_ever_leave_their_trace(
         await done
     longest = max(len([s for s in spans if s.trace_id == t]) for t in {s.trace_id for s in spans})
     assert 1 < longest <= 501
+
+
+async def test_the_span_of_an_async_handler_in_a_thread_has_its_error(system: ActorSystem) -> None:
+    async def fail_later(me: Any, message: Any, sender: Any) -> None:
+        await asyncio.sleep(0)
+        raise Boom("late")
+
+    with tracing(system) as spans, pytest.raises(Boom):
+        await on_thread(system, fail_later).ask("work")
+    assert [span.error for span in spans] == ["Boom: late"]
+
+
+async def test_the_coroutine_of_an_abandoned_thread_is_closed(system: ActorSystem) -> None:
+    latch = Latch()
+    coroutine = asyncio.sleep(0)
+    with tracing(system):
+        ref = on_thread(system, latch)
+        ref.tell(coroutine)  # The handler returns its message.
+        await latch.wait_reached()
+        ref.kill()
+        await ref.wait_stopped()
+        latch.let_go.set()
+        await until(lambda: inspect.getcoroutinestate(coroutine) == inspect.CORO_CLOSED)

@@ -1,5 +1,6 @@
 """Holon's spans and those of an application with OpenTelemetry form one trace."""
 
+import asyncio
 import subprocess
 import sys
 
@@ -20,12 +21,14 @@ from holon_actors import (
     Remote,
     blocking,
     flow,
+    handler,
     remotable,
 )
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient
 from holon_actors.trace_context import current_trace
 from holon_actors.viz import TraceRecorder
+from tests.actors.kit import PATIENT
 from tests.integrations.http.kit import in_process
 
 provider = TracerProvider(shutdown_on_exit=False)
@@ -149,6 +152,94 @@ async def test_a_message_to_a_pool_on_each_node_joins_the_trace_of_its_sender(mo
             trace_id = await pool.ask("hello")
 
     assert trace_id == f"{request.get_span_context().trace_id:032x}"
+
+
+@remotable
+class Stock(Actor):
+    """Each handler makes a span, and gives the id of its parent."""
+
+    @handler
+    def count(self) -> str:
+        return query()
+
+    @handler
+    async def reserve(self) -> str:
+        await asyncio.sleep(0)
+        return query()
+
+    @handler
+    def list_items(self):
+        yield query()
+
+    @handler
+    async def follow_items(self):
+        await asyncio.sleep(0)
+        yield query()
+
+
+@remotable
+class ConcurrentStock(Actor):
+    @handler(concurrent=2)
+    async def order(self) -> str:
+        await asyncio.sleep(0)
+        return query()
+
+
+PLACES = [
+    "loop",
+    "thread",
+    pytest.param("process", marks=pytest.mark.system),
+    pytest.param("remote loop", marks=pytest.mark.system),
+    pytest.param("remote thread", marks=pytest.mark.system),
+    pytest.param("remote process", marks=[pytest.mark.system, pytest.mark.full]),
+]
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize(
+    "routing", [None, pytest.param("round-robin", marks=pytest.mark.full), "first-free"]
+)
+async def test_the_spans_of_each_kind_of_handler_are_children_of_its_message(
+    monkeypatch, place, routing
+):
+    def spawn(cls):
+        if routing is None:
+            return system.spawn(cls, dispatcher=dispatcher)
+        return system.spawn_pool(cls, size=1, routing=routing, dispatcher=dispatcher)
+
+    monkeypatch.setattr(trace, "get_tracer_provider", lambda: provider)
+    is_remote = place.startswith("remote ")
+    async with (
+        ActorSystem("host", bind="tcp://127.0.0.1:0" if is_remote else None, **PATIENT) as host,
+        ActorSystem("shop", **PATIENT) as system,
+        TraceRecorder(host) as host_recorder,
+        TraceRecorder(system) as home_recorder,
+    ):
+        dispatcher = Remote(host.endpoint, dispatcher=place.split()[1]) if is_remote else place
+        stock = spawn(Stock)
+        with in_span("request") as request:
+            parents = [await stock.ask(Stock.count()), await stock.ask(Stock.reserve())]
+            parents += [parent async for parent in stock.stream(Stock.list_items())]
+            parents += [parent async for parent in stock.stream(Stock.follow_items())]
+            if "thread" not in place:  # A thread has no concurrent methods.
+                parents.append(await spawn(ConcurrentStock).ask(ConcurrentStock.order()))
+        await system.shutdown()
+
+    recorder = host_recorder if is_remote else home_recorder
+    assert len(set(parents)) == len(parents) >= 4
+    for parent in parents:
+        assert ancestors(recorder, parent) == ["message", id_of(request)]
+
+
+@pytest.mark.parametrize("dispatcher", PLACES[:3])
+async def test_the_span_of_a_message_does_not_reach_the_next_message(monkeypatch, dispatcher):
+    monkeypatch.setattr(trace, "get_tracer_provider", lambda: provider)
+    async with ActorSystem("shop", **PATIENT) as system, TraceRecorder(system, sample=0):
+        stock = system.spawn(Stock, dispatcher=dispatcher)
+        for message in (Stock.count(), Stock.reserve()):
+            with in_span("request"):
+                assert await stock.ask(message) != ""
+            assert [await stock.ask(Stock.count()), await stock.ask(Stock.reserve())] == ["", ""]
 
 
 async def test_a_mounted_route_continues_the_middleware_and_has_the_standard_attributes():
