@@ -21,6 +21,7 @@ from tests.support.last_release import (
     Release,
     unpack_release,
 )
+from tests.support.short_paths import shorten_temporary_paths
 from tests.support.soak import SOAK
 from tests.support.stores import _shared_postgres, postgres, postgres_url, store_url  # noqa: F401
 
@@ -33,6 +34,8 @@ settings.load_profile("holon")
 
 # Tests fork after others have used gRPC. Its handlers could block a child that never calls it.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+
+shorten_temporary_paths()
 
 
 def pytest_configure() -> None:

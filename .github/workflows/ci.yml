@@ -62,6 +62,12 @@ jobs:
           cache-dependency-path: requirements-dev.txt
       - if: contains(fromJSON('["system", "python", "python 3.14", "python 3.14t", "torch", "neighbours", "lowest", "services redis", "services prometheus"]'), matrix.part)
         uses: mamba-org/setup-micromamba@v2 # for the Pythons, servers and PyTorch from conda-forge
+      - if: matrix.part == 'test' # as long as that of macOS, which leaves little room for the path of a socket
+        run: |
+          mkdir -p "$LONG_TMPDIR"
+          echo "TMPDIR=$LONG_TMPDIR" >>"$GITHUB_ENV"
+        env:
+          LONG_TMPDIR: /tmp/var/folders/zz/zyxvpxvq6csfxvn_n0000000000000_long/T
       - if: matrix.part != 'services hosts'
         run: .ci/run ${{ env.BREADTH }} ${{ matrix.part }}
       - if: matrix.part == 'services hosts' # network namespaces need root

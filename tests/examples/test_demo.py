@@ -11,13 +11,13 @@ import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import psutil
 import pytest
 
 from tests.examples.pages import REPOSITORY, blocks
 from tests.examples.shell import commands, same
+from tests.support.short_paths import socket_directory
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
@@ -37,7 +37,7 @@ def recipe_of(command):
 
 @pytest.fixture
 def temporary():
-    with TemporaryDirectory() as name:  # short enough for a Unix socket, unlike `tmp_path`
+    with socket_directory() as name:
         yield Path(name)
 
 

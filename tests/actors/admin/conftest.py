@@ -17,7 +17,7 @@ from tests.actors.kit import PATIENT
 @pytest.fixture(autouse=True)
 def runtime_dir(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """A runtime folder with a short path, as for any socket. Tests must leave it empty."""
-    folder = Path(tempfile.mkdtemp(prefix="holon-"))
+    folder = Path(tempfile.mkdtemp(prefix="holon-", dir="/tmp"))
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(folder))
     monkeypatch.delenv("HOLON_ATTACH", raising=False)
     yield folder
