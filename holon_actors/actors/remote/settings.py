@@ -52,30 +52,9 @@ class LinkSettings:
     A peer that has used up `busy_s` gets no more time until it has responded. The end of a busy
     period of a minute or more is logged at WARNING.
 
-    **Names.** Holon looks a name up for each connection, and tries its addresses in turn, IPv4
-    first. If the name server fails or takes over 0.6 seconds, the last answer serves. Only a name
-    in `bind=` blocks the node, once at its start. Some resolvers report an unknown name when they
-    have no name server. The last answer is then forgotten.
-
-    **Proxies.** A link can pass through a TCP proxy, such as a sidecar, a load balancer or `ssh
-    -L`, if that always leads to the same node. After a reset, Holon connects again and resends what
-    was lost. The proxy may reject some attempts first, for up to 1.6 heartbeats. So a peer that
-    dies behind a proxy is noticed only after that time. Each attempt needs the event loop, so a
-    node that blocks its loop for most of each heartbeat can lose the link. Both ends need Holon
-    0.8.0 or newer for this. With an older one, a reset during a large message can abort the process
-    that listens.
-
-    **Addresses that lead to the wrong node.** A host name can lead to the wrong node for a while,
-    as when Kubernetes pods swap IP addresses. A node rejects a link that was meant for another
-    system name.
-
-    If the two nodes have the same system name, the wrong link can open. So Holon keeps checking the
-    address of a link that leads back to its own node, or to a node that another link is meant for.
-    Once a different node responds there, Holon closes the link, and the next message opens a new
-    one.
-
-    All releases have the same version of the link protocol, which is 3. An ask to a node with
-    another one raises `NodeUnreachable`.
+    The manual explains how links treat
+    [host names](../troubleshooting.md#a-node-is-unreachable-by-its-name), proxies and wrong
+    addresses.
     """
 
     heartbeat_s: float = HEARTBEAT_S

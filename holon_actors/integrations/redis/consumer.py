@@ -60,24 +60,9 @@ class RedisStreamConsumer(Consumer):
     With a fixed `consumer`, a restarted process takes up its entries at once. Never give two
     running consumers the same name.
 
-    The consumer holds at most twice `concurrency` entries, and with `idempotent=False` only those
-    that can start at once. When it stops, it releases the entries that it has not started or
-    finished, and other members claim them within half of `min_idle`. This counts as no attempt,
-    except for a cancelled flow with `idempotent=False`.
-
-    If a failover loses a delivery or an acknowledgement, Redis delivers the entry again. A consumer
-    skips an entry that it is still working on. For a flow with `idempotent=False` it also remembers
-    its last 10,000 outcomes (at most 32 MiB) for five minutes, and writes the outcome again instead
-    of running the flow. If the entry goes to another member, it runs again. A result can appear
-    twice in `output` after a lost connection.
-
-    It uses `XGROUP`, `XINFO`, `XREADGROUP`, `XPENDING`, `XCLAIM`, `XACK`, `XRANGE`, `XADD`, `XLEN`,
-    `EVAL` and `EXISTS`.
-
-    Redis does not track the entries that a group has missed, so the consumer checks for losses
-    every 0.1 seconds. A group with several members can overlook a sudden trim between two checks.
-    Redis 6.2 does not count entries. There, a trim counts as one loss if the ids prove it, and an
-    `XDEL` of unread entries is not detected.
+    The manual has the rules for [stops](../redis.md#streams), [failovers](../redis.md#failover) and
+    [lost entries](../redis.md#lost-entries), and the [permissions](../redis.md#permissions) that a
+    consumer needs.
 
     Example:
         from holon_actors.integrations.redis import RedisStreamConsumer
