@@ -1,6 +1,6 @@
 # The manual as a site with navigation and search: `make docs`, or `mkdocs serve` while you write.
 site_name: Holon
-site_description: Typed, composable flows that run on supervised actors.
+site_description: An actor runtime for Python, with supervision, clusters and typed flows.
 site_dir: build/site
 strict: true
 
@@ -236,4 +236,5 @@ nav:
   - Contribute:
       - Contributing: repository/CONTRIBUTING.md
       - Architecture: repository/ARCHITECTURE.md
+      - Security policy: repository/SECURITY.md
       - Storage formats: repository/FORMATS.md

@@ -6,6 +6,21 @@ this list instead. The command `NAME` is defined in `commands/NAME.py`.
 
 # The sections of `holon --help`. A command's line is the first line of its own help.
 TOPICS = {
+    "Inspect a running system": {
+        "ls": "List actors, or the systems on this machine.",
+        "tree": "Show the supervision tree.",
+        "ps": "Show each actor's state, mailbox and current message.",
+        "top": "Show a live table of actors, busiest first.",
+        "trace": "Print messages as actors handle them.",
+        "dashboard": "Serve a live web dashboard for a system or a store.",
+        "dump": "Write a diagnostic file for a bug report.",
+    },
+    "Control a running system": {
+        "tell": "Send a message to an actor.",
+        "ask": "Send a message to an actor and print the reply.",
+        "stop": "Stop an actor and wait until it has stopped.",
+        "attach": "Open an interactive prompt for a running system.",
+    },
     "Run and test flows": {
         "run": "Run a flow and print its result.",
         "test": "Run a flow against a file of test cases.",
@@ -31,21 +46,6 @@ TOPICS = {
         "entities": "List, show, ask or check the entities of a store.",
         "store": "Copy a store, or print the SQL that creates one.",
         "raft": "Inspect Raft groups and change their membership.",
-    },
-    "Inspect a running system": {
-        "ls": "List actors, or the systems on this machine.",
-        "tree": "Show the supervision tree.",
-        "ps": "Show each actor's state, mailbox and current message.",
-        "top": "Show a live table of actors, busiest first.",
-        "trace": "Print messages as actors handle them.",
-        "dashboard": "Serve a live web dashboard for a system or a store.",
-        "dump": "Write a diagnostic file for a bug report.",
-    },
-    "Control a running system": {
-        "tell": "Send a message to an actor.",
-        "ask": "Send a message to an actor and print the reply.",
-        "stop": "Stop an actor and wait until it has stopped.",
-        "attach": "Open an interactive prompt for a running system.",
     },
     "Set up": {
         "keygen": "Generate a key pair for encrypted connections.",

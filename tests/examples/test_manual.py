@@ -25,6 +25,7 @@ ALL_PAGES = [
     *(REPOSITORY / name for name in ("ARCHITECTURE.md", "CONTRIBUTING.md", "benchmarks/README.md")),
     REPOSITORY / "CHANGELOG.md",
     REPOSITORY / "FORMATS.md",
+    REPOSITORY / "SECURITY.md",
     REPOSITORY / "examples" / "README.md",
     REPOSITORY / "benchmarks" / "against-peers.md",
 ]

@@ -105,7 +105,7 @@ def test_the_site_has_its_pages_as_markdown_and_lists_them_in_llms_txt(tmp_path)
     site = tmp_path / "build/site"
     assert (site / "llms.txt").read_text().split("\n\n") == [
         "# Holon",
-        "> Typed, composable flows that run on supervised actors.",
+        "> An actor runtime for Python, with supervision, clusters and typed flows.",
         "## Home",
         "- [Home](index.md)",
         "## How-to",
