@@ -10,12 +10,11 @@ from datetime import timedelta
 from typing import NamedTuple
 
 from holon_actors.errors import ConfigError
+from holon_actors.typed_values.setting_checks import Duration as Duration  # noqa: PLC0414
 from holon_actors.typed_values.setting_checks import check_finite_seconds, require
 from holon_actors.typed_values.units import parse_duration, starts_with_unit
 
 _RATE = re.compile(r"\s*(\d+)\s*/\s*(\S.*?)\s*")
-
-Duration = float | str | timedelta
 
 
 class Rate(NamedTuple):

@@ -9,11 +9,14 @@ Combinators import this module, so it must stay quick to import: no pydantic, no
 from __future__ import annotations
 
 from collections.abc import Collection
+from datetime import timedelta
 from sys import float_info
 from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.util.posix import IS_POSIX, needs_posix
+
+Duration = float | str | timedelta
 
 _SHOWN_MAX = 1_000  # An error shows at most this many characters of a value.
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 
@@ -123,3 +124,22 @@ def test_the_time_of_reading_the_pipe_counts_against_the_timeout_of_a_future() -
     reply = Reply(ParentCalls(SimpleNamespace(system=system), silent_pipe, int))
     with pytest.raises(TimeoutError):
         reply.result(timeout=1e6)
+
+
+class Impatient(Actor):
+    """Asks another actor from its process, in each way, with the timeout that it is sent."""
+
+    async def receive(self, message: Any, sender: Any) -> list[int]:
+        counter, timeout = message
+        return [
+            await self.ask(counter, Add(1), timeout),
+            self.ask_blocking(counter, Add(1), timeout),
+            counter.ask_future(Add(1), timeout).result(),
+        ]
+
+
+@pytest.mark.parametrize("timeout", [30, "30s", timedelta(seconds=30)])
+async def test_the_timeout_of_an_ask_from_a_process_can_be_a_duration(timeout: Any) -> None:
+    async with ActorSystem("shop") as system:
+        impatient = system.spawn(Impatient, dispatcher="process")
+        assert await impatient.ask((system.spawn(Counter), timeout), timeout) == [1, 2, 3]

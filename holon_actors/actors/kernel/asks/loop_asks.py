@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.errors import AskTimeout
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
+from holon_actors.typed_values.setting_checks import Duration
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.ref import ActorRef
@@ -27,13 +28,13 @@ _STANDS_STILL = (
 
 
 async def await_from_other_loop(
-    reply: asyncio.Future[T], ref: ActorRef[Any], message: Any, timeout: float | None
+    reply: asyncio.Future[T], ref: ActorRef[Any], message: Any, timeout: Duration | None
 ) -> T:
     """Await the reply to an ask of `ref`. Raises `AskTimeout` if the system's loop runs neither at
     the start of the ask nor after its timeout.
     """
     system_loop = ref.system._loop
-    limit_s = ref.system.ask_timeout if timeout is None else timeout
+    limit_s: Any = ref.system.ask_timeout if timeout is None else timeout
     if system_loop is None or system_loop.is_running() or limit_s == math.inf:
         return await reply
     try:

@@ -48,6 +48,7 @@ from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef, Watcher
 from holon_actors.actors.kernel.remote_children.finishing import GuestFinishing
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
+from holon_actors.typed_values.setting_checks import Duration
 
 _popleft = deque.popleft
 
@@ -224,17 +225,17 @@ class GuestCell(Cell):
         self._recipient.tell(message, sender)
 
     async def ask(
-        self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
+        self, message: Any, timeout: Duration | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Any:
         return await self._recipient.ask(message, timeout, sender=sender)
 
     def ask_future(
-        self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
+        self, message: Any, timeout: Duration | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Future[Any]:
         return self._recipient.ask_future(message, timeout, sender=sender)
 
     def _ask_blocking(
-        self, message: Any, timeout: float | None, sender: ActorRef[Any] | None
+        self, message: Any, timeout: Duration | None, sender: ActorRef[Any] | None
     ) -> Any:
         return self._recipient._ask_blocking(message, timeout, sender)
 

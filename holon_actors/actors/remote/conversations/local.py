@@ -13,6 +13,7 @@ from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef, Watcher
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.watchers import WatcherBase
+from holon_actors.typed_values.setting_checks import Duration
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -49,7 +50,7 @@ class PathRef(ActorRef[Any]):
         self.now().tell(message, sender)
 
     async def ask(
-        self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
+        self, message: Any, timeout: Duration | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Any:
         return await self.now().ask(message, timeout, sender=sender)
 
