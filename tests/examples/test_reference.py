@@ -75,6 +75,38 @@ def test_a_parameter_does_not_link_to_a_function_of_the_same_name():
     assert "- `timeout`: " in entry("flows", "flow (function)")
 
 
+@pytest.mark.parametrize(
+    ("text", "is_linked"),
+    [
+        ("the future's `result()`", False),
+        ("Call `result()`", False),
+        ("Call `handler(message, sender)`", False),
+        ("asyncpg's `Record`", False),
+        ("wait for their full `timeout`", False),
+        ("Call `current_call()`", True),
+        ("a parameter with `needs(...)`", True),
+        ("Use `flows.timeout`", True),
+        ("the server's `Engine`", True),
+        ("Holon's `Record`", True),
+    ],
+)
+def test_a_word_is_linked_only_if_it_means_the_entry_of_that_name(text, is_linked):
+    assert ("](" in reference._linked(text, reference._Place("http"))) == is_linked
+
+
+@pytest.mark.parametrize(
+    ("name", "heading"), [("actors", "Timer"), ("runtime", "Execution"), ("testing", "SimDisk")]
+)
+def test_a_constructor_that_only_holon_can_call_is_not_shown(name, heading):
+    assert f"```python\nclass {heading}" in entry(name, heading)
+
+
+@pytest.mark.parametrize("name", reference.PAGES)
+def test_each_entry_has_a_text(name):
+    prose = re.sub(r"(?s:```.*?```)|Types: (.+\n)+|<!--.*", "", page(name))
+    assert re.findall(r"^###+ (.+)\s+(?=^#|\Z)", prose, re.MULTILINE) == []
+
+
 @pytest.mark.parametrize("alias", ["Duration", "Flows", "Tags", "IfQueued"])
 def test_an_alias_in_a_signature_links_to_its_definition(alias):
     assert f"[`{alias}`](index.md#{alias.lower()})" in page("durable")
