@@ -55,7 +55,7 @@ class Router(SystemUser, Startable):
     - `retry_budget`: the share of a service's calls that may be retried.
     - `timeout`: the default timeout of a call, such as 30 or "30s".
     - `security`, `insecure`, `heartbeat`: as for `ActorSystem`. A dead node is detected within two
-      heartbeats.
+      heartbeats, but a congested link may be silent for 5 seconds.
     - `name`: the router's name, which must match the name in its key.
     - `system`: the actor system to use. By default the router starts and stops its own.
 

@@ -52,13 +52,14 @@ MAIN_NAMES = {name: entry for names in TASKS.values() for name, entry in names.i
 TESTING = """## How each part is tested
 
 The *simulation* runs the real code under random faults and orders of events. Each size is the
-largest that was run, on one machine with two cores. It is no limit, but nothing is known beyond it.
+largest that was run, on one machine with two cores. It is not a limit, but nothing is known beyond
+it.
 
 | Part | Tested with | Up to |
 |---|---|---|
 | Flows and the engine | Each combinator with streams, resources and faults | One machine |
 | Actors | Random supervision trees | A million actors |
-| Nodes, mesh | The simulation; real slow links and name servers | [See Nodes][sizes] |
+| Nodes, mesh | The simulation; real slow links and name servers | [See Performance][sizes] |
 | Coordinator | The simulation; killed and stalled processes | A million tasks; [workers][sizes] |
 | Raft | The simulation; planted bugs; killed processes | A million log entries |
 | Durable jobs | The simulation; SQLite and PostgreSQL | A million stored jobs; 32 workers |
@@ -67,5 +68,5 @@ largest that was run, on one machine with two cores. It is no limit, but nothing
 | Kafka, Redis | Real brokers; killed consumers | 500 partitions |
 | Celery, Dask, Ray | Their real workers | One machine |
 
-[sizes]: ../nodes.md#what-the-network-must-provide
+[sizes]: ../performance.md#how-large-holon-can-get
 """

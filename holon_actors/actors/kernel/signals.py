@@ -28,8 +28,10 @@ class Drained(Signal):
 class Terminated(Signal):
     """A watched actor has terminated. The signal comes after all messages that this actor has sent.
 
-    `reason` is "stopped", "failed", "killed", "not-found" (the actor had already terminated) or
-    "node-lost" (its node is unreachable, and the actor may still be running).
+    `reason` is "stopped", "failed", "killed", "not-found" (there is no actor at this address) or
+    "node-lost" (its node is unreachable, and the actor may still be running). If an actor has
+    already terminated, watching its reference from `spawn` gives the reason for that, and watching
+    a new one from `system.ref(address)` gives "not-found".
 
     From another node, it follows everything that the actor has sent with `tell` to the watcher's
     node. That does not hold for "node-lost".

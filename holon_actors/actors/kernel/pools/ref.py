@@ -25,8 +25,9 @@ class PerNode:
     A host that joins takes its share of the unread messages. With "consistent-hash" it takes its
     share of the keys instead, for new messages, and with "broadcast" it gets only new messages.
 
-    The workers of a host that is lost or shuts down end, which is no failure. Their unread messages
-    go to the other workers, even if their mailboxes are full, and those of one key stay in order.
+    The workers of a host that is lost or shuts down end, which does not count as a failure. Their
+    unread messages go to the other workers, even if their mailboxes are full, and those of one key
+    stay in order.
     Broadcasts and messages to a worker's own reference become dead letters instead. So do the
     messages in flight on a lost host, where an ask raises `NodeUnreachable`. A host that is only
     busy, or that leaves the cluster and keeps running, keeps its workers.
