@@ -124,10 +124,10 @@ def _inside_process(system: ActorSystem, address: Address) -> ActorRef[Any]:
 
 
 def is_protected(ref: ActorRef[Any]) -> bool:
-    """Return whether other nodes may not stop an actor: the roots of the tree, and the system's own
-    actors.
+    """Return whether other nodes may not stop an actor: the roots of the tree, the system's own
+    actors, and the parent of keyed actors.
     """
     cell = ref.now() if isinstance(ref, PathRef) else ref
     if not isinstance(cell, Cell):
         return False
-    return cell.parent_cell is None or cell.path.startswith("/system/")
+    return cell.parent_cell is None or cell.has_keyed_children or cell.path.startswith("/system/")
