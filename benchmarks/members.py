@@ -113,9 +113,11 @@ class _SimulatedCluster:
         async with _time_news("one joins", MemberJoined, ["late"], list(self._systems.values())):
             await self._join(["late"])
         await self._measure_crash("one crashes", ["late"])
-        await self._measure_pool()
         third = [_VOTERS[0], *self._hosts[: len(self._systems) // 3 - 1]]
         await self._measure_crash("a third crashes, with a voter", third)
+        # The pool comes last, because its owner's links would help it to notice the crashes above.
+        await self._join(third)
+        await self._measure_pool()
         for name in self._systems:
             sim.crash(name)  # This is quicker than a shutdown.
 
@@ -123,7 +125,10 @@ class _SimulatedCluster:
         seeds = [f"sim://{name}" for name in _VOTERS]
         joins = []
         for name in names:
-            self._systems[name] = self._sim.node(name, attach=False)
+            if name in self._sim.nodes:
+                self._systems[name] = self._sim.restart(name)
+            else:
+                self._systems[name] = self._sim.node(name, attach=False)
             joins.append(self._systems[name].cluster.join(seeds, voter=name in _VOTERS))
         await asyncio.gather(*joins)
 
@@ -153,7 +158,6 @@ class _SimulatedCluster:
                 self._sim.crash(name)
 
     async def _measure_pool(self) -> None:
-        # The owner is among the third that crashes, so its links help no survivor to notice that.
         owner = self._hosts[0]
         started_at = time.process_time_ns()
         pool = self._systems[owner].spawn_pool(Echo, size=PerNode(1), dispatcher=Remote())
@@ -163,6 +167,12 @@ class _SimulatedCluster:
         print(f"a pool starts: {self._cpu_ns[owner] / 1e9:.2f} s of its owner's CPU time")
         hosts = await asyncio.gather(*(pool.ask("where") for _ in range(pool.size)))
         assert len(set(hosts)) == pool.size, "not all workers have started"
+
+        self._cpu_ns.clear()
+        lost_count = min(len(self._systems) * 9 // 10, len(self._hosts) - 1)
+        await self._measure_crash("nine of ten crash", self._hosts[-lost_count:])
+        assert pool.size == len(self._systems) - 1, "the pool has not followed its hosts"
+        print(f"the pool loses them: {self._cpu_ns[owner] / 1e9:.2f} s of its owner's CPU time")
 
 
 def _make_tcp_system(name: str, keys: str) -> ActorSystem:

@@ -26,10 +26,6 @@ from holon_actors.actors.placement.hosts import MANY_HOSTS
 from holon_actors.actors.placement.spec import Remote
 from holon_actors.errors import ConfigError
 
-# An update walks all workers. Among many hosts, news is gathered for this long for each host, so
-# that the updates take the same share of the time at any size.
-_BATCH_S_PER_HOST = 0.000_2
-
 
 class NodeStaffing(Staffing):
     """The workers of a pool with `PerNode`."""
@@ -74,18 +70,21 @@ class NodeStaffing(Staffing):
         return hosts
 
     def _on_hosts_changed(self) -> None:
-        if self.members and self._hosts.candidate_count > MANY_HOSTS:
+        if self.members and self._has_many_hosts():
             self._start_batch()
         else:
             self._update_soon()
 
+    def _has_many_hosts(self) -> bool:
+        # A lost host is no candidate once it is suspect, but its workers may end only later.
+        return max(self._hosts.candidate_count, len(self._staffed)) > MANY_HOSTS
+
     def _start_batch(self) -> None:
-        """Adapt the pool after a short time, once for all new hosts and workers."""
+        """Adapt the pool after a short time, once for all new and lost hosts and workers."""
         if self._batch_timer is None:
             system = self._pool.system
-            delay_s = self._hosts.candidate_count * _BATCH_S_PER_HOST
             self._batch_timer = system.loop.call_later(
-                delay_s, self._finish_batch, context=system._context.copy()
+                self._hosts.batch_s, self._finish_batch, context=system._context.copy()
             )
 
     def _finish_batch(self) -> None:
@@ -119,8 +118,9 @@ class NodeStaffing(Staffing):
         pool._delivery.share_backlog()
 
     def update_routing(self) -> None:
-        if self._pool._delivery.is_shared:
-            # The workers of a host come and go together, and the backlog moves once for all.
+        if self._pool._delivery.is_shared and self._batch_timer is None:
+            # The workers of a host come and go together, and the backlog moves once for all. A
+            # batch that has started ends with that update anyway.
             self._update_soon()
         super().update_routing()
 
@@ -211,5 +211,5 @@ class NodeStaffing(Staffing):
         lost = None
         if host.is_gone and not host.is_leaving:
             lost = NodeUnreachable(cell.address, f"the link to its host {host.node} is lost")
+        self._on_hosts_changed()
         backlog.take_back(self._pool, cell, lost)
-        self._update_soon()

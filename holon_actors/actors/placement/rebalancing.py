@@ -101,6 +101,7 @@ class Rebalancer:
             host
             for host in self._eligible
             if host not in slow_hosts
+            and not host.is_gone  # Among many hosts, `note_hosts` hears of that a little later.
             and self._probation.has_passed(host, now)
             and not host.avoided.has(self._cls, now)
         ]

@@ -133,6 +133,38 @@ def test_the_start_of_a_pool_costs_the_same_for_each_host():
     assert calls_to_start_a_pool(280) <= 4.8 * calls_to_start_a_pool(70)
 
 
+def calls_to_lose_most_hosts(host_count, routing):
+    """Return the function calls until a pool has noticed that nine of ten hosts have crashed."""
+    profile = cProfile.Profile()
+
+    async def scenario(sim):
+        names = [f"host-{number}" for number in range(host_count)]
+        remote = Remote(*(sim.node(name).bind for name in names))
+        app = sim.node("app")
+        pool = app.spawn_pool(Worker, size=PerNode(1), dispatcher=remote, **routing)
+        await asyncio.sleep(0.5)
+        survivors = names[: host_count // 10]
+        for name in names[len(survivors) :]:
+            sim.crash(name)
+        with profile:
+            await asyncio.sleep(2.5)
+        assert pool.size == len(survivors)
+        assert {await pool.ask(Work(number)) for number in range(20)} <= set(survivors)
+
+    Simulation(0, strategy="fifo").run(scenario)
+    JOURNAL.clear()
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.parametrize("routing", [{}, {"routing": "consistent-hash", "key": str}])
+def test_the_loss_of_most_hosts_costs_a_pool_the_same_for_each(routing):
+    calls_to_lose_most_hosts(10, routing)  # for the imports
+    many, few = (calls_to_lose_most_hosts(count, routing) for count in (280, 70))
+    assert many <= 4.8 * few
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("routing", ["round-robin", "least-loaded", "first-free", "broadcast"])
 def test_batches_include_late_hosts_and_drop_lost_ones(routing, monkeypatch):

@@ -269,11 +269,11 @@ class BacklogDelivery(RoutedDelivery):
     def update_routing(self) -> None:
         staffing = self._pool._staffing
         workers = self._list_able()
-        if self.is_shared:
+        if self.is_shared and staffing.starting:
             # A slow start, such as loading a model, must not delay what others could handle.
             ready = tuple(worker for worker in workers if worker.cell not in staffing.starting)
             workers = ready or workers
-        elif not self.is_broadcast:
+        elif not self.is_shared and not self.is_broadcast:
             workers = (*staffing.ending.values(), *workers)
         with self._pool._lock:
             if workers != self.workers:
@@ -302,7 +302,10 @@ class BacklogDelivery(RoutedDelivery):
                     _broadcast(workers, item)
             else:
                 self._share_by_key(workers, items)
-        for cell in (pool, *pool.child_cells):
+        changed_cells: list[Cell] = [pool]
+        if self.is_shared or items:
+            changed_cells += pool.child_cells
+        for cell in changed_cells:
             if not cell.has_stopped:
                 cell._after_messages()
                 cell._reschedule()
@@ -312,9 +315,9 @@ class BacklogDelivery(RoutedDelivery):
         staffing = self._pool._staffing
         items = take_pooled(ensure_queue(self._pool))
         if not self.is_broadcast:
-            takers = {worker.cell for worker in workers}
+            takers = {id(worker.cell) for worker in workers}  # A cell's own hash is much slower.
             for cell in (*staffing.ending, *staffing.unable, *staffing.starting):
-                if cell not in takers:
+                if id(cell) not in takers:
                     items += take_pooled(ensure_queue(cell))
         return by_arrival(items)
 
