@@ -126,7 +126,7 @@ QUEUE_WORKS = (
         "CPU time to submit an order",
         MICROSECONDS,
         {OURS: 10_000, PGQUEUER: 10_000},
-        _times(0.15, PGQUEUER),
+        _times(0.25, PGQUEUER),
     ),
     _work("drain-1-order", "drain of orders, one worker", THOUSANDS_PER_S, BACKLOGS),
     _work("drain-2-order", "drain of orders, two workers", THOUSANDS_PER_S, BACKLOGS),
