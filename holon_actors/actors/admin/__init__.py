@@ -15,7 +15,7 @@ The modules:
 - Live views: `_live_view` answers from `_actor_watch`, which keeps all actors in a `change_table`.
 - Tracing: `_tracing` records messages, and `_trace_buffer` holds them for the client.
 - Control: `_control` delivers a message, stops an actor or declares a member down, and `_pausing`
-  steps through a mailbox.
+  steps through a mailbox. `_keys` delivers a message to a key of keyed actors.
 - `_processes` extends the requests to the actors within the process of a process actor.
 """
 

@@ -28,6 +28,9 @@ def command(
     MESSAGE is JSON, @FILE to read a file (JSON, JSON Lines, CSV, YAML or TOML), or - to read stdin.
     {"type": "Balance"} is sent as a Balance message. A value without a type is sent unchanged.
     A string needs its quotes: '"tea"'.
+
+    PATH may be /keyed/NAME/KEY, on any member of the cluster. All text after NAME/ is the key, with
+    its spaces and slashes. A key that is escaped as in its address (a=2Fb for a/b) works too.
     """
     answer = deliver(read_message(words, input_format, max_input), access, ask=True)
     click.echo(value_text(answer, as_json, terminal_width()))

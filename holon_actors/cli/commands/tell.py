@@ -34,8 +34,11 @@ def command(
     {"type": "Deposit", "amount": 5} is sent as a Deposit message. A value without a type is sent
     unchanged. A string needs its quotes: '"tea"'.
 
-    The command waits only if a bounded mailbox is full. If you omit ENDPOINT, it prints the system
-    that it found to stderr, and asks for confirmation on a terminal.
+    PATH may be /keyed/NAME/KEY, on any member of the cluster. All text after NAME/ is the key, with
+    its spaces and slashes. A key that is escaped as in its address (a=2Fb for a/b) works too.
+
+    The command waits only if a bounded mailbox is full, or a key has no host. If you omit ENDPOINT,
+    it prints the system that it found to stderr, and asks for confirmation on a terminal.
     """
     message = read_message(words, input_format, max_input)
     # Without an endpoint, this finds the only local system, and may ask the user to confirm it.
