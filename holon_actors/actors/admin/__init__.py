@@ -12,6 +12,7 @@ The modules:
   frames of `framing`, and clients find it in the `runtime_folder`.
 - Reading: `_queries` answers from `_actor_list` (pages of actors), `_detail` (one actor),
   `_stacks`, `_diagnostics` (the facts of a node) and `_history` (its last events).
+  `_keyed_survey` gathers the keyed actors of all members.
 - Live views: `_live_view` answers from `_actor_watch`, which keeps all actors in a `change_table`.
 - Tracing: `_tracing` records messages, and `_trace_buffer` holds them for the client.
 - Control: `_control` delivers a message, stops an actor or declares a member down, and `_pausing`
@@ -71,6 +72,7 @@ from holon_actors.actors.admin.watch_messages import (
     AskActor,
     FindActors,
     GetActorChanges,
+    GetKeyed,
     GetNodes,
     GetSystemLog,
     SystemLogLine,
@@ -93,6 +95,7 @@ __all__ = [
     "GetActorChanges",
     "GetFacts",
     "GetIdentity",
+    "GetKeyed",
     "GetNodes",
     "GetStacks",
     "GetSystemEvents",

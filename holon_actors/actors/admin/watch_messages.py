@@ -62,6 +62,20 @@ class FindActors:
     kinds: list[str]
 
 
+@message(name="holon.admin.GetKeyed")
+class GetKeyed:
+    """Asks where the cluster's keyed actors run, and why messages wait; the reply is a dictionary.
+
+    `name` selects one name, and `key` adds the details of one of its keys. Each other member gets
+    `timeout_s` to reply. With `is_local`, the node describes only itself, for another node's reply.
+    """
+
+    name: str | None = None
+    key: str | None = None
+    timeout_s: float = 2.0
+    is_local: bool = False
+
+
 @message(name="holon.admin.GetNodes")
 class GetNodes:
     """Asks for the other nodes. The reply is a dictionary of "members" and "links", as in the

@@ -25,6 +25,7 @@ from holon_actors.actors import ActorSystem
 from holon_actors.cli.input.loading import load_callable
 from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.errors import ConfigError
+from holon_actors.util.annotations import signature_of
 from holon_actors.util.values.secret_errors import without_secrets
 
 _FINISHED = object()
@@ -46,7 +47,7 @@ class NodeSetup:
         """Load and check the function. Raises FlowLoadError and `ConfigError`."""
         function = load_callable(target)
         try:
-            inspect.signature(function, follow_wrapped=False).bind(None)
+            signature_of(function, follow_wrapped=False).bind(None)
         except TypeError:
             raise ConfigError(
                 f"--setup {target}: the function must take one argument, the node's ActorSystem"
