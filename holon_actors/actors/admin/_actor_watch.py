@@ -16,10 +16,11 @@ import os
 from collections.abc import Hashable, Iterator
 from dataclasses import asdict
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from holon_actors.actors.admin._actor_list import state_of
+from holon_actors.actors.admin._actor_list import state_of, walk_keyed_last
 from holon_actors.actors.admin._detail import class_name_of
 from holon_actors.actors.admin._processes import ProcessRows
 from holon_actors.actors.admin.change_table import ChangeTable
@@ -29,7 +30,6 @@ from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.inspection.backlog import (
     activity_of,
     is_idle,
-    walk,
 )
 
 if TYPE_CHECKING:
@@ -145,9 +145,10 @@ class ActorWatch:
             self._timer = self._system.loop.call_later(_IDLE_S, self._expire)
 
     def _cells(self) -> Iterator[Cell]:
-        for root in (self._system._user, self._system._own):
-            if root is not None:
-                yield from walk(root)
+        roots = [root for root in (self._system._user, self._system._own) if root is not None]
+        return chain(
+            roots, walk_keyed_last([top for root in roots for top in root._ordered_children()])
+        )
 
     async def _update(self, table: ChangeTable) -> None:
         """Bring the table up to date."""

@@ -20,7 +20,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin import _diagnostics, _stacks
-from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of
+from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of, walk_keyed_last
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.actors.admin._history import EventHistory
 from holon_actors.actors.admin._processes import levels_below, with_processes
@@ -44,7 +44,6 @@ from holon_actors.actors.admin.messages import (
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.inspection.backlog import (
     get_executing_message,
-    walk,
 )
 from holon_actors.version import __version__
 
@@ -190,7 +189,7 @@ class QueryHandler:
         if not tops and not self.is_root(request.path):
             return not_found(request.path)
         picker = Picker(request.sort, request.offset, request.limit, self._system.clock())
-        return picker, (cell for top in tops for cell in walk(top, request.levels))
+        return picker, walk_keyed_last(tops, request.levels)
 
     def _inspect(self, path: str) -> Any:
         tops = [] if self.is_root(path) else self.tops(path)

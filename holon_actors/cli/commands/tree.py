@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import click
 
 from holon_actors.actors.admin import ActorPage, ListActors
@@ -9,8 +11,9 @@ from holon_actors.cli.attach.connection import Attached, check_complete
 from holon_actors.cli.attach.options import access_options, is_chosen, limit_option, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Access, no_more, split_words
-from holon_actors.cli.attach.views import as_data, tree_text
+from holon_actors.cli.attach.views import as_data, drop_most_keyed, is_keyed, tree_text
 from holon_actors.cli.options.command_group import DetailedCommand
+from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.terminal_text import json_line
 
 
@@ -26,13 +29,20 @@ def command(
 
     The tree starts at PATH. ENDPOINT is tcp://host:port, ipc://path or the name of a local system.
     It is optional if only one local system is running.
+
+    Of the keyed actors, it shows only the first ten of each name, unless you pass --limit or
+    --json, or their parent as PATH.
     """
     parsed = split_words(words)
     no_more(parsed)
     is_limit_chosen = is_chosen("limit")
+    starts_at_root = (parsed.path or "").strip("/") in ("", "user")
+    shortens_keyed = starts_at_root and not (is_limit_chosen or as_json)
 
     async def look(system: Attached) -> None:
         page: ActorPage = await system.ask(ListActors(parsed.path or "/", "path", 0, limit, levels))
+        if shortens_keyed:
+            page = _shorten_keyed(page)
         rows = page.rows
         if as_json:
             click.echo(json_line([as_data(row) for row in rows]))
@@ -41,3 +51,14 @@ def command(
         check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
     run_attached(parsed, access, look)
+
+
+def _shorten_keyed(page: ActorPage) -> ActorPage:
+    """Return a page without most of its keyed actors, which then do not count as missing."""
+    # A system lists its keyed actors last. So after one of them, no other actor is missing.
+    if not page.rows or not is_keyed(page.rows[-1]):
+        return page
+    rows = drop_most_keyed(page.rows)
+    if page.total > len(rows):
+        note(f"{page.total - len(rows)} more keyed actors are not shown; --limit shows more")
+    return replace(page, rows=rows, total=len(rows))
