@@ -11,7 +11,7 @@ from holon_actors.cli.attach.connection import Attached, check_complete
 from holon_actors.cli.attach.options import access_options, is_chosen, limit_option, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Access, no_more, split_words
-from holon_actors.cli.attach.views import as_data, drop_most_keyed, is_keyed, tree_text
+from holon_actors.cli.attach.views import as_data, drop_most_keyed, tree_text
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.terminal_text import json_line
@@ -55,10 +55,9 @@ def command(
 
 def _shorten_keyed(page: ActorPage) -> ActorPage:
     """Return a page without most of its keyed actors, which then do not count as missing."""
-    # A system lists its keyed actors last. So after one of them, no other actor is missing.
-    if not page.rows or not is_keyed(page.rows[-1]):
-        return page
     rows = drop_most_keyed(page.rows)
+    if rows is None:
+        return page
     if page.total > len(rows):
         note(f"{page.total - len(rows)} more keyed actors are not shown; --limit shows more")
     return replace(page, rows=rows, total=len(rows))
