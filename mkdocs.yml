@@ -101,6 +101,7 @@ nav:
       - Actors: actors.md
       - dispatchers.md
       - Nodes and membership: nodes.md
+      - keyed-actors.md
       - remote-children.md
       - remote-moves.md
       - Values between processes: values.md
