@@ -1,7 +1,6 @@
 """Any member says where keys are and why messages wait, in reports, metrics and the log."""
 
 import asyncio
-import logging
 from collections import Counter
 
 import pytest
@@ -9,7 +8,6 @@ import pytest
 from holon_actors.actors import metrics
 from holon_actors.actors.admin import Asked, Deliver
 from holon_actors.actors.admin.install import admin_of
-from holon_actors.actors.keyed import service
 from tests.actors.keyed.watched_cluster import KEYS, Room, in_cluster
 
 pytestmark = pytest.mark.slow
@@ -131,12 +129,10 @@ async def test_a_message_from_an_admin_waits_for_a_host(cluster):
 
 
 @in_cluster
-async def test_a_host_that_kills_its_actors_logs_why_once(cluster, caplog, monkeypatch):
-    # A simulation mutes the loggers of Holon.
-    monkeypatch.setattr(service, "_logger", logging.getLogger(__name__))
+async def test_a_host_that_kills_its_actors_logs_why_once(cluster, keyed_log):
     await cluster.host("east")
     await cluster.locate_all()
     cluster.sim.network.partition({"east"}, {"voter", "gateway", "west"})
     await asyncio.sleep(30)
-    (warning,) = [text for text in caplog.messages if "kills" in text]
+    (warning,) = [text for text in keyed_log.messages if "kills" in text]
     assert f"east kills its {len(KEYS)} keyed actors, because it has not reached most" in warning

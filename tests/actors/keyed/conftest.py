@@ -1,0 +1,13 @@
+import logging
+
+import pytest
+
+from holon_actors.actors.keyed import idleness, service
+
+
+@pytest.fixture
+def keyed_log(caplog, monkeypatch):
+    """Return `caplog` with the warnings of keyed actors, whose loggers a simulation would mute."""
+    for module in (idleness, service):
+        monkeypatch.setattr(module, "_logger", logging.getLogger(__name__))
+    return caplog

@@ -1,0 +1,302 @@
+"""A simulated cluster with keyed actors, and a record from outside of all that those actors do.
+
+Each check of the record is one guarantee of `docs/keyed-actors.md`.
+"""
+
+import asyncio
+import contextlib
+import math
+from collections import Counter, defaultdict
+from itertools import count
+
+from holon_actors import Actor, ActorError, ClusterUnreachable, handler
+from holon_actors.testing import LinkProfile
+
+KEYS = [f"device-{number}" for number in range(10)]
+# A host that wakes up may run the timers and the accepted work of its old actors for this long.
+WAKING_S = 2.6
+
+
+def pick(sim, label, options):
+    return options[sim.draw(label, len(options))]
+
+
+class Record:
+    """What the actors of all keys have done, and the database in which they keep their totals."""
+
+    def __init__(self, sim):
+        self.sim = sim
+        self.violations = []
+        self.actors = defaultdict(list)  # The instances of each key, oldest first.
+        self.saved = Counter()
+        self.handled = Counter()
+        self.unhandled = set()  # The messages that were sent and not handled.
+        self.latest_numbers = {}
+        self.crashed = set()
+        self.excused_until = {}  # The systems that stand still or have just woken up.
+
+    def is_excused(self, system):
+        return system in self.crashed or self.sim.time() <= self.excused_until.get(system, -1)
+
+    def note_start(self, device):
+        for old in self.actors[device.key]:
+            old.replaced_at = min(old.replaced_at, self.sim.time())
+            is_restart = old.ref is device.ref
+            if not (is_restart or old.ref.has_stopped or self.is_excused(old.system)):
+                self.report(device, f"runs twice, also on {old.system.name}")
+        self.actors[device.key].append(device)
+
+    def note_work(self, device):
+        if device.replaced_at < math.inf and not self.is_excused(device.system):
+            self.report(device, "runs twice: an old actor works")
+
+    def note_last_hook(self, device):
+        if device.replaced_at < math.inf:
+            self.report(device, "runs twice: an old actor begins a last hook")
+
+    def note_message(self, device, source, number, sent_at):
+        self.note_work(device)
+        self.unhandled.discard((source, number))
+        self.handled[device.key] += 1
+        if sent_at > device.replaced_at:
+            self.report(device, "runs twice: an old actor gets a new message")
+        if device.replaced_at < math.inf:
+            return
+        if number <= self.latest_numbers.get((source, device.key), -1):
+            self.report(device, f"gets message {number} of {source} out of order")
+        self.latest_numbers[source, device.key] = number
+
+    def report(self, device, problem):
+        self.violations.append(
+            f"{self.sim.time():.2f}: {device.key} on {device.system.name} {problem}"
+        )
+
+
+class Device(Actor, raises=ActorError):
+    """Counts its messages, and saves the total after its `yield`."""
+
+    def __init__(self, key, record):
+        self.key = key
+        self.record = record
+        self.replaced_at = math.inf
+        record.note_start(self)
+
+    async def started(self):
+        self.total = self.record.saved[self.key]
+        self.schedule(0.5, Device.tick(), every=0.5)
+        yield
+        self.record.note_last_hook(self)
+        await asyncio.sleep(pick(self.record.sim, "save", (0, 0, 0.3, 0.8)))
+        self.record.note_work(self)
+        self.record.saved[self.key] = self.total
+
+    def stopped(self):
+        self.record.note_last_hook(self)
+
+    @handler
+    def tick(self) -> None:
+        self.record.note_work(self)
+
+    @handler
+    async def take(self, source: str, number: int, sent_at: float, work: str) -> None:
+        self.record.note_message(self, source, number, sent_at)
+        self.total += 1
+        if work == "slow":
+            await asyncio.sleep(0.4)
+            self.record.note_work(self)
+        elif work == "stop":
+            self.stop()
+        elif work == "ask" and self.key != KEYS[-1]:
+            neighbour = self.system.cluster.ref(Device, KEYS[KEYS.index(self.key) + 1])
+            await neighbour.ask(Device.locate(), timeout=30)
+
+    @handler
+    def stop_in(self, seconds: float) -> None:
+        if seconds:
+            self.schedule(seconds, Device.stop_in(0))
+        else:
+            self.stop()
+
+    @handler
+    def locate(self) -> str:
+        self.record.note_work(self)
+        return self.system.name
+
+    @handler
+    def read_total(self) -> int:
+        return self.total
+
+
+class Sink(Actor):
+    def receive(self, page, sender):
+        pass
+
+
+class Site:
+    """The nodes of one run. A node whose name starts with "voter" has that role."""
+
+    def __init__(self, sim, *, idle_timeout=math.inf):
+        self.sim = sim
+        self.record = Record(sim)
+        self.systems = {}  # The running members, by name.
+        self.hosts = set()
+        self.errors = []  # What the asks and sends of `talk` have raised.
+        self.calls = []
+        self._idle_timeout = idle_timeout
+        self._numbers = count()
+        self._talks = {}
+        self._background = []
+
+    @property
+    def voters(self):
+        return [name for name in self.systems if name.startswith("voter")]
+
+    def make_name(self, role):
+        return f"{role}{next(self._numbers)}"
+
+    async def form(self, voters=3, hosts=2, *, do_voters_host=False):
+        """Start a cluster with a gateway, and let all keys have an actor."""
+        names = [self.make_name("voter") for _ in range(voters)]
+        for name in names:
+            await self.start(name, is_host=do_voters_host, seeds=names[:1])
+        await asyncio.gather(*(self.start(self.make_name("host")) for _ in range(hosts)))
+        await self.start("gateway", is_host=False)
+        await asyncio.sleep(1)
+        await self.locate_all()
+
+    async def start(self, name, *, is_host=True, seeds=None):
+        """Start a node or restart a crashed one, and join it to the present voters."""
+        is_restart = self.sim.nodes.get(name) == "crashed"
+        system = self.sim.restart(name) if is_restart else self.sim.node(name)
+        hosts_first = is_host and not is_restart and self.sim.draw("host before join", 3) == 0
+        if hosts_first:
+            system.cluster.host(Device, self.record, idle_timeout=self._idle_timeout)
+        await self.join(system, seeds)
+        if is_host and not hosts_first:
+            system.cluster.host(Device, self.record, idle_timeout=self._idle_timeout)
+        if is_host:
+            self.hosts.add(name)
+        self.systems[name] = system
+
+    async def join(self, system, seeds=None):
+        while True:
+            urls = [f"sim://{seed}" for seed in seeds or self.voters]
+            with contextlib.suppress(ClusterUnreachable):
+                return await system.cluster.join(urls, voter=system.name.startswith("voter"))
+
+    async def shut_down(self, name):
+        await self.end_talk(name)
+        system = self.systems.pop(name)
+        self.hosts.discard(name)
+        await system.shutdown(60, drain=self.sim.draw("drain", 2) == 1)
+        self.sim.crash(name)
+
+    def crash(self, name):
+        self.record.crashed.add(self.systems.pop(name))
+        self.hosts.discard(name)
+        if name in self._talks:
+            self._talks.pop(name).cancel()
+        self.sim.crash(name)
+
+    async def stand_still(self, name, seconds, *, is_frozen):
+        """Freeze a node, or block its loop."""
+        self.record.excused_until[self.systems[name]] = self.sim.time() + seconds + WAKING_S
+        (self.sim.pause if is_frozen else self.sim.busy)(name)
+        await asyncio.sleep(seconds)
+        self.sim.resume(name)
+
+    async def flood(self, source, target, seconds):
+        """Send twice as much from one node to another as their link carries."""
+        self.sim.network.set_link(source, target, LinkProfile(bandwidth=2e5), one_way=True)
+        sink = self.systems[source].ref(self.systems[target].spawn(Sink).address)
+        for _ in range(int(seconds * 10)):
+            sink.tell(bytes(40_000))
+            await asyncio.sleep(0.1)
+
+    def meanwhile(self, work):
+        self._background.append(asyncio.ensure_future(work))
+
+    async def wait_for_background(self):
+        while self._background:
+            await self._background.pop()
+
+    # --- traffic ---
+
+    def talk(self, *names):
+        """Let nodes tell, send and ask at random, until `end_talk`."""
+        for name in names:
+            self._talks[name] = asyncio.create_task(self._talk(name))
+
+    async def end_talk(self, *names):
+        talks = [self._talks.pop(name) for name in names if name in self._talks]
+        await asyncio.gather(*talks)
+
+    async def _talk(self, name):
+        sim = self.sim
+        system = self.systems[name]
+        source = f"{name}#{next(self._numbers)}"
+        for number in count():
+            if name not in self._talks:
+                return
+            if sim.nodes[name] != "up":
+                await asyncio.sleep(0.05)
+                continue
+            ref = system.cluster.ref(Device, pick(sim, "key", KEYS))
+            work = pick(sim, "work", ("quick",) * 12 + ("slow", "ask", "stop"))
+            message = Device.take(source, number, sim.time(), work)
+            self.record.unhandled.add((source, number))
+            verb = pick(sim, "verb", ("tell",) * 8 + ("send", "ask"))
+            if verb == "tell":
+                ref.tell(message)
+            else:
+                await self._wait_briefly(
+                    ref.send(message) if verb == "send" else ref.ask(message, 90)
+                )
+            await asyncio.sleep(pick(sim, "gap", (0, 0.001, 0.001, 0.01, 0.2, 0.6)))
+
+    async def _wait_briefly(self, call):
+        """Let a call begin, and go on if it is slow. A key that waits must not end the traffic."""
+
+        async def finish():
+            try:
+                await call
+            except ActorError as error:
+                self.errors.append(error)
+
+        task = asyncio.create_task(finish())
+        await asyncio.wait([task], timeout=0.2)
+        self.calls.append(task)
+
+    # --- checks ---
+
+    def ask_all(self, message, name="gateway", timeout=60, **options):
+        cluster = self.systems[name].cluster
+        asks = (cluster.ref(Device, key).ask(message, timeout) for key in KEYS)
+        return asyncio.gather(*asks, **options)
+
+    async def locate_all(self, name="gateway", timeout=60):
+        """Return the host of each key."""
+        hosts = await self.ask_all(Device.locate(), name, timeout, return_exceptions=True)
+        self.check()
+        silent = [host for host in hosts if isinstance(host, Exception)]
+        assert not silent, f"a key does not answer {name}: {silent[0]!r}"
+        return hosts
+
+    def check(self):
+        assert not self.record.violations, self.record.violations[0]
+
+    async def settle(self, seconds):
+        """End the faults and the traffic. Then every key must answer every node from one host."""
+        await self.wait_for_background()
+        self.sim.network.calm()
+        await asyncio.sleep(seconds)
+        await self.end_talk(*self._talks)
+        places = {tuple(await self.locate_all(name)) for name in self.systems}
+        assert len(places) == 1, f"the nodes find keys on different hosts: {places}"
+
+    async def check_nothing_lost(self):
+        await asyncio.gather(*self.calls)
+        assert not self.errors, f"a call has failed: {self.errors[0]!r}"
+        assert not self.record.unhandled, f"messages are lost: {sorted(self.record.unhandled)[:3]}"
+        totals = await self.ask_all(Device.read_total())
+        assert totals == [self.record.handled[key] for key in KEYS], "state is lost"
