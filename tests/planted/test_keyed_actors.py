@@ -13,9 +13,9 @@ from holon_actors.actors.keyed.core.new_cluster import ClusterAge
 from holon_actors.actors.keyed.core.ownership import Ownership
 from holon_actors.actors.keyed.core.peers import Handoffs, Peer
 from holon_actors.actors.keyed.core.voter import Voter
+from holon_actors.actors.keyed.departure import Departure
 from holon_actors.actors.keyed.host import Host
 from holon_actors.actors.keyed.links import NodeLinks
-from holon_actors.actors.keyed.service import KeyedActors
 from holon_actors.actors.remote.sessions.session import Session
 from tests.actors.keyed import scenarios
 from tests.actors.keyed.core_simulator import run_with_late_views
@@ -115,8 +115,8 @@ BUGS = {
     "handoffs are not awaited": (Ownership, "list_previous_hosts", returns([]), PLANNED, TWICE),
     "a handoff's end is not told": (Handoffs, "end", keeps_end_secret, PLANNED, f"{SILENT}|{LOST}"),
     "a host leaves at once": (
-        KeyedActors,
-        "_hand_over",
+        Departure,
+        "_run",
         waits_for_nothing,
         PLANNED,
         f"{TWICE}|{LOST}",
@@ -127,7 +127,7 @@ BUGS = {
     "a late voter costs the state": (Lease, "is_lost", fences_when_late, LATE, LOST),
     "a blocked host gets no grace": (Times, "derive", gives_no_grace, LATE, LOST),
     "a delivery needs no lease": (Host, "find_open", skips_lease_check, FROZEN, TWICE),
-    "a last hook needs no lease": (service, "guard_last_hook", waits_for_nothing, FROZEN, TWICE),
+    "a last hook needs no lease": (service, "guard_hook", waits_for_nothing, FROZEN, TWICE),
     "a silent link ends in silence": (Session, "report_end", does_nothing, FROZEN, TWICE),
     "old data confirms a link": (
         NodeLinks,

@@ -31,6 +31,7 @@ STATUS = Status(
     version=4,
     is_host=True,
     is_bidding=True,
+    is_leaving=False,
     claims=ALL_SHARDS,
     serving=0,
     ack=2,
