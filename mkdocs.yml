@@ -109,6 +109,7 @@ nav:
       - How-to:
           - how-to/test-actors.md
           - how-to/spread-actors.md
+          - how-to/chat-rooms.md
           - how-to/exactly-one.md
           - how-to/embed-actors.md
           - how-to/simulate-faults.md
