@@ -1,4 +1,4 @@
-"""The part of the table that is about remote children and pools."""
+"""The part of the table that is about remote children, pools and keyed actors."""
 
 from benchmarks.units import MICROSECONDS, SECONDS, THOUSANDS_PER_S
 from benchmarks.work import OURS, Entrant, Relative, Work
@@ -54,5 +54,15 @@ HOST_WORKS = (
             Entrant(system="Ray", worker="ray_hosts", size=1),
         ),
         targets=(Relative(factor=1, peers=("Ray",)),),
+    ),
+    Work(
+        name="keyed-ask",
+        title="keyed actors on two hosts, CPU time: ask",
+        unit=MICROSECONDS,
+        entrants=(
+            Entrant(system=OURS, worker="holon_keyed", size=30_000),
+            Entrant(system="xoscar", worker="xoscar_keyed", size=10_000),
+        ),
+        targets=(Relative(factor=4, peers=("xoscar",)),),
     ),
 )

@@ -18,6 +18,7 @@ PACKAGES = {
     "holon_command": "holon_actors",
     "pykka_threads": "pykka",
     "thespian_simple": "thespian",
+    "xoscar_keyed": "xoscar",
     "xoscar_local": "xoscar",
     "xoscar_remote": "xoscar",
     "savina.on_pykka": "pykka",

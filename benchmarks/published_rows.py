@@ -45,9 +45,7 @@ TABLES = {
         Row("savina-big", "Big: a message among 120 actors", _THESPIAN_AND_ASYNCIO),
         Row("savina-banking", "Banking: a transfer with an ask", ("xoscar", "asyncio")),
         Row("savina-fibonacci", "Fibonacci: the life of an actor", _THESPIAN_AND_ASYNCIO),
-        Row(
-            "savina-skynet", "Skynet: the life of an actor", _THESPIAN_AND_ASYNCIO, is_headline=True
-        ),
+        Row("savina-skynet", "Skynet: the life of an actor", _THESPIAN_AND_ASYNCIO),
     ),
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",)),
@@ -60,6 +58,9 @@ TABLES = {
         Row("process-ask", "Asks of a process actor", ("xoscar",)),
         Row("process-stream", "Items of a stream from a process actor", ("xoscar",)),
         Row("remote-ask-order", "Remote asks with an order", ("xoscar",)),
+    ),
+    "keyed": (
+        Row("keyed-ask", "An ask among 10,000 keys on two hosts", ("xoscar",), is_headline=True),
     ),
     "clusters": (
         Row("cluster-jobs-order", "Cluster jobs with an order", ("Ray",), is_headline=True),
