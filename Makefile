@@ -29,7 +29,7 @@ unexport PYTHONDONTWRITEBYTECODE
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-14s %s\n", $$1, $$2}' Makefile
 
-demo: $(VENV)/.installed ## kill parts of a cluster and a server, and see their jobs continue
+demo: $(VENV)/.installed ## deploy hosts, kill parts of a cluster and a server, and see the work continue
 	@$(BIN)/python -u examples/demo.py
 
 test: $(VENV)/.installed-dev ## run the quick tests: one process, virtual time

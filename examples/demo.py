@@ -1,4 +1,4 @@
-"""Kills parts of a cluster, and then a search application, and shows that their jobs continue.
+"""Moves keyed actors, kills parts of a cluster and then a server, and shows that no work is lost.
 
 make demo
 """
@@ -24,6 +24,7 @@ from urllib.parse import urlencode, urlsplit
 
 import psutil
 from demo_cluster import DemoFailed, show_cluster, variables_for
+from demo_keyed import show_keyed_actors
 
 from holon_actors.blocking import DurableEngine
 from holon_actors.cli.output.progress import ProgressBar
@@ -199,7 +200,12 @@ def show_durable_job(directory: Path) -> None:
 
 
 def show(directory: Path) -> None:
-    print("A cluster loses a worker and its leader")
+    print("Counters by key move between hosts")
+    if os.name == "posix":
+        show_keyed_actors(directory)
+    else:
+        print("   Skipped: a deploy with SIGTERM needs POSIX, as on Linux or macOS.")
+    print("\nA cluster loses a worker and its leader")
     if os.name == "posix":
         show_cluster(directory)
     else:

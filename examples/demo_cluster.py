@@ -1,4 +1,4 @@
-"""The first part of `make demo`: a computation survives the loss of a worker and of the leader."""
+"""The second part of `make demo`: a computation survives the loss of a worker and of the leader."""
 
 import json
 import logging
