@@ -59,7 +59,8 @@ def test_the_snippets_pass_a_type_check(tmp_path):
         page = re.sub(r"\W", "_", block.page.removesuffix(".md")).lower()
         files.append(tmp_path / f"{page}_{number}.py")
         files[-1].write_text(untyped + block.text)
-        if block.page == "docs/tour.md":  # Its files import each other.
+        is_imported = block.page == "docs/tour.md" or block.saved_as == "counters.py"
+        if is_imported:
             (tmp_path / block.saved_as).write_text(block.text)
     checked = type_check(*files)
     assert checked.returncode == 0, checked.stdout
