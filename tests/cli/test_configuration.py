@@ -44,7 +44,7 @@ def values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
 
         def started(name: str, **more: Any) -> AbstractAsyncContextManager[Any]:
             found.update(more, name=name)
-            return nullcontext(SimpleNamespace(_fatal=None))
+            return nullcontext(SimpleNamespace(_fatal=None, system=SimpleNamespace(_keyed=None)))
 
         monkeypatch.setattr(served_file.mesh, "MeshNode", started)
         monkeypatch.setattr(served_file, "serve", serve)

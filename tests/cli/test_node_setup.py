@@ -127,8 +127,19 @@ def test_an_actor_that_is_killed_at_the_drain_timeout_fails_the_exit(holon, star
     assert holon("tell", started["address"], *hang).code == 0
     host.send_signal(signal.SIGTERM)
     assert host.wait(30) == 1
-    assert "killed at the drain timeout: /user/keyed:Counter/k" in host.stderr.read()
+    assert "failed as they stopped: /user/keyed:Counter/k" in host.stderr.read()
     assert (tmp_path / "host.log").read_text().endswith("closed\n")
+
+
+@pytest.mark.system
+def test_an_actor_that_cannot_save_fails_the_exit(holon, start_host, tmp_path):
+    host, started = start_host("host")
+    add = ("/keyed/Counter/k", '{"type": "add"}', "--timeout", 30)
+    assert holon("ask", started["address"], *add).code == 0
+    (tmp_path / "k.count").mkdir()
+    host.send_signal(signal.SIGTERM)
+    assert host.wait(30) == 1
+    assert "failed as they stopped: /user/keyed:Counter/k" in host.stderr.read()
 
 
 @pytest.fixture

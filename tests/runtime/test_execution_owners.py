@@ -22,6 +22,7 @@ FIELDS_BY_OWNER = {
     "runtime/planner.py": "rank waiting permits parked",
     "runtime/workload.py": "value context grant started crashes timer retry_timer pause waits_for"
     " waiters withdrawn end",
+    "runtime/returned_streams.py": "stream_variables",
     "runtime/monitoring/": "timed_from trace",
 }
 OWNERS = {field: owner for owner, fields in FIELDS_BY_OWNER.items() for field in fields.split()}

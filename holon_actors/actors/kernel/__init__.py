@@ -26,7 +26,7 @@ The modules:
 - Running it: `mailbox` has the queues, and `dispatcher` gives the turns. `running` finds the actor
   of the calling code, and `remote_dispatcher` is what the kernel knows of `Remote`.
 - Failures: `supervision` has the strategies, and `supervisor` the ready-made parent. `component`
-  supervises Holon's own parts.
+  supervises Holon's own parts, and `keyed_parent` the keyed actors.
 - What the kernel reports: `signals` to actors, `watchers` to other code, and `events` to
   subscribers, all with the words of `reasons`. `snapshot` describes the living actors.
 - The system: `system_base` has its loop and tasks, and `forked` disables it in a forked process.

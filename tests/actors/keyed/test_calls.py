@@ -304,7 +304,7 @@ def test_messages_without_a_host_wait_up_to_the_limits_of_a_link(links, line):
     Simulation(seed=1).run(main)
 
 
-def test_a_name_without_a_host_says_so_in_timeouts_and_in_one_warning(keyed_log):
+def test_a_name_without_a_host_says_so_in_timeouts_in_one_warning_and_at_the_end(keyed_log):
     async def main(sim):
         system = sim.node("gateway")
         letters = collect_dead_letters(system)
@@ -320,7 +320,9 @@ def test_a_name_without_a_host_says_so_in_timeouts_and_in_one_warning(keyed_log)
         assert [letter.message for letter in letters] == [Room.say(1)]
 
     Simulation(seed=1).run(main)
-    assert keyed_log.text.count("wait for a host of Romo") == 1
+    waiting, lost = keyed_log.messages
+    assert "keys of Romo have no host" in waiting
+    assert lost.endswith("may need cluster.join; messages lost: 1")
 
 
 def test_a_node_whose_join_has_failed_serves_no_key_of_its_own():
