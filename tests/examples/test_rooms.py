@@ -45,7 +45,6 @@ class Deployment:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             descriptor = listener.fileno()
             arguments = ["gateway:app", f"--fd={descriptor}", "--log-level=warning"]
-            arguments.append("--loop=asyncio")
             self._start("uvicorn", *arguments, pass_fds=[descriptor])
             return f"ws://127.0.0.1:{listener.getsockname()[1]}"
 

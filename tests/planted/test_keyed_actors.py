@@ -17,7 +17,7 @@ from holon_actors.actors.keyed.departure import Departure
 from holon_actors.actors.keyed.host import Host
 from holon_actors.actors.keyed.links import NodeLinks
 from holon_actors.actors.remote.sessions.session import Session
-from tests.actors.keyed import scenarios
+from tests.actors.keyed import scenarios, test_voter
 from tests.actors.keyed.core_simulator import run_with_late_views
 from tests.planted.kit import assert_found
 
@@ -139,13 +139,6 @@ BUGS = {
     # Revocations
     "down is enough": (Directory, "is_revoked", returns(True), CUT_OFF, TWICE),
     "a voter revokes early": (Times, "derive", revokes_early, CUT_OFF, TWICE),
-    "a voter forgets its stall": (
-        Voter,
-        "_restart_waits_if_due",
-        ignores_own_stall,
-        BLOCKED,
-        TWICE,
-    ),
     "a newcomer revokes at once": (
         Voter,
         "_restart_waits_if_due",
@@ -178,3 +171,9 @@ def test_the_property_of_the_core_finds_the_bug(bug, monkeypatch):
     with pytest.raises(AssertionError, match=saying):  # noqa: PT012
         for seed in range(200):
             run_with_late_views(seed)
+
+
+def test_a_voter_that_forgets_its_stall_is_found(monkeypatch):
+    monkeypatch.setattr(Voter, "_restart_waits_if_due", ignores_own_stall)
+    with pytest.raises(AssertionError, match=TWICE):
+        test_voter.test_a_voter_that_wakes_up_to_the_news_of_a_death_waits_seven_heartbeats()

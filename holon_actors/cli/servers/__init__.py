@@ -6,7 +6,7 @@ The modules:
 - What is served: `served_flows` searches the user's files, and `durable_file` collects what a
   store's engine needs.
 - `holon serve` and `holon node`: `served_file` builds the servers, and `server_group` runs them as
-  one. `actor_host` accepts remote children.
+  one. `actor_host` accepts remote children and keys, and `node_setup` runs `--setup`.
 - `holon worker`: `store_worker` is for `--store`, `celery_worker` for `--celery`, and
   `worker_restart` for `--max-tasks`. A host of entities listens on a `socket_file`.
 - `--processes`: `process_group` supervises each `served_process` over a `process_link`. `heartbeat`

@@ -32,6 +32,7 @@ from holon_actors import (
 )
 from holon_actors.testing import Simulation
 from tests.actors.kit import PATIENT
+from tests.actors.remote.test_reply_future import on_uvloop, with_eager_tasks
 
 
 class Room(Actor):
@@ -481,6 +482,28 @@ async def test_the_warning_of_a_slow_handler_advises_no_dispatcher(caplog):
     assert "/user/keyed:Slow/ada" in caplog.text
     assert "asyncio.to_thread" in caplog.text
     assert "dispatcher" not in caplog.text
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("make_loop", [on_uvloop, with_eager_tasks])
+def test_keys_move_on_other_kinds_of_event_loops(make_loop):
+    async def main():
+        journal = []
+        old, new = (
+            ActorSystem(name, bind="tcp://127.0.0.1:0", **PATIENT) for name in ("old", "new")
+        )
+        async with old, new:
+            old.cluster.host(Room, journal)
+            await new.cluster.join(f"tcp://{old.endpoint}", timeout=30)
+            rooms = [new.cluster.ref(Room, str(number)) for number in range(8)]
+            await asyncio.gather(*(room.ask(Room.say(1)) for room in rooms))
+            new.cluster.host(Room, journal)
+            await old.shutdown(30)
+            places = await asyncio.gather(*(room.ask(Room.describe()) for room in rooms))
+            assert {host for _, host, _ in places} == {"new"}
+
+    with asyncio.Runner(loop_factory=make_loop) as runner:
+        runner.run(main())
 
 
 def test_the_blocking_api_has_both_calls():
