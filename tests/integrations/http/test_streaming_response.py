@@ -242,23 +242,14 @@ async def test_400_open_async_streams_take_no_threads(wrap):
         assert threading.active_count() < threads_before + 5
 
 
-@pytest.mark.parametrize("method", ["GET", "HEAD"])
 @pytest.mark.parametrize("wrap", [lambda file: file, anyio.wrap_file], ids=["sync", "async"])
-async def test_a_file_is_closed_when_its_stream_ends(wrap, method, tmp_path):
-    (tmp_path / "export").write_bytes(BODY * 100)
+async def test_an_open_file_can_be_sent_again(wrap, tmp_path):
+    (tmp_path / "export").write_bytes(BODY)
     with (tmp_path / "export").open("rb") as file:
         async with serving([make_export(lambda: wrap(file))]) as send:
-            reply = await send(f"{method} /export")
-            assert reply.body == (BODY * 100 if method == "GET" else b"")
-            await until(lambda: file.closed)
-
-
-async def test_a_buffer_in_memory_can_be_sent_again():
-    buffer = io.BytesIO(BODY)
-    async with serving([make_export(lambda: buffer)]) as send:
-        for _ in range(2):
-            buffer.seek(0)
-            assert (await send("GET /export")).body == BODY
+            for _ in range(2):
+                file.seek(0)
+                assert (await send("GET /export")).body == BODY
 
 
 @pytest.mark.parametrize("headers", [{}, {"Idempotency-Key": "a"}])
