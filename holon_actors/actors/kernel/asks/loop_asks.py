@@ -1,4 +1,4 @@
-"""Ends an ask from another event loop, if the loop of the system stands still.
+"""Starts a call from another event loop, and ends such an ask if the system's loop stands still.
 
 The timer of an ask is on the system's loop, so it cannot fire then. That happens when a fixture of
 pytest-asyncio holds the system, and the test has a loop of its own.
@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holon_actors.actors.errors import AskTimeout
+from holon_actors.actors.errors import AskTimeout, NodeUnreachable
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
+from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.typed_values.setting_checks import Duration
 
 if TYPE_CHECKING:
@@ -25,6 +27,20 @@ _STANDS_STILL = (
     "the event loop of the system is not running; with pytest-asyncio, give the test the"
     " loop_scope of its fixture"
 )
+
+
+def start_on_system_loop(
+    ref: ActorRef[Any], method: Callable[..., Any], *args: Any, **kwargs: Any
+) -> asyncio.Future[Any]:
+    """Start a method of a reference to another node on its system's loop, for a caller on another.
+
+    Raises `NodeUnreachable` if that loop has closed.
+    """
+    release_loop()
+    loop = ref.system.loop
+    if loop.is_closed():
+        raise NodeUnreachable(ref.address, "the local system has been shut down")
+    return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(method(*args, **kwargs), loop))
 
 
 async def await_from_other_loop(
