@@ -90,7 +90,8 @@ class Node:
 
     def _finishes(self, previous_hosts):
         # A key that holds messages hands off only once its own actor has handled them.
-        return not previous_hosts and self.world.rng.random() < 0.1
+        is_prompt = self.world.now > FAULTS_END_S + 10
+        return not previous_hosts and (is_prompt or self.world.rng.random() < 0.1)
 
     def list_running(self):
         return [name_and_key for name_and_key, hosts in self.slots.items() if not hosts]

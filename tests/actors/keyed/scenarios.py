@@ -112,13 +112,17 @@ async def late_voters_cost_no_state(sim):
 
 
 async def a_new_host_that_misses_a_host_stalls_no_key(sim):
+    """That holds also for the keys of a third host, which then leaves."""
     site = Site(sim)
     await site.form(voters=1, hosts=3)
     name = site.make_name("host")
     sim.node(name)
-    sim.network.cut(name, pick_host(site), one_way=sim.draw("one way", 2) == 1)
+    missed = pick_host(site)
+    sim.network.cut(name, missed, one_way=sim.draw("one way", 2) == 1)
     await site.start(name)
     await pause(sim, (1, 5))
+    await site.locate_all(timeout=3)
+    await site.shut_down(min(site.hosts - {name, missed}))
     await site.locate_all(timeout=3)
     await site.settle(5)
 
