@@ -81,7 +81,10 @@ def show_keyed_actors(directory: Path) -> None:
     # The caller would warn of each link that the demo ends on purpose.
     logging.getLogger("holon_actors").setLevel(logging.ERROR)
     with ExitStack() as stack:
-        system = blocking.ActorSystem("demo", bind="tcp://127.0.0.1:0", ask_timeout=TIMEOUT_S)
+        # A system that `holon attach` can find would leave a directory outside of the demo's own.
+        system = blocking.ActorSystem(
+            "demo", bind="tcp://127.0.0.1:0", ask_timeout=TIMEOUT_S, attach=False
+        )
         stack.enter_context(system)
         hosts = Hosts(stack, directory, f"tcp://{system.endpoint}")
         caller = Caller(system, hosts)
