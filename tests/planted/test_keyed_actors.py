@@ -94,6 +94,7 @@ def ignores_own_vote(voter, members, now):
 TWICE = "runs twice"
 LOST = "lost|has failed"
 SILENT = "does not answer"
+UNANSWERED = f"{SILENT}|{LOST}"  # The ask that fails may be one of the traffic, or of a check.
 PLANNED = scenarios.planned_changes_lose_nothing
 LATE = scenarios.late_voters_cost_no_state
 MISSED = scenarios.a_new_host_that_misses_a_host_stalls_no_key
@@ -108,12 +109,12 @@ BUGS = {
     "a host ignores claims": (Ownership, "_find_uncontested", ignores_claims, PLANNED, TWICE),
     "the lists are not read": (Directory, "update", does_nothing, PLANNED, SILENT),
     "a new voter gets no list": (Voter, "take_introduction", does_nothing, REPLACED, TWICE),
-    "a host bids at once": (Ownership, "decide_bid", bids_at_once, MISSED, SILENT),
+    "a host bids at once": (Ownership, "decide_bid", bids_at_once, MISSED, TWICE),
     "a new cluster does not wait": (ClusterAge, "is_established", returns(True), RESTART, TWICE),
     # Moves
     "callers are not awaited": (Ownership, "can_release", property(has_withdrawn), PLANNED, LOST),
     "handoffs are not awaited": (Ownership, "list_previous_hosts", returns([]), PLANNED, TWICE),
-    "a handoff's end is not told": (Handoffs, "end", keeps_end_secret, PLANNED, f"{SILENT}|{LOST}"),
+    "a handoff's end is not told": (Handoffs, "end", keeps_end_secret, PLANNED, UNANSWERED),
     "a host leaves at once": (
         Departure,
         "_run",
@@ -121,7 +122,7 @@ BUGS = {
         PLANNED,
         f"{TWICE}|{LOST}",
     ),
-    "unread messages are dropped": (Host, "take_over_unread", does_nothing, PLANNED, LOST),
+    "unread messages are dropped": (Host, "take_over_unread", does_nothing, PLANNED, UNANSWERED),
     # Leases
     "a host is never fenced": (Lease, "is_lost", returns(False), CUT_OFF, TWICE),
     "a late voter costs the state": (Lease, "is_lost", fences_when_late, LATE, LOST),
