@@ -61,7 +61,7 @@ def test_the_snippets_pass_a_type_check(tmp_path):
         files[-1].write_text(untyped + block.text)
         is_imported = block.page == "docs/tour.md" or block.saved_as == "counters.py"
         if is_imported:
-            (tmp_path / block.saved_as).write_text(block.text)
+            (tmp_path / block.saved_as).write_text(untyped + block.text)
     checked = type_check(*files)
     assert checked.returncode == 0, checked.stdout
 
