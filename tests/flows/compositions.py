@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors import Engine, flow, flows, needs, resource
+from tests.support.profiling import without_collections
 from tests.support.virtual_time import run_virtual
 
 NEVER_S = 1e6
@@ -328,16 +329,7 @@ async def outcome_of(made, value, run: Run, on_engine: bool) -> Any:
     return outcome
 
 
-@contextmanager
-def without_collections():
-    """An automatic collection would close generators and report tasks at a random moment."""
-    gc.disable()
-    try:
-        yield
-    finally:
-        gc.enable()
-
-
+# An automatic collection would close generators and report tasks at a random moment.
 @without_collections()
 def check(seed: int) -> None:
     """Run the composition of a seed, and compare it with the model."""

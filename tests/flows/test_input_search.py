@@ -2,7 +2,6 @@
 
 import gc
 import io
-import sys
 import weakref
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -14,6 +13,7 @@ from pydantic import BaseModel
 from holon_actors import flow, flows
 from holon_actors.flows.read_once import search as search_module
 from tests.flows.test_read_once import LINES, Box, lines
+from tests.support.profiling import profiling
 
 
 @dataclass
@@ -44,11 +44,8 @@ def calls_in(function, value):
     """Return the number of Python and C functions that a second call runs."""
     events = []
     function(value)
-    sys.setprofile(lambda _frame, event, _argument: events.append(event))
-    try:
+    with profiling(lambda _frame, event, _argument: events.append(event)):
         function(value)
-    finally:
-        sys.setprofile(None)
     return events.count("call") + events.count("c_call")
 
 

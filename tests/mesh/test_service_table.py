@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import gc
 import random
-import sys
 from types import FrameType
 
 import pytest
@@ -14,6 +12,7 @@ from holon_actors.mesh.balancing import Balancer
 from holon_actors.mesh.latency_quantile import LatencyQuantile
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.service_table import KnownNode, ServiceTable
+from tests.support.profiling import profiling
 from tests.support.soak import runs
 
 
@@ -106,13 +105,8 @@ def _steps_of_a_change(services: int) -> int:
         nonlocal steps
         steps += event == "call"
 
-    gc.disable()  # the callbacks and finalizers of a collection would count
-    sys.setprofile(count)
-    try:
+    with profiling(count):
         nodes.apply(first, Offers("s", "n0", True, (Offer("more"),)), 1.0)
-    finally:
-        sys.setprofile(None)
-        gc.enable()
     service = nodes.service("more", None, 1.0)
     assert service is not None
     assert set(service.offers) == {"n0", "other"}

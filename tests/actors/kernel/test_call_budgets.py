@@ -4,13 +4,13 @@ A count does not depend on the machine's speed. If a change lowers one, lower it
 """
 
 import asyncio
-import sys
 
 import pytest
 
 from holon_actors import Actor, ActorSystem, handler
 from holon_actors.actors.kernel import dispatcher
 from tests.actors.kit import PATIENT
+from tests.support.profiling import profiling
 
 ROUNDS = 1280
 
@@ -84,12 +84,8 @@ async def count_calls_of_holon(operation):
         nonlocal count
         count += event == "call" and frame.f_globals.get("__name__", "").startswith("holon_")
 
-    earlier_profiler = sys.getprofile()
-    sys.setprofile(note)
-    try:
+    with profiling(note):
         await operation
-    finally:
-        sys.setprofile(earlier_profiler)
     return count / ROUNDS
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import gc
 import random
-import sys
 import tracemalloc
 from collections import deque
 from types import FrameType
@@ -26,6 +25,7 @@ from holon_actors.distributed.messages import (
 )
 from holon_actors.distributed.packed import pack
 from holon_actors.distributed.scheduling import Scheduler, SchedulingSettings
+from tests.support.profiling import profiling
 from tests.support.soak import SOAK
 
 MANY = 1_000_000 if SOAK else 20_000
@@ -93,12 +93,8 @@ def calls_for_a_task(jobs: int, tasks: int, workers: int) -> float:
         nonlocal calls
         calls += event == "call"
 
-    before = sys.getprofile()
-    sys.setprofile(count)
-    try:
+    with profiling(count):
         done = cluster.run(workers)
-    finally:
-        sys.setprofile(before)
     assert done == jobs * tasks
     return calls / done
 

@@ -1,6 +1,5 @@
 """Lists of rows and of flat records, which are checked, stored and digested as a whole."""
 
-import sys
 from dataclasses import dataclass, make_dataclass
 from typing import Any, NamedTuple
 
@@ -12,6 +11,7 @@ from pydantic import BaseModel
 
 from holon_actors import message
 from holon_actors.durable.codec import ValueTooLarge, value_digest, values
+from tests.support.profiling import profiling
 
 
 @dataclass
@@ -51,12 +51,8 @@ def calls_of(function, argument):
     """Return the number of calls of Python and C functions, once the caches are filled."""
     function(argument)
     events = []
-    before = sys.getprofile()
-    sys.setprofile(lambda frame, event, _: events.append(event))
-    try:
+    with profiling(lambda frame, event, _: events.append(event)):
         function(argument)
-    finally:
-        sys.setprofile(before)
     return events.count("call") + events.count("c_call")
 
 

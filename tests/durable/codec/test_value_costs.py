@@ -1,6 +1,5 @@
 """How often a job, a step and a turn encode, decode and digest a value, and what that costs."""
 
-import sys
 from collections import Counter
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.codec import encode_input, input_digest, value_digest, values
 from holon_actors.durable.codec.copies import is_copy
 from tests.durable.kit import CountingStore, simulated
+from tests.support.profiling import profiling
 
 WALKS = {
     values._dump.__code__: "dump",
@@ -79,12 +79,8 @@ def counted():
         if event == "call" and frame.f_code in WALKS:
             counts[WALKS[frame.f_code]] += 1
 
-    before = sys.getprofile()
-    sys.setprofile(count)
-    try:
+    with profiling(count):
         yield counts
-    finally:
-        sys.setprofile(before)
 
 
 async def usual_counts(call):

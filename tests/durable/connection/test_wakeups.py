@@ -19,6 +19,7 @@ from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.notifications import MISSED
 from tests.durable.kit import simulated
+from tests.support.profiling import without_collections
 from tests.support.services.postgres import running_pgbouncer
 from tests.support.waiting import until
 
@@ -232,6 +233,8 @@ def test_a_blocking_client_submits_through_a_restart_with_a_role_that_creates_no
 async def test_a_ctrl_c_at_any_moment_of_a_blocking_submit_frees_the_connection(tmp_path):
     store = store_at(tmp_path / "jobs.db")
 
+    # Python would swallow an interrupt within a finalizer, which would end the test early.
+    @without_collections()
     def is_interrupted_after(calls):
         returns = count()
 
