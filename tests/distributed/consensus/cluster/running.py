@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import gc
 import random
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -20,6 +19,7 @@ from tests.distributed.consensus.cluster.plan import Plan, draw_plan
 from tests.distributed.consensus.cluster.simulator import Simulator
 from tests.distributed.consensus.cluster.trace import Trace
 from tests.distributed.consensus.cluster.violations import SafetyViolation
+from tests.support.profiling import without_collections
 
 __all__ = ["Failure", "Report", "replay", "run", "run_seed", "sweep"]
 
@@ -147,23 +147,11 @@ def sweep(
     """Run seeds until the given number of them has failed."""
     total = Report()
     failures: list[Failure] = []
-    with _collected_by_hand():
+    # A run makes many objects and hardly any cycles, but is a cycle itself at its end. So `_sweep`
+    # collects garbage only then.
+    with without_collections():
         _sweep(seeds, total, failures, failures_max, limits)
     return total, failures
-
-
-@contextmanager
-def _collected_by_hand() -> Iterator[None]:
-    """Leave the collection of garbage to the caller. A run makes many objects and hardly any
-    cycles, but is a cycle itself at its end. So garbage is collected only then.
-    """
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
 
 
 def _sweep(
