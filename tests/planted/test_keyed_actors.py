@@ -127,7 +127,7 @@ BUGS = {
     "a host is never fenced": (Lease, "is_lost", returns(False), CUT_OFF, TWICE),
     "a late voter costs the state": (Lease, "is_lost", fences_when_late, LATE, LOST),
     "a blocked host gets no grace": (Times, "derive", gives_no_grace, LATE, LOST),
-    "a delivery needs no lease": (Host, "find_open", skips_lease_check, FROZEN, TWICE),
+    "a delivery needs no lease": (Host, "touch_and_find_open", skips_lease_check, FROZEN, TWICE),
     "a last hook needs no lease": (service, "guard_hook", waits_for_nothing, FROZEN, TWICE),
     "a silent link ends in silence": (Session, "report_end", does_nothing, FROZEN, TWICE),
     "old data confirms a link": (
