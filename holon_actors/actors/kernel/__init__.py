@@ -25,6 +25,7 @@ The modules:
   `current_system` finds the system for a reference that is unpickled.
 - Running it: `mailbox` has the queues, and `dispatcher` gives the turns. `running` finds the actor
   of the calling code, and `remote_dispatcher` is what the kernel knows of `Remote`.
+  `redelivery` passes messages from one mailbox to another.
 - Failures: `supervision` has the strategies, and `supervisor` the ready-made parent. `component`
   supervises Holon's own parts, and `keyed_parent` the keyed actors.
 - What the kernel reports: `signals` to actors, `watchers` to other code, and `events` to

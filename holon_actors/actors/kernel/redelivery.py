@@ -1,0 +1,53 @@
+"""Takes unread messages out of a mailbox, and queues messages that were accepted elsewhere.
+
+A *cell* is the kernel's object for one actor. A *marker* is a signal that waits in the mailbox
+behind the earlier messages, such as that of a drain.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.mailbox import (
+    Envelope,
+    capacity_of,
+    copy_of,
+    is_marker,
+    is_own_message,
+    put_own,
+)
+from holon_actors.actors.kernel.signals import Drained
+
+
+def post_accepted(cell: Cell, envelope: Envelope) -> None:
+    """Queue a message that was accepted earlier, so that a full mailbox must not reject it."""
+    queue = cell._queue
+    capacity = capacity_of(queue)
+    if queue is None or capacity is None or len(queue) < capacity:
+        message, sender, reply = envelope
+        if reply is None:
+            cell.tell(message, sender)
+        else:
+            cell._post(envelope)
+        return
+    # A traced cell adds the trace as a fourth part.
+    put_own(queue, (*envelope, *cell._envelope(None, None)[3:]))
+    cell._schedule()
+
+
+def take_unread_messages(cell: Cell, *, only_before_drain: bool) -> list[Any]:
+    """Remove and return the items of a mailbox, without signals and those of timers and pipes."""
+    queue = cell._queue
+    if queue is None:
+        return []
+    count = len(queue)
+    if only_before_drain:  # Without a marker, the drain has passed all earlier messages.
+        count = next((at for at, item in enumerate(copy_of(queue)) if is_drain_marker(item)), 0)
+    items = [queue.popleft() for _ in range(count)]
+    return [item for item in items if not is_marker(item) and not is_own_message(item)]
+
+
+def is_drain_marker(item: Any) -> bool:
+    """Return whether an item of a mailbox is the marker of a drain."""
+    return is_marker(item) and isinstance(item[0], Drained)
