@@ -31,9 +31,14 @@ def post_accepted(cell: Cell, envelope: Envelope) -> None:
         else:
             cell._post(envelope)
         return
-    # A traced cell adds the trace as a fourth part.
-    put_own(queue, (*envelope, *cell._envelope(None, None)[3:]))
+    put_own(queue, _with_current_trace(cell, envelope))
     cell._schedule()
+
+
+def _with_current_trace(cell: Cell, envelope: Envelope) -> tuple[Any, ...]:
+    """Return an envelope as an item of a cell's mailbox. Only a traced cell adds a trace."""
+    _message, _sender, _reply, *trace = cell._envelope(None, None)
+    return (*envelope, *trace)
 
 
 def take_unread_messages(cell: Cell, *, only_before_drain: bool) -> list[Any]:
