@@ -17,6 +17,7 @@ from tests.support.fork_server import end_fork_server
 from tests.support.last_release import (
     PREVIOUS,
     WITHOUT_ARGS,
+    WITHOUT_KEYS,
     WITHOUT_NON_VOTERS,
     Release,
     unpack_release,
@@ -93,6 +94,14 @@ def release_0_10_0(
 ) -> Release:
     """The last release without non-voters."""
     return _unpacked(request, tmp_path_factory, WITHOUT_NON_VOTERS)
+
+
+@pytest.fixture(scope="session")
+def release_0_11_0(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Release:
+    """The last release without keyed actors."""
+    return _unpacked(request, tmp_path_factory, WITHOUT_KEYS)
 
 
 @pytest.fixture(scope="session")
