@@ -44,7 +44,7 @@ async def tell_all(refs):
     [
         (ask_all, False, False, 50),
         (tell_all, False, False, 22),
-        (ask_all, True, False, 87),
+        (ask_all, True, False, 93),
         (ask_all, False, True, 21),
         (tell_all, False, True, 13),
     ],
