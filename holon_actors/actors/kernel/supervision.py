@@ -24,13 +24,16 @@ from holon_actors.util.wire_names import wire_named
 
 C = TypeVar("C")
 
+_RECONNECT_DELAY_MIN_S = 1.0  # This applies only to the reconnects beyond the restart limit.
+
 
 @wire_named("holon_actors.actors.supervision.Directive")
 class Directive(enum.Enum):
     """The decision of a supervisor about a failed child.
 
-    - `RESUME` keeps the instance. That is impossible if its handler was abandoned, or if its
-      constructor failed. In the second case, the child stops.
+    - `RESUME` keeps the instance. If its handler was abandoned, or it lacks the client that its
+      `started` holds across a `yield`, the child restarts instead. If its constructor failed, the
+      child stops.
     - `RESTART` replaces the instance, and keeps the reference and the mailbox.
     - `STOP` stops the child, and sends its parent `ChildFailed`.
     - `ESCALATE` makes the parent fail. A top-level actor stops instead.
@@ -207,6 +210,20 @@ def judge_restart(
     if not allowed:
         return FailureDecision(Directive.ESCALATE, past=recent, is_over_limit=True)
     delay_s = strategy.backoff.delay_s(len(recent), rng) if strategy.backoff else 0.0
+    return FailureDecision(Directive.RESTART, delay_s, recent)
+
+
+def judge_reconnect(
+    strategy: Strategy, past: tuple[float, ...], now: float, rng: UniformSource
+) -> FailureDecision:
+    """Return the delay of a restart that replaces RESUME, because the actor has lost its client.
+
+    RESUME never ends an actor, so a restart beyond the limit is slowed down and does not escalate.
+    """
+    is_allowed, recent = allow_restart(past, now, strategy.max_restarts, strategy.window)
+    delay_s = strategy.backoff.delay_s(len(recent), rng) if strategy.backoff else 0.0
+    if not is_allowed:
+        delay_s = max(delay_s, _RECONNECT_DELAY_MIN_S)
     return FailureDecision(Directive.RESTART, delay_s, recent)
 
 
