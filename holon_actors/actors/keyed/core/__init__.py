@@ -9,7 +9,8 @@ The voters *revoke* the lease of a host that is down, and only then may others t
 - `ownership` decides which shards of one name a host serves. `peers` exchanges its statuses.
 - `lease` is a host's side of the lease, and `voter` is a voter's side.
 - `directory` has what the voters have reported of the hosts.
-- `new_cluster` has the rule that makes a new cluster wait.
+- `new_cluster` has the rule that makes a new cluster wait, and `isolation` those for a voter
+  that has been cut off.
 - `shards` has the hashing, `messages` the messages, and `wire` their checks.
 - `environment` defines what the core is told of members, links and times.
 """
