@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from holon_actors.actors.kernel.actor import Timer
 from holon_actors.actors.kernel.cells.calls import get_running_calls
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.inspection.backlog import since, walk
@@ -28,6 +29,15 @@ def has_open_work(root: Cell) -> bool:
         cell.has_work or (cell._rare is not None and cell._has_handler_pipes())
         for cell in walk(root)
     )
+
+
+def list_single_timers(cell: Cell) -> list[Timer]:
+    """Return the timers of an actor that are to fire once, and have yet to."""
+    if cell._rare is None:
+        return []
+    return [
+        timer for timer in cell._rare.timers if isinstance(timer, Timer) and timer._every_s is None
+    ]
 
 
 def stop_promptly(cell: Cell) -> None:
