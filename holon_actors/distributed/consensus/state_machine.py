@@ -92,6 +92,8 @@ class StateMachine:
         A generator runs between other work, from one `yield` to the next, and no other method is
         called before its end. If a newer snapshot arrives, the generator is abandoned, and the
         newer snapshot is restored from the start.
+
+        Without this method, a member rejects a snapshot of several parts with `ConfigError`.
         """
         self.restore(next(parts))
         return None
