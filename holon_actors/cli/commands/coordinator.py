@@ -53,7 +53,7 @@ _YOUNG_OBJECTS = 50_000
 @option(
     "--replace",
     is_flag=True,
-    help="Replace a member that lost its data directory. Add it with `holon raft add` first.",
+    help="Wait to be added to a running group with `holon raft add`, in place of a removed member.",
 )
 @option(
     "--strategy",
