@@ -1,0 +1,178 @@
+"""A `holon node` with keyed actors: its readiness, its entities, and `holon ask`."""
+
+import asyncio
+import json
+from dataclasses import dataclass
+
+import pytest
+
+from holon_actors import DurableEngine, Entity
+from tests.deploy.probing import running, wait_for_readiness
+from tests.support.ports import free_ports
+
+pytestmark = pytest.mark.system
+
+APP = """
+from holon_actors import Actor, handler
+from tests.cli.test_node_keys import Purse
+
+class Game(Actor):
+    def __init__(self, key):
+        self.key = key
+        self.score = 0
+
+    async def started(self):
+        yield
+        await Purse.ref(self.key).ask(self.score)
+
+    @handler
+    async def win(self, points: int) -> int:
+        self.score += points
+        return await Purse.ref(self.key).ask(1)
+
+def setup(system):
+    system.cluster.host(Game)
+"""
+ORDERS = """
+from dataclasses import dataclass
+from pathlib import Path
+from holon_actors import Actor, Entity
+
+clusters = []
+
+@dataclass
+class Lines:
+    count: int = 0
+
+class Order(Entity[Lines]):
+    def receive(self, message, sender) -> None:
+        self.state.count += 1
+
+    async def stopped(self) -> None:
+        reply = await clusters[0].ref(Stock, "tea").ask("return", timeout=60)
+        Path(__file__).with_name("returned").write_text(reply)
+
+class Stock(Actor):
+    def __init__(self, key):
+        self.key = key
+
+    async def receive(self, message, sender):
+        if message == "order":
+            await Order.ref("first").ask(self.key)
+        return self.key
+
+def setup(system):
+    clusters.append(system.cluster)
+    system.cluster.host(Stock)
+"""
+ECHO = """
+from holon_actors import Actor
+
+class Echo(Actor):
+    def __init__(self, key):
+        pass
+
+    def receive(self, message, sender):
+        return message
+
+def setup(system):
+    system.cluster.host(Echo)
+
+def only_vote(system):
+    pass
+"""
+FLOW = """
+from holon_actors import flow
+
+shout = flow(str.upper)
+"""
+
+
+@dataclass
+class Coins:
+    count: int = 0
+
+
+class Purse(Entity[Coins]):
+    def receive(self, coins: int, sender) -> int:
+        self.state.count += coins
+        return self.state.count
+
+
+@pytest.fixture
+def run_node(write, tmp_path, monkeypatch):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))  # Killed systems leave their sockets there.
+
+    def run(source, *args, setup="setup", **options):
+        file = tmp_path / write("app.py", source)
+        return running("node", str(file), f"--setup={file}:{setup}", *args, **options)
+
+    return run
+
+
+def wait_for(node, words):
+    asyncio.run(wait_for_readiness(node.said["health"], words))
+
+
+def test_a_non_voter_with_only_keys_is_ready_once_it_has_a_lease(run_node):
+    (port,) = free_ports(1)
+    options = (f"--join=tcp://127.0.0.1:{port}", "--heartbeat=0.5s")
+    with run_node(ECHO, "--port=0", "--non-voter", *options) as host:
+        wait_for(host, "keyed actors: this node is not a member of a cluster")
+        with run_node(ECHO, f"--port={port}", *options, setup="only_vote"):
+            wait_for(host, "ok")
+        wait_for(host, "keyed actors: ")
+
+
+@pytest.mark.matrix
+@pytest.mark.parametrize(
+    ("source", "role"), [(ECHO + FLOW, ["--non-voter"]), (ECHO, [])], ids=["flows", "voter"]
+)
+def test_a_node_with_flows_and_a_voter_are_ready_without_a_lease(run_node, source, role):
+    (port,) = free_ports(1)
+    options = (f"--join=tcp://127.0.0.1:{port}", "--heartbeat=0.5s")
+    with run_node(source, "--port=0", *role, *options) as node:
+        wait_for(node, "ok")
+
+
+def test_a_keyed_actor_reaches_the_entities_of_its_node_also_in_its_last_hook(
+    run_node, holon, tmp_path
+):
+    async def read_purse():
+        async with DurableEngine(store, entities=[Purse]) as engine:
+            return await engine.ref(Purse, "ada").ask(0)
+
+    store = str(tmp_path / "store.db")
+    with run_node(APP, "--port=0", f"--store={store}") as node:
+        win = json.dumps({"type": "win", "points": 40})
+        asked = holon("ask", node.said["address"], "/keyed/Game/ada", win, "--timeout", 60)
+        assert asked.out.strip() == "1", asked.err
+        assert node.end()[0] == 0
+    assert asyncio.run(read_purse()) == 41
+
+
+@pytest.mark.full
+def test_an_entity_that_stops_with_its_node_still_reaches_a_key(run_node, holon, tmp_path):
+    with run_node(ORDERS, "--port=0", f"--store={tmp_path / 'store.db'}") as node:
+        asked = holon("ask", node.said["address"], "/keyed/Stock/tea", '"order"', "--timeout", 60)
+        assert asked.code == 0, asked.err
+        assert node.end()[0] == 0
+    assert (tmp_path / "returned").read_text() == "tea"
+
+
+@pytest.mark.full
+def test_holon_ask_waits_for_a_new_cluster_unless_it_has_a_timeout(run_node, holon):
+    (port,) = free_ports(1)
+    options = (f"--join=tcp://127.0.0.1:{port}", "--heartbeat=2s")
+    with (
+        run_node(ECHO, f"--port={port}", *options, setup="only_vote") as voter,
+        run_node(ECHO, "--port=0", "--non-voter", *options),
+    ):
+        ask = ("ask", voter.said["address"], "/keyed/Echo/ada", "42")
+        assert "within 0.1 s" in holon(*ask, "--timeout", "0.1s").err
+        assert holon(*ask).out.strip() == "42"
+
+
+def test_holon_ask_reaches_a_key_on_the_last_release(run_node, holon, previous_release):
+    with run_node(ECHO, "--port=0", version=previous_release) as node:
+        assert holon("ask", node.said["address"], "/keyed/Echo/ada", "42").out.strip() == "42"
