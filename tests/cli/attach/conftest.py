@@ -15,6 +15,7 @@ import pytest
 
 from holon_actors import Actor, ActorSystem
 from holon_actors.actors.admin import _local_server
+from holon_actors.actors.keyed import default_timeout
 from holon_actors.cli.attach import connection, options
 from tests.support.account import Account
 
@@ -124,6 +125,7 @@ def _patient(monkeypatch):
     )
     monkeypatch.setattr(connection, "ActorSystem", partial(ActorSystem, heartbeat=PATIENCE_S))
     monkeypatch.setattr(options, "_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(default_timeout, "DEFAULT_ASK_S", PATIENCE_S)
     monkeypatch.setattr(_local_server, "BLOCKED_S", PATIENCE_S)
 
 
