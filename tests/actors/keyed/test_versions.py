@@ -43,6 +43,7 @@ async def replace_each(fleet, names, release):
 
 
 @pytest.mark.matrix
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "order", [VOTERS + TWO_HOSTS, TWO_HOSTS + VOTERS], ids=["voters first", "hosts first"]
 )

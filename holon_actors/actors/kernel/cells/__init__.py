@@ -3,7 +3,7 @@
 The modules:
 
 - Start with `cell`, which fills the mailbox. Its fields are in `cell_base` and `rare_fields`, and
-  its conditions in `state` and `flags`.
+  its conditions in `state` and `flags`. `suspension` keeps it from taking any step.
 - A message: `handling` calls the handler, which `behaviours` can replace.
 - `@handler(concurrent=)`: `concurrent_methods` runs such methods, and `calls` keeps track of them.
 - Code that runs elsewhere: `thread_cell` and `proxy_cell`. For other nodes, see
