@@ -7,44 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
-from typing import Any, Literal
+from typing import Any
 
+from holon_actors.durable.entities.message_spans import MessageSpan
 from holon_actors.durable.entities.owner.turns import Handled, TurnOutcome, Turns
-from holon_actors.durable.rows import Name
-from holon_actors.telemetry.application_spans import (
-    show_span,
-)
-from holon_actors.telemetry.tracer import Tracer, current_tracer
-from holon_actors.trace_context import TraceContext, current_trace
-
-Delivery = Literal["ask", "message", "reminder"]
+from holon_actors.telemetry.application_spans import show_span
+from holon_actors.telemetry.tracer import current_tracer
+from holon_actors.trace_context import current_trace
 
 
-class TurnSpan:
-    """The span of one turn, in the trace of its message. A reminder may fire for years, so each
-    firing starts a new trace, which links to the turn that has set the reminder.
-    """
-
-    def __init__(
-        self, tracer: Tracer, entity: Name, delivery: Delivery, trace: list[str] | None
-    ) -> None:
-        self._tracer = tracer
-        self._entity = entity
-        self._delivery = delivery
-        # The name of the message's class is appended once the message is decoded.
-        self._name = entity.type
-        self._started_at = tracer.clock()
-        self._parent_id = ""
-        self._links: tuple[tuple[str, str], ...] = ()
-        cause = TraceContext._of_parts(trace)
-        if cause is None or delivery == "reminder":
-            self._context = tracer.draw()
-            if cause is not None and cause.sampled:
-                self._links = ((cause.trace_id, cause.span_id),)
-        else:
-            self._context = cause.child(tracer.rng)
-            self._context.sampled = cause.sampled and tracer.admits(cause)
-            self._parent_id = cause.span_id
+class TurnSpan(MessageSpan):
+    """The span of one turn."""
 
     def handle(
         self, turns: Turns, load: Callable[[], Any], sender: Any
@@ -53,7 +26,7 @@ class TurnSpan:
 
         def load_and_name() -> Any:
             message = load()
-            self._name = f"{self._entity.type} {type(message).__name__}"
+            self.name_message(message)
             return message
 
         context = copy_context()
@@ -80,19 +53,3 @@ class TurnSpan:
         else:
             self._record(outcome)
         return outcome
-
-    def _record(self, error: Exception | str | None) -> None:
-        if not self._context.sampled:
-            return
-        entity = self._entity
-        attributes = {"entity": entity.type, "key": entity.key, "delivery": self._delivery}
-        self._tracer.record(
-            self._context,
-            self._parent_id,
-            self._name,
-            "message",
-            self._started_at,
-            error,
-            attributes,
-            links=self._links,
-        )
