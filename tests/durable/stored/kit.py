@@ -1,0 +1,115 @@
+"""Simulated hosts of stored actors, and the actors that several test files use."""
+
+import asyncio
+import functools
+import inspect
+from dataclasses import dataclass, field
+
+from holon_actors import StoredActor, handler
+from holon_actors.durable.admin import entity_queries
+from holon_actors.durable.admin.dead_letters import list_dead_letters
+from holon_actors.durable.connection import connect
+from holon_actors.testing import Simulation
+
+
+@dataclass
+class Ledger:
+    cents: int = 0
+    notes: list[str] = field(default_factory=list)
+
+
+class Account(StoredActor[Ledger], raises=PermissionError):
+    @handler
+    def add(self, cents: int) -> int:
+        self.state.cents += cents
+        return self.state.cents
+
+    @handler
+    def note(self, text: str | None) -> list[str]:
+        if text is not None:
+            self.state.notes.append(text)
+        return self.state.notes
+
+    @handler
+    def close(self) -> None:
+        self.delete()
+
+    @handler
+    def locate(self) -> str:
+        return self.system.name
+
+    @handler
+    def plan(self, name: str, cents: int, after: float, every: float | None = None) -> None:
+        self.remind(name, Account.add(cents), after=after, every=every)
+
+    @handler
+    def cancel(self, name: str) -> None:
+        self.cancel_reminder(name)
+
+
+class Meter(Account, save_every=10):
+    pass
+
+
+class Bank:
+    """A cluster of one voter, which is also the caller, and of hosts that share one store."""
+
+    def __init__(self, sim):
+        self.sim = sim
+        self.caller = sim.node("caller")
+
+    async def host(self, cls, node="a", **options):
+        """Start a host, which comes back with the same class after a restart."""
+
+        async def start(system):
+            await system.cluster.join("sim://caller", voter=False, timeout=60)
+            system.cluster.host(cls, **{"store": self.sim.store()} | options)
+
+        system = self.sim.node(node, start=start)
+        await asyncio.sleep(3)
+        return system
+
+    def ref(self, cls, key="ada"):
+        return self.caller.cluster.ref(cls, key)
+
+    async def crash_and_restart(self, node="a", down_s=1):
+        self.sim.crash(node)
+        await asyncio.sleep(down_s)
+        self.sim.restart(node)
+        await asyncio.sleep(12)
+
+    def connect(self):
+        return connect(self.sim.store())
+
+    async def read_stored(self, cls, key="ada"):
+        """Return what `holon entities show` would."""
+        return await entity_queries.describe_entity(self.connect(), cls._holon_stored_name, key)
+
+    async def read_cents(self, cls, key="ada"):
+        state = (await self.read_stored(cls, key)).state
+        return None if state is None else state["cents"]
+
+    async def list_dead_letters(self):
+        return await list_dead_letters(self.connect(), None)
+
+
+def simulated(test):
+    """Run an async test in a simulation. Its first parameter is a `Bank`."""
+
+    @functools.wraps(test)
+    def run(*args, **kwargs):
+        async def scenario(sim):
+            await test(Bank(sim), *args, **kwargs)
+
+        Simulation(seed=1, time_max=20_000, steps_max=10**7).run(scenario)
+
+    signature = inspect.signature(test)
+    run.__signature__ = signature.replace(parameters=[*signature.parameters.values()][1:])
+    del run.__wrapped__
+    return run
+
+
+async def find_outcome(awaitable):
+    """Return the result of an awaitable, or its error."""
+    (outcome,) = await asyncio.gather(awaitable, return_exceptions=True)
+    return outcome
