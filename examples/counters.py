@@ -1,39 +1,29 @@
-"""Counters as keyed actors, which keep their totals when they move to another host.
+"""Counters as stored actors, which keep their totals through moves and crashes of their hosts.
 
 holon node examples/counters.py --setup examples/counters.py:setup
 """
 
-import sqlite3
-from collections.abc import AsyncIterator
-from contextlib import closing
+from dataclasses import dataclass
 
-from holon_actors import Actor, ActorSystem, handler
+from holon_actors import ActorSystem, StoredActor, handler
 
 
-class Counter(Actor):
-    def __init__(self, key: str, database: sqlite3.Connection) -> None:
-        self.key = key
-        self.database = database
+@dataclass
+class Count:
+    total: int = 0
 
-    async def started(self) -> AsyncIterator[None]:
-        row = self.database.execute("SELECT total FROM counts WHERE key = ?", [self.key]).fetchone()
-        self.total: int = row[0] if row else 0
-        yield
-        self.database.execute("REPLACE INTO counts VALUES (?, ?)", [self.key, self.total])
 
+class Counter(StoredActor[Count]):
     @handler
     def add(self, amount: int) -> int:
-        self.total += amount
-        return self.total
+        self.state.total += amount
+        return self.state.total
 
     @handler
     def locate(self) -> str:
         return self.system.name
 
 
-async def setup(system: ActorSystem) -> AsyncIterator[None]:
-    # SQLite stands in for a database that all hosts reach.
-    with closing(sqlite3.connect("counts.db", isolation_level=None)) as database:
-        database.execute("CREATE TABLE IF NOT EXISTS counts (key TEXT PRIMARY KEY, total INTEGER)")
-        system.cluster.host(Counter, database)
-        yield
+def setup(system: ActorSystem) -> None:
+    # Hosts on several machines need "postgresql://..." instead.
+    system.cluster.host(Counter, store="counts.db")

@@ -1,4 +1,4 @@
-"""Moves keyed actors, kills parts of a cluster and then a server, and shows that no work is lost.
+"""Kills a host of actors, parts of a cluster and then a server, and shows that no work is lost.
 
 make demo
 """
@@ -200,7 +200,7 @@ def show_durable_job(directory: Path) -> None:
 
 
 def show(directory: Path) -> None:
-    print("Counters by key move between hosts")
+    print("Counters by key outlive their hosts")
     if os.name == "posix":
         show_keyed_actors(directory)
     else:

@@ -1,17 +1,17 @@
-"""The first part of `make demo`: counters keep their totals while their hosts change."""
+"""The first part of `make demo`: counters keep their totals while hosts change and die."""
 
 import collections
 import logging
 import subprocess
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import counters
 from counters import Counter
 from demo_cluster import HOLON, TIMEOUT_S, DemoFailed, Process, variables_for
 
-from holon_actors import blocking
+from holon_actors import NodeUnreachable, blocking
 
 KEYS = [f"user-{number}" for number in range(60)]
 
@@ -73,6 +73,12 @@ class Caller:
                 return
         raise DemoFailed("a host got no counters")
 
+    def wait_for_takeover(self) -> None:
+        """Wait until all counters answer. An ask that was sent to a dead host raises."""
+        for ref in self._refs:
+            with suppress(NodeUnreachable):
+                ref.ask(Counter.locate())
+
     def read_sum(self) -> int:
         return sum(ref.ask(Counter.add(0)) for ref in self._refs)
 
@@ -102,6 +108,13 @@ def show_keyed_actors(directory: Path) -> None:
         while hosts.processes["east"].poll() is None:
             caller.add_to_all()
         hosts.start("east")
+        caller.add_until_spread()
+
+        print("4. Kill the host west, with SIGKILL: the other hosts load its counters")
+        killed = hosts.processes.pop("west")
+        killed.kill()
+        killed.wait()
+        caller.wait_for_takeover()
         caller.add_until_spread()
 
         counted = caller.read_sum()
