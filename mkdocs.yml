@@ -102,6 +102,7 @@ nav:
       - dispatchers.md
       - Nodes and membership: nodes.md
       - keyed-actors.md
+      - stored-actors.md
       - remote-children.md
       - remote-moves.md
       - Values between processes: values.md

@@ -20,7 +20,8 @@ Terms that all modules here use:
 The modules:
 
 - What users write: start with `actor`. `handlers`, `handler_messages` and `buried_handlers` are for
-  `@handler`, `message` for `@message`, and `reply` for deferred replies.
+  `@handler`, `message` for `@message`, and `reply` for deferred replies. `state_guard` is what
+  the kernel knows of a stored actor.
 - Reaching an actor: a `ref` has an `address`, and `groups` names sets of references.
   `current_system` finds the system for a reference that is unpickled.
 - Running it: `mailbox` has the queues, and `dispatcher` gives the turns. `running` finds the actor
