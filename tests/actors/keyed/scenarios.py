@@ -6,7 +6,8 @@ import asyncio
 import math
 
 from holon_actors.testing import Constant, LinkProfile
-from tests.actors.keyed.kit import Device, Site, pick
+from tests.actors.keyed.kit import Site
+from tests.actors.keyed.record import Device, pick
 
 PAUSES_S = (0, 0.002, 0.02, 0.5, 2)
 # On the slow links, many messages are in flight when a host withdraws their shards.
