@@ -3,6 +3,8 @@
 Each node learns of the members late, at its own random times, and any node may be declared down
 while it runs. So this tries views of the members that gossip would rarely produce. All messages
 pass through `wire`.
+
+In half of the runs, a host freezes early in the faults. It wakes up once all have forgotten it.
 """
 
 import math
@@ -21,7 +23,11 @@ NAMES = ("Room", "Device")
 KEYS = [f"key-{number}" for number in range(12)]
 STEP_S = 0.2
 FAULTS_END_S = 40
+FORGET_S = 52
+WAKE_S = 53
 END_S = 60
+SETTLE_S = 15  # A run in which a host wakes up takes this much longer.
+SLEEPER = "h0"
 
 
 class Node:
@@ -33,6 +39,8 @@ class Node:
         self.read_members()
         self.protocol = KeyedProtocol(TIMES, self.members, self, world.now)
         self.slots = {}  # The previous hosts that each name and key waits for.
+        self.actors = {}  # An object that stands for the actor of each running name and key.
+        self.has_been_frozen = False
         for name in NAMES:
             self.protocol.add_name(name).wants_to_host = world.rng.random() < 0.6
 
@@ -43,7 +51,8 @@ class Node:
         self.members = Members(self.me, is_member, voters, voters, states, -math.inf)
 
     def is_up(self, address):
-        return frozenset((self.me.address, address)) not in self.world.cuts
+        pair = frozenset((self.me.address, address))
+        return pair not in self.world.cuts and self.world.frozen not in pair
 
     def is_busy(self, address):
         return False
@@ -84,17 +93,29 @@ class Node:
                     continue
                 elif effects.fence or (not is_accepted and self._finishes(previous_hosts)):
                     del self.slots[name, key]
+                    self.actors.pop((name, key), None)
                     ownership.vacate(key)
                 else:
                     self.slots[name, key] = ownership.list_previous_hosts(key, previous_hosts)
+        if effects.must_rejoin:
+            self.world.restart(self.me.address)
 
     def _finishes(self, previous_hosts):
         # A key that holds messages hands off only once its own actor has handled them.
         is_prompt = self.world.now > FAULTS_END_S + 10
         return not previous_hosts and (is_prompt or self.world.rng.random() < 0.1)
 
-    def list_running(self):
-        return [name_and_key for name_and_key, hosts in self.slots.items() if not hosts]
+    def check_actors(self):
+        """Start the actors that wait for no host. Each must be the latest one of its key."""
+        if self.has_been_frozen and self.world.now >= self.protocol.lease.steps_until:
+            return  # Its actors are suspended.
+        for slot, previous_hosts in self.slots.items():
+            if previous_hosts:
+                continue
+            if slot not in self.actors:
+                self.actors[slot] = self.world.latest_actors[slot] = object()
+            is_latest = self.actors[slot] is self.world.latest_actors[slot]
+            assert is_latest, f"a key runs twice at {self.world.now:.1f}"
 
 
 class World:
@@ -104,6 +125,8 @@ class World:
         self.states = dict.fromkeys(ADDRESSES, (1, "alive"))
         self.sessions = defaultdict(deque)
         self.cuts = set()
+        self.frozen = None  # The address of the node that stands still.
+        self.latest_actors = {}
         self.nodes = {address: Node(self, address) for address in ADDRESSES}
         self._voter_may_fail_at = 0.0
 
@@ -123,8 +146,23 @@ class World:
         for other in ADDRESSES:
             self.end_session(address, other)
 
+    def freeze(self, address):
+        self.frozen = address
+        self.nodes[address].has_been_frozen = True
+        self.states[address] = (self.states[address][0], "down")
+        for other in ADDRESSES:
+            self.end_session(address, other)
+
+    def forget_frozen(self):
+        del self.states[self.frozen]
+
+    def wake_frozen(self):
+        """Let the node return. As no member remembers it, it keeps its incarnation."""
+        self.states[self.frozen] = (self.nodes[self.frozen].me.incarnation, "alive")
+        self.frozen = None
+
     def inject_fault(self):
-        address, other = self.rng.sample(ADDRESSES, 2)
+        address, other = self.rng.sample([one for one in ADDRESSES if one != self.frozen], 2)
         fault = self.rng.randrange(40)
         # The majorities of all views must overlap, so voters fail one at a time.
         may_fail = address not in VOTERS or self.now > self._voter_may_fail_at
@@ -148,7 +186,7 @@ class World:
     def end_faults(self):
         self.cuts.clear()
         for address in ADDRESSES:
-            if self.states[address][1] == "down":
+            if self.states[address][1] == "down" and address != self.frozen:
                 self.restart(address)
         for ownership in self.nodes["v0"].protocol.names.values():
             ownership.wants_to_host = True
@@ -156,24 +194,44 @@ class World:
     def advance(self, *, is_calm):
         self.now += STEP_S
         for node in self.rng.sample(list(self.nodes.values()), len(self.nodes)):
+            if node.me.address == self.frozen:
+                continue
             is_connected = not any(node.me.address in pair for pair in self.cuts)
             if is_calm or (is_connected and self.rng.random() < 0.1):
                 node.read_members()
             node.receive_some(1.0 if is_calm else 0.85)
             node.step()
-            running = [key for one in self.nodes.values() for key in one.list_running()]
-            assert len(running) == len(set(running)), f"a key runs twice at {self.now:.1f}"
+            node.check_actors()
+        for node in self.nodes.values():
+            node.check_actors()
+
+    def run_faults(self, until_s):
+        while self.now < until_s:
+            self.inject_fault()
+            self.advance(is_calm=False)
+
+    def run_calmly(self, until_s):
+        while self.now < until_s:
+            self.advance(is_calm=True)
 
 
 def run_with_late_views(seed):
     """No key runs twice. After the faults, every node has a route to an actor of each key."""
     world = World(seed)
-    while world.now < FAULTS_END_S:
-        world.inject_fault()
-        world.advance(is_calm=False)
+    if world.rng.random() < 0.5:
+        world.run_calmly(5)  # The host needs actors, and few start during the faults.
+        world.run_faults(world.rng.uniform(5, 9))
+        world.freeze(SLEEPER)
+    world.run_faults(FAULTS_END_S)
     world.end_faults()
-    while world.now < END_S:
-        world.advance(is_calm=True)
+    if world.frozen is None:
+        world.run_calmly(END_S)
+    else:
+        world.run_calmly(FORGET_S)
+        world.forget_frozen()
+        world.run_calmly(WAKE_S)
+        world.wake_frozen()
+        world.run_calmly(END_S + SETTLE_S)
     for node in world.nodes.values():
         for ownership in node.protocol.names.values():
             routes = ownership.list_routes(node.members)

@@ -3,11 +3,14 @@
 import asyncio
 import contextlib
 import math
-from itertools import count
+from itertools import count, starmap
 
 from holon_actors import Actor, ActorError, ClusterUnreachable
 from holon_actors.testing import LinkProfile
-from tests.actors.keyed.record import KEYS, WAKING_S, Device, Record, pick
+from tests.actors.keyed.record import KEYS, Device, Record, pick
+
+# Members are forgotten after an hour, and no longer gossiped after half of it. Here that is sooner.
+FORGET_AFTER_S = 40
 
 
 class Sink(Actor):
@@ -23,6 +26,7 @@ class Site:
         self.record = Record(sim)
         self.systems = {}  # The running members, by name.
         self.hosts = set()
+        self.seeds = []  # The seeds with which the first voters have started.
         self.errors = []  # What the asks and sends of `talk` have raised.
         self.calls = []
         self._idle_timeout = idle_timeout
@@ -37,11 +41,12 @@ class Site:
     def make_name(self, role):
         return f"{role}{next(self._numbers)}"
 
-    async def form(self, voters=3, hosts=2, *, do_voters_host=False):
+    async def form(self, voters=3, hosts=2, *, do_voters_host=False, are_all_seeds=False):
         """Start a cluster with a gateway, and let all keys have an actor."""
         names = [self.make_name("voter") for _ in range(voters)]
+        self.seeds = names if are_all_seeds else names[:1]
         for name in names:
-            await self.start(name, is_host=do_voters_host, seeds=names[:1])
+            await self.start(name, is_host=do_voters_host, seeds=self.seeds)
         await asyncio.gather(*(self.start(self.make_name("host")) for _ in range(hosts)))
         await self.start("gateway", is_host=False)
         await asyncio.sleep(1)
@@ -51,6 +56,8 @@ class Site:
         """Start a node or restart a crashed one, and join it to the present voters."""
         is_restart = self.sim.nodes.get(name) == "crashed"
         system = self.sim.restart(name) if is_restart else self.sim.node(name)
+        # Membership has started with these frozen settings, so a changed copy would not reach it.
+        object.__setattr__(system.cluster._settings, "forget_after_s", FORGET_AFTER_S)
         hosts_first = is_host and not is_restart and self.sim.draw("host before join", 3) == 0
         if hosts_first:
             system.cluster.host(Device, self.record, idle_timeout=self._idle_timeout)
@@ -66,6 +73,16 @@ class Site:
             urls = [f"sim://{seed}" for seed in seeds or self.voters]
             with contextlib.suppress(ClusterUnreachable):
                 return await system.cluster.join(urls, voter=system.name.startswith("voter"))
+
+    async def restart(self, name, *, is_crash, pause_s=1):
+        """Stop a node, and start it again with its role and the first seeds."""
+        is_host = name in self.hosts
+        if is_crash:
+            self.crash(name)
+        else:
+            await self.shut_down(name)
+        await asyncio.sleep(pause_s)
+        await self.start(name, is_host=is_host, seeds=self.seeds)
 
     async def shut_down(self, name):
         await self.end_talk(name)
@@ -83,9 +100,16 @@ class Site:
 
     async def stand_still(self, name, seconds, *, is_frozen):
         """Freeze a node, or block its loop."""
-        self.record.excused_until[self.systems[name]] = self.sim.time() + seconds + WAKING_S
-        (self.sim.pause if is_frozen else self.sim.busy)(name)
+        self.suspend(name, is_frozen=is_frozen)
         await asyncio.sleep(seconds)
+        self.wake(name)
+
+    def suspend(self, name, *, is_frozen):
+        self.record.woken_at[self.sim.node(name)] = math.inf
+        (self.sim.pause if is_frozen else self.sim.busy)(name)
+
+    def wake(self, name):
+        self.record.woken_at[self.sim.node(name)] = self.sim.time()
         self.sim.resume(name)
 
     async def flood(self, source, target, seconds):
@@ -157,6 +181,27 @@ class Site:
         asks = (cluster.ref(Device, key).ask(message, timeout) for key in KEYS)
         return asyncio.gather(*asks, **options)
 
+    async def count_all(self, name="gateway", work="quick"):
+        """Let each key count one message. An ask may fail, as its host may be away."""
+        source = f"{name}#{next(self._numbers)}"
+        message = Device.take(source, 0, self.sim.time(), work)
+        await self.ask_all(message, name, return_exceptions=True)
+
+    async def send_to_all(self, name):
+        """Send each key a message. Those whose `send` returns must be handled."""
+        source = f"{name}#{next(self._numbers)}"
+        cluster = self.systems[name].cluster
+
+        async def send(number, key):
+            message = Device.take(source, number, self.sim.time(), "quick")
+            self.record.unhandled.add((source, number))
+            try:
+                await cluster.ref(Device, key).send(message)
+            except ActorError:
+                self.record.unhandled.discard((source, number))
+
+        await asyncio.gather(*starmap(send, enumerate(KEYS)))
+
     async def locate_all(self, name="gateway", timeout=60):
         """Return the host of each key."""
         hosts = await self.ask_all(Device.locate(), name, timeout, return_exceptions=True)
@@ -176,10 +221,33 @@ class Site:
         await self.end_talk(*self._talks)
         places = {tuple(await self.locate_all(name)) for name in self.systems}
         assert len(places) == 1, f"the nodes find keys on different hosts: {places}"
+        await self._check_all_hosts_serve()
+
+    async def _check_all_hosts_serve(self):
+        cluster = self.systems["gateway"].cluster
+        idle_hosts = set(self.hosts)
+        for number in range(200):
+            ref = cluster.ref(Device, f"probe-{number}")
+            idle_hosts.discard(await ref.ask(Device.locate(), 60))
+            if not idle_hosts:
+                return
+        raise AssertionError(f"a host serves no key: {sorted(idle_hosts)}")
+
+    def check_no_actor_replaced(self):
+        assert all(len(self.record.actors[key]) == 1 for key in KEYS), "state is lost"
+
+    def check_old_actors_ended(self):
+        """Suspended actors do no work, but they keep their locks and transactions."""
+        for *old_actors, _ in self.record.actors.values():
+            for device in old_actors:
+                assert device.ref.has_stopped, f"the old actor of {device.key} is kept"
+
+    def check_all_handled(self):
+        assert not self.record.unhandled, f"messages are lost: {sorted(self.record.unhandled)[:3]}"
 
     async def check_nothing_lost(self):
         await asyncio.gather(*self.calls)
         assert not self.errors, f"a call has failed: {self.errors[0]!r}"
-        assert not self.record.unhandled, f"messages are lost: {sorted(self.record.unhandled)[:3]}"
+        self.check_all_handled()
         totals = await self.ask_all(Device.read_total())
         assert totals == [self.record.handled[key] for key in KEYS], "state is lost"

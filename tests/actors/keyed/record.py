@@ -10,7 +10,9 @@ from collections import Counter, defaultdict
 from holon_actors import Actor, ActorError, handler
 
 KEYS = [f"device-{number}" for number in range(10)]
-# A host that wakes up may run the timers and the accepted work of its old actors for this long.
+# These keys also save from a timer and in slow handlers. The others show a lost last hook.
+EAGER_KEYS = KEYS[::3]
+# A host that wakes up may take this long to kill its old actors, which do nothing meanwhile.
 WAKING_S = 2.6
 
 
@@ -30,22 +32,37 @@ class Record:
         self.unhandled = set()  # The messages that were sent and not handled.
         self.latest_numbers = {}
         self.crashed = set()
-        self.excused_until = {}  # The systems that stand still or have just woken up.
+        self.woken_at = defaultdict(lambda: -math.inf)  # When the last stall of each system ends.
 
-    def is_excused(self, system):
-        return system in self.crashed or self.sim.time() <= self.excused_until.get(system, -1)
+    def may_keep_old_actors(self, system):
+        return system in self.crashed or self.sim.time() <= self.woken_at[system] + WAKING_S
 
     def note_start(self, device):
         for old in self.actors[device.key]:
             old.replaced_at = min(old.replaced_at, self.sim.time())
             is_restart = old.ref is device.ref
-            if not (is_restart or old.ref.has_stopped or self.is_excused(old.system)):
+            if not (is_restart or old.ref.has_stopped or self.may_keep_old_actors(old.system)):
                 self.report(device, f"runs twice, also on {old.system.name}")
         self.actors[device.key].append(device)
 
     def note_work(self, device):
-        if device.replaced_at < math.inf and not self.is_excused(device.system):
+        if device.replaced_at < math.inf:
             self.report(device, "runs twice: an old actor works")
+
+    def save(self, device):
+        if device.total < self.saved[device.key]:
+            self.report(device, "runs twice: its saved total goes back")
+        self.note_work(device)
+        self.saved[device.key] = device.total
+
+    def save_in_last_hook(self, device, begun_at):
+        """Save, unless the hook has begun before a stall and the key has moved since.
+
+        The manual states that limit, and leaves it to a version in the store to reject the save.
+        """
+        has_stood_still = begun_at < self.woken_at[device.system]
+        if not (has_stood_still and device.replaced_at < math.inf):
+            self.save(device)
 
     def note_last_hook(self, device):
         if device.replaced_at < math.inf:
@@ -83,16 +100,22 @@ class Device(Actor, raises=ActorError):
         self.schedule(0.5, Device.tick(), every=0.5)
         yield
         self.record.note_last_hook(self)
+        begun_at = self.record.sim.time()
         await asyncio.sleep(pick(self.record.sim, "save", (0, 0, 0.3, 0.8)))
-        self.record.note_work(self)
-        self.record.saved[self.key] = self.total
+        self.record.save_in_last_hook(self, begun_at)
 
     def stopped(self):
         self.record.note_last_hook(self)
 
+    def _work(self):
+        if self.key in EAGER_KEYS:
+            self.record.save(self)
+        else:
+            self.record.note_work(self)
+
     @handler
     def tick(self) -> None:
-        self.record.note_work(self)
+        self._work()
 
     @handler
     async def take(self, source: str, number: int, sent_at: float, work: str) -> None:
@@ -100,7 +123,7 @@ class Device(Actor, raises=ActorError):
         self.total += 1
         if work == "slow":
             await asyncio.sleep(0.4)
-            self.record.note_work(self)
+            self._work()
         elif work == "stop":
             self.stop()
         elif work == "ask" and self.key != KEYS[-1]:

@@ -3,11 +3,18 @@ order, and all keys must answer at the end. They stay within the limits that the
 """
 
 import asyncio
+import contextlib
+import logging
 import math
 
 from holon_actors.testing import Constant, LinkProfile
+from tests.actors.keyed.absences import (
+    an_absent_host_brings_no_old_state_back,
+    an_absent_voter_brings_no_old_state_back,
+)
 from tests.actors.keyed.kit import Site
-from tests.actors.keyed.record import Device, pick
+from tests.actors.keyed.queued_saves import saves_that_queue_are_not_lost
+from tests.actors.keyed.record import WAKING_S, Device, pick
 
 PAUSES_S = (0, 0.002, 0.02, 0.5, 2)
 # On the slow links, many messages are in flight when a host withdraws their shards.
@@ -109,7 +116,7 @@ async def late_voters_cost_no_state(sim):
             site.meanwhile(site.stand_still(name, seconds, is_frozen=False))
             await pause(sim)
     await site.settle(8)
-    assert all(len(actors) == 1 for actors in site.record.actors.values()), "state is lost"
+    site.check_no_actor_replaced()
 
 
 async def a_new_host_that_misses_a_host_stalls_no_key(sim):
@@ -281,12 +288,17 @@ async def a_host_counts_on_a_blocked_voter(sim):
 
 
 async def a_frozen_host_wakes_up_harmlessly(sim):
-    """Its old actors are idle, or their timers stop them. Its only voter may be blocked by then."""
+    """Its old actors are idle or within a handler, and their timers may stop them. Its only voter
+    may be blocked by then.
+    """
     site = Site(sim, idle_timeout=pick(sim, "idle timeout", (12, math.inf)))
     await site.form(voters=1)
     victim = pick_host(site)
     if sim.draw("timers stop", 2):
         await site.ask_all(Device.stop_in(6))
+    if sim.draw("handlers wait", 2):
+        site.meanwhile(site.count_all(work="slow"))
+        await asyncio.sleep(0.2)
     site.meanwhile(site.stand_still(victim, 20, is_frozen=True))
     await asyncio.sleep(14)
     await site.locate_all()
@@ -294,8 +306,12 @@ async def a_frozen_host_wakes_up_harmlessly(sim):
     if sim.draw("blocked voter", 2):
         site.meanwhile(site.stand_still(site.voters[0], 8, is_frozen=False))
     await asyncio.sleep(0.5001)
-    await site.ask_all(Device.take(victim, 0, sim.time(), "quick"), victim, return_exceptions=True)
+    site.meanwhile(site.send_to_all(victim))
+    site.meanwhile(site.count_all(victim))
+    await asyncio.sleep(WAKING_S)
+    site.check_old_actors_ended()
     await site.settle(10)
+    site.check_all_handled()
 
 
 async def new_voters_know_a_blocked_host(sim):
@@ -303,6 +319,7 @@ async def new_voters_know_a_blocked_host(sim):
     site = Site(sim)
     await site.form(voters=pick(sim, "voters", (1, 3)), hosts=1)
     await asyncio.sleep(8)
+    await site.count_all()
     site.meanwhile(site.stand_still(min(site.hosts), 16, is_frozen=False))
     for old_voter in site.voters:
         await site.start(site.make_name("voter"), is_host=False)
@@ -310,6 +327,52 @@ async def new_voters_know_a_blocked_host(sim):
     newcomer = site.make_name("host")
     await site.start(newcomer)
     site.talk(newcomer)
+    await site.settle(10)
+    await site.check_nothing_lost()
+
+
+async def a_change_of_voters_costs_a_blocked_host_no_state(sim):
+    """While the lease of the only host lapses, voters leave for good, are deployed, or crash."""
+    site = Site(sim)
+    await site.form(voters=pick(sim, "voters", (2, 3)), hosts=1, are_all_seeds=True)
+    site.meanwhile(site.stand_still(min(site.hosts), pick(sim, "seconds", (6, 9)), is_frozen=False))
+    change = pick(sim, "change", ("scale down", "deploy", "crash"))
+    if change == "scale down":
+        for voter in site.voters[1:]:
+            await site.shut_down(voter)
+    elif change == "deploy":
+        await site.restart(site.voters[-1], is_crash=False, pause_s=pick(sim, "away", (1, 8)))
+    else:
+        await site.restart(site.voters[-1], is_crash=True, pause_s=pick(sim, "away", (1, 3, 3)))
+    await site.settle(8)
+    site.check_no_actor_replaced()
+
+
+async def block_again_and_again(site, names, seconds, gap_s):
+    while True:
+        await asyncio.gather(*(site.stand_still(name, seconds, is_frozen=False) for name in names))
+        await asyncio.sleep(gap_s)
+
+
+async def keys_return_while_stalls_recur(sim):
+    """A host crashes or is cut off, while the loops of some voters are blocked again and again."""
+    site = Site(sim)
+    await site.form(voters=pick(sim, "voters", (1, 3)))
+    blocked = site.voters[: pick(sim, "blocked voters", (2, 3))]
+    seconds = pick(sim, "seconds", (1.5, 2.5))
+    gap_s = pick(sim, "gap", (2, 3.5, 5))
+    stalls = asyncio.create_task(block_again_and_again(site, blocked, seconds, gap_s))
+    await pause(sim, (0.5, 3, 10))
+    victim = pick_host(site)
+    if sim.draw("crash", 2):
+        site.crash(victim)
+    else:
+        sim.network.isolate(victim)
+    await asyncio.sleep(10)  # Until the link counts as lost, an ask would fail with it.
+    await site.locate_all(timeout=30)
+    stalls.cancel()
+    for name in blocked:
+        site.wake(name)
     await site.settle(10)
 
 
@@ -329,6 +392,41 @@ async def a_seed_that_restarts_waits_for_the_old_hosts(sim):
     await site.settle(15)
 
 
+@contextlib.contextmanager
+def collect_warnings_of_seeds():
+    warnings = []
+
+    def collect(record):
+        if "without most of its seeds" in record.getMessage():
+            warnings.append(record.getMessage())
+        return True
+
+    # A simulation mutes this logger with a filter, so this one must come first.
+    logger = logging.getLogger("holon_actors.remote")
+    logger.filters.insert(0, collect)
+    try:
+        yield warnings
+    finally:
+        logger.removeFilter(collect)
+
+
+async def only_a_second_cluster_warns_of_its_seeds(sim):
+    """A seed restarts. If it is cut off, it runs each key a second time, as the manual states."""
+    site = Site(sim)
+    with collect_warnings_of_seeds() as warnings:
+        await site.form(hosts=0, do_voters_host=True, are_all_seeds=True)
+        seed = pick_host(site)
+        is_cut_off = sim.draw("cut off", 2) == 1
+        if is_cut_off:
+            sim.network.isolate(seed)
+        await site.restart(seed, is_crash=True, pause_s=pick(sim, "away", (1, 12)))
+        await site.count_all(seed)
+        await site.count_all()
+        await asyncio.sleep(1)
+    assert warnings or not site.record.violations, "a key runs twice without a warning"
+    assert is_cut_off or not warnings, f"a right cluster warns: {warnings[0]}"
+
+
 PROPERTIES = (
     planned_changes_lose_nothing,
     late_voters_cost_no_state,
@@ -338,5 +436,11 @@ PROPERTIES = (
     a_host_counts_on_a_blocked_voter,
     a_frozen_host_wakes_up_harmlessly,
     new_voters_know_a_blocked_host,
+    a_change_of_voters_costs_a_blocked_host_no_state,
+    keys_return_while_stalls_recur,
     a_seed_that_restarts_waits_for_the_old_hosts,
+    only_a_second_cluster_warns_of_its_seeds,
+    an_absent_host_brings_no_old_state_back,
+    an_absent_voter_brings_no_old_state_back,
+    saves_that_queue_are_not_lost,
 )

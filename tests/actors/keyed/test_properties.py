@@ -10,7 +10,12 @@ from tests.support.soak import runs
 
 pytestmark = pytest.mark.slow
 
-BROAD = (scenarios.planned_changes_lose_nothing, scenarios.any_faults_run_no_key_twice)
+BROAD = (
+    scenarios.planned_changes_lose_nothing,
+    scenarios.any_faults_run_no_key_twice,
+    scenarios.an_absent_host_brings_no_old_state_back,
+    scenarios.an_absent_voter_brings_no_old_state_back,
+)
 
 
 @pytest.mark.parametrize("scenario", scenarios.PROPERTIES, ids=lambda scenario: scenario.__name__)
