@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 
 from tests.examples.pages import REPOSITORY
@@ -47,3 +48,18 @@ def test_the_files_in_the_map_of_a_package_exist():
     for package, text in package_maps("Where to make a change:").items():
         for name in re.findall(r"`([\w/]+(?:\.py|/))`", text):
             assert (package / name).exists() or (REPOSITORY / name).exists(), (package, name)
+
+
+def test_the_functions_in_the_argument_for_keyed_actors_exist():
+    argument = PAGE.partition("#### Why no key runs twice")[2].partition("\n#")[0]
+    named = set(re.findall(r"`([A-Z]\w+)\.(\w+)`", argument))
+    assert named
+    defined = {
+        (statement.name, method.name)
+        for path in (REPOSITORY / "holon_actors/actors/keyed").rglob("*.py")
+        for statement in ast.parse(path.read_text()).body
+        if isinstance(statement, ast.ClassDef)
+        for method in statement.body
+        if isinstance(method, ast.FunctionDef | ast.AsyncFunctionDef)
+    }
+    assert named - defined == set()
