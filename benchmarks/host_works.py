@@ -1,4 +1,6 @@
-"""The part of the table that is about remote children, pools and keyed actors."""
+"""The part of the table that is about remote children, pools, keyed and stored actors."""
+
+from dataclasses import replace
 
 from benchmarks.units import MICROSECONDS, SECONDS, THOUSANDS_PER_S
 from benchmarks.work import OURS, Entrant, Relative, Work
@@ -6,6 +8,9 @@ from benchmarks.work import OURS, Entrant, Relative, Work
 __all__ = ["HOST_WORKS"]
 
 _UNSUPERVISED = "holon, spawn_remote"
+_KEYED = "holon, keyed actor"
+_ENTITY = "holon, entity"
+_KINDS = {_KEYED: "keyed", _ENTITY: "entity"}
 
 
 def _child(name: str, title: str, size: int, most: float) -> Work:
@@ -21,6 +26,23 @@ def _child(name: str, title: str, size: int, most: float) -> Work:
         ),
         targets=(Relative(factor=round(1 / most, 2), peers=(_UNSUPERVISED,)),),
     )
+
+
+def _stored(name: str, title: str, kind: str, factors: dict[str, float]) -> tuple[Work, Work]:
+    """Return a work with a state of one integer, and the same with an order and without targets."""
+    systems = {OURS: kind} | {peer: _KINDS[peer] for peer in factors}
+    entrants = tuple(
+        Entrant(system=system, worker="holon_stored", size=12_000, options=(option, "postgres"))
+        for system, option in systems.items()
+    )
+    work = Work(
+        name=name,
+        title=f"stored actors on two hosts, CPU time: {title}",
+        unit=MICROSECONDS,
+        entrants=entrants,
+        targets=tuple(Relative(factor=factor, peers=(peer,)) for peer, factor in factors.items()),
+    )
+    return work, replace(work, name=f"{name}-order", title=f"{work.title}, 2 kB", targets=())
 
 
 def _pool(name: str, title: str, size: int, factor: float) -> Work:
@@ -65,4 +87,7 @@ HOST_WORKS = (
         ),
         targets=(Relative(factor=4, peers=("xoscar",)),),
     ),
+    *_stored("stored-read", "read", "stored", {_KEYED: 0.85, _ENTITY: 4.5}),
+    *_stored("stored-write", "write", "stored", {_ENTITY: 3}),
+    *_stored("stored-write-behind", "write with save_every", "save-every", {_KEYED: 0.6}),
 )

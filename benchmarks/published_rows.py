@@ -62,6 +62,14 @@ TABLES = {
     "keyed": (
         Row("keyed-ask", "An ask among 10,000 keys on two hosts", ("xoscar",), is_headline=True),
     ),
+    "stored": (
+        Row("stored-read", "A read", ("holon, keyed", "holon, entity")),
+        Row("stored-write", "A write", ("holon, entity",)),
+        Row("stored-write-behind", "A write with `save_every=1`", ("holon, keyed",)),
+        Row("stored-read-order", "A read, with an order", ("holon, keyed", "holon, entity")),
+        Row("stored-write-order", "A write, with an order", ("holon, entity",)),
+        Row("stored-write-behind-order", "The same with `save_every=1`", ("holon, keyed",)),
+    ),
     "clusters": (
         Row("cluster-jobs-order", "Cluster jobs with an order", ("Ray",), is_headline=True),
         Row("cluster-tasks", "Empty tasks, batched on both sides", ("Ray",), is_headline=True),

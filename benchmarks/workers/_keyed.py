@@ -1,4 +1,4 @@
-"""The work of `keyed-ask`, which is the same for every system."""
+"""The work of `keyed-ask` and `stored-*`, which is the same for every system."""
 
 import asyncio
 import subprocess
@@ -45,19 +45,26 @@ async def call_concurrently(call: Callable[[int], Awaitable[Any]], count: int) -
     return results
 
 
-async def measure_asks(refs: Sequence[Any], add: Add, count: int) -> float:
-    """Return the CPU time of all processes for one ask of an actor that runs."""
+async def measure_asks(
+    refs: Sequence[Any], add: Add, count: int, *, amount: int = 1, settle_s: float = 0.0
+) -> float:
+    """Return the CPU time of all processes for one ask of an actor that runs.
 
-    async def ask_in_turn(amount: int, ask_count: int) -> list[int]:
+    The time includes `settle_s` after the last reply, for the work that follows it.
+    """
+
+    async def ask_in_turn(added: int, ask_count: int) -> list[int]:
         return await call_concurrently(
-            lambda number: add(refs[number % len(refs)], amount), ask_count
+            lambda number: add(refs[number % len(refs)], added), ask_count
         )
 
     await ask_in_turn(0, max(len(refs), warm_up_size(count)))
+    await asyncio.sleep(settle_s)
     before_s = _read_cpu_s()
-    await ask_in_turn(1, count)
+    await ask_in_turn(amount, count)
+    await asyncio.sleep(settle_s)
     used_s = _read_cpu_s() - before_s
-    if sum(await ask_in_turn(0, len(refs))) != count:
+    if sum(await ask_in_turn(0, len(refs))) != amount * count:
         sys.exit("the totals of the actors differ from the number of asks")
     return used_s / count
 
