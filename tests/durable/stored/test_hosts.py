@@ -143,7 +143,7 @@ async def test_a_frozen_host_that_wakes_changes_nothing(bank):
     await asyncio.sleep(15)
     await bank.host(Meter, "b")
     assert await bank.ref(Meter).ask(Meter.add(1), timeout=60) == 1
-    bank.sim.resume("a")
+    bank.sim.resume("a")  # Its interval is overdue, and that of its successor is not.
     await asyncio.sleep(30)
     assert await bank.read_cents(Meter) == 1
 

@@ -1,0 +1,203 @@
+"""A stored actor with every kind of handler, and the checks of what its callers have seen.
+
+The state is a list of unique entries, to which handlers only append. So a history is linearizable
+exactly if each *view* that a caller has got is a prefix of the final list, and is no shorter than
+the views of the calls that had ended before its own began.
+"""
+
+import asyncio
+import time
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from holon_actors import StoredActor, handler
+
+INTERVAL_S = 2
+
+
+@dataclass
+class Entries:
+    items: list[str] = field(default_factory=list)
+
+
+class Journal(StoredActor[Entries], raises=PermissionError, shutdown=2):
+    """An entry that starts with "undone" is made only by code that then fails."""
+
+    def __init__(self, key, failed_reminders, hosts_of_entries):
+        self.failed_reminders = failed_reminders
+        self.hosts_of_entries = hosts_of_entries
+
+    def append(self, entry):
+        self.hosts_of_entries[entry] = (self.system.name, asyncio.get_running_loop().time())
+        self.state.items.append(entry)
+        return self.state.items
+
+    @handler
+    def read(self, entry: str) -> list[str]:
+        return self.state.items
+
+    @handler
+    def read_by_error(self, entry: str) -> None:
+        raise PermissionError(self.state.items)
+
+    @handler(concurrent=9)
+    async def read_beside(self, entry: str) -> list[str]:
+        await asyncio.sleep(0.2)
+        return self.state.items
+
+    @handler
+    def write(self, entry: str) -> list[str]:
+        return self.append(entry)
+
+    @handler
+    async def write_pair(self, entry: str) -> list[str]:
+        self.append(f"half {entry}")
+        await asyncio.sleep(0.4)
+        return self.append(entry)
+
+    @handler
+    async def write_early(self, entry: str) -> list[str]:
+        self.reply(self.append(entry))
+        await asyncio.sleep(0.1)
+
+    @handler
+    def write_deferred(self, entry: str) -> list[str]:
+        asyncio.get_running_loop().call_later(0.2, self.defer_reply().send, self.append(entry))
+
+    @handler
+    def write_and_stop(self, entry: str) -> list[str]:
+        self.stop()
+        return self.append(entry)
+
+    @handler
+    def write_by_timer_and_pipe(self, entry: str) -> list[str]:
+        self.schedule(0.3, Journal.write(f"timer {entry}"))
+        self.pipe_to_self(asyncio.sleep(0.2, Journal.write(f"pipe {entry}")))
+        return self.append(entry)
+
+    @handler(concurrent=9)
+    async def write_beside(self, entry: str) -> list[str]:
+        self.append(f"stretch {entry}")
+        await asyncio.sleep(0.3)
+        return self.append(entry)
+
+    @handler(concurrent=9)
+    async def write_by_stream(self, entry: str) -> AsyncIterator[list[str]]:
+        for part in (f"item {entry}", entry):
+            yield self.append(part)
+            await asyncio.sleep(0.2)
+
+    @handler
+    async def save_and_fail(self, entry: str) -> None:
+        view = [*self.append(entry)]
+        await self.save()
+        self.append(f"undone {entry}")
+        raise PermissionError(view)
+
+    @handler
+    async def fail(self, entry: str) -> None:
+        self.append(f"undone {entry}")
+        await asyncio.sleep(0.2)
+        raise KeyError(entry)
+
+    @handler(concurrent=9)
+    async def fail_beside(self, entry: str) -> None:
+        await asyncio.sleep(0.2)
+        self.append(f"undone {entry}")
+        raise KeyError(entry)
+
+    @handler
+    def plan(self, entry: str) -> list[str]:
+        number = int(entry.rpartition("-")[2])
+        delay_s = 1 + number % 7
+        message = Journal.fire(entry, time.time() + delay_s, fails_once=number % 3 == 0)
+        self.remind(entry, message, after=delay_s)
+        self.append(f"planned {entry}")
+        return self.append(entry)
+
+    @handler
+    def cancel(self, entry: str) -> list[str]:
+        planned = [item for item in self.state.items if item.startswith("planned ")]
+        name = planned[-1].split()[1] if planned else None
+        if name is not None and f"fired {name}" not in self.state.items:
+            self.cancel_reminder(name)
+            self.append(f"cancelled {name} by {entry}")
+        return self.append(entry)
+
+    @handler
+    async def fire(self, entry: str, due: float, *, fails_once: bool) -> None:
+        self.append(f"early {entry}" if time.time() < due - 0.001 else f"fired {entry}")
+        await asyncio.sleep(0.1)
+        if fails_once and entry not in self.failed_reminders:
+            self.failed_reminders.add(entry)
+            raise PermissionError
+
+    @handler
+    def erase(self, entry: str) -> None:
+        self.delete()
+
+
+class QuickJournal(Journal, save_every=INTERVAL_S):
+    pass
+
+
+METHODS = [
+    *("read", "read", "read_by_error", "read_beside"),
+    *("write", "write_pair", "write_early", "write_deferred", "write_and_stop", "write_beside"),
+    *("write_by_timer_and_pipe", "write_by_stream", "save_and_fail", "fail", "fail_beside"),
+    *("plan", "plan", "cancel"),
+]
+
+
+class View(NamedTuple):
+    """The state that a call has shown to its caller."""
+
+    method: str
+    entry: str
+    began_at: float
+    ended_at: float
+    items: list[str]
+
+
+def check_no_entry_twice(final):
+    repeated = [entry for entry, count in Counter(final).items() if count > 1]
+    assert not repeated, f"a change counts twice: {repeated}"
+
+
+def check_views_are_kept(views, final):
+    for view in views:
+        lost = [entry for entry in view.items if entry not in final]
+        assert not lost, f"{view.method} has shown a change that is lost: {lost}"
+        assert view.items == final[: len(view.items)], f"{view.method} has shown another order"
+
+
+def check_views_are_fresh(views):
+    for view in views:
+        earlier = [other for other in views if other.ended_at < view.began_at]
+        newest_length = max((len(other.items) for other in earlier), default=0)
+        assert len(view.items) >= newest_length, f"{view.method} of {view.entry} is stale"
+
+
+def check_transactions_are_whole(final, refused_entries):
+    for entry in final:
+        assert not entry.startswith("undone "), f"a failed handler has left {entry!r}"
+        assert entry not in refused_entries, f"a refused ask has left {entry!r}"
+        is_half = entry.startswith("half ")
+        assert not is_half or entry.split()[1] in final, f"a handler has left only {entry!r}"
+
+
+def check_reminders(final, dead_letter_count):
+    events = defaultdict(list)
+    for entry in final:
+        event, *names = entry.split()
+        if event in ("planned", "cancelled", "fired", "early"):
+            events[names[0]].append(event)
+    unfinished = [name for name, history in events.items() if history == ["planned"]]
+    assert len(unfinished) <= dead_letter_count, f"the reminders {unfinished} have not fired"
+    for name, history in events.items():
+        is_right = history[0] == "planned" and (
+            history[1:] == ["fired"] or set(history[1:]) <= {"cancelled"}
+        )
+        assert is_right, f"the reminder {name} has this history: {history}"
