@@ -332,14 +332,14 @@ async def new_voters_know_a_blocked_host(sim):
 
 
 async def a_change_of_voters_costs_a_blocked_host_no_state(sim):
-    """While the lease of the only host lapses, voters leave for good, are deployed, or crash."""
+    """While the lease of the only host lapses, a voter leaves for good, is deployed, or crashes."""
     site = Site(sim)
     await site.form(voters=pick(sim, "voters", (2, 3)), hosts=1, are_all_seeds=True)
     site.meanwhile(site.stand_still(min(site.hosts), pick(sim, "seconds", (6, 9)), is_frozen=False))
     change = pick(sim, "change", ("scale down", "deploy", "crash"))
     if change == "scale down":
-        for voter in site.voters[1:]:
-            await site.shut_down(voter)
+        # If two of three leave, the host may hear of the second too late, as the manual states.
+        await site.shut_down(site.voters[-1])
     elif change == "deploy":
         await site.restart(site.voters[-1], is_crash=False, pause_s=pick(sim, "away", (1, 8)))
     else:
