@@ -541,6 +541,22 @@ async def test_a_lost_link_is_one_log_record_with_all_facts(
     ]
 
 
+@pytest.mark.parametrize(("later_s", "level"), [(0, "INFO"), (60, "WARNING")])
+@virtual_pair
+async def test_an_aborted_handshake_is_no_warning_just_after_the_peer_has_shut_down(
+    pair: Any, caplog: pytest.LogCaptureFixture, later_s: float, level: str
+) -> None:
+    one, two = pair
+    address = two.spawn(Account).address
+    await one.connect("inproc://two")
+    await two.shutdown()
+    await asyncio.sleep(0.1 + later_s)
+    conversation = one._remote.reach(address)
+    with caplog.at_level(logging.INFO, "holon_actors.remote"):
+        one._remote.packet_receiver.broken(conversation.channel, "the handshake was aborted")
+    assert [record.levelname for record in caplog.records] == [level]
+
+
 @virtual_pair
 async def test_a_node_without_a_known_name_is_logged_by_its_endpoint(pair: Any) -> None:
     one, _ = pair

@@ -91,11 +91,13 @@ async def test_a_frame_beyond_the_limit_ends_the_connection_and_takes_no_memory(
 
 
 async def test_a_caller_that_is_cut_off_for_its_frames_is_one_line_in_the_log(open_target, caplog):
+    caplog.set_level("INFO", "holon_transports")
     for _ in range(5):
         await open_target.throw(b"\x02" + struct.pack(">Q", 2**40) + bytes(1000), greeted=True)
     await until(lambda: "was disconnected" in caplog.text)
     await open_target.serves()
-    lines = [r.getMessage() for r in caplog.records if r.levelname == "WARNING"]
+    lines = [r.getMessage() for r in caplog.records if "was disconnected" in r.getMessage()]
+    assert "WARNING" not in caplog.text, "a caller that merely leaves looks the same"
     assert len(lines) == 1
     assert open_target.endpoint in lines[0]
     assert "1000000 bytes" in lines[0]

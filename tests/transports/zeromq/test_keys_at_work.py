@@ -133,6 +133,7 @@ async def test_a_stranger_is_refused_and_both_sides_are_told_why(site, start, ca
 
 
 async def test_the_reason_is_told_and_logged_once_however_often_it_is_tried(site, start, caplog):
+    caplog.set_level("INFO", "holon_transports")
     server, stranger = site("server"), site("stranger")
     stranger.knows(server)
     at_server, at_stranger = start(server), start(stranger)
