@@ -77,9 +77,24 @@ class Echo(Actor):
 
 def setup(system):
     system.cluster.host(Echo)
+"""
+STORED = """
+from dataclasses import dataclass
+from pathlib import Path
+from holon_actors import StoredActor
 
-def only_vote(system):
-    pass
+@dataclass
+class Count:
+    total: int = 0
+
+class Tally(StoredActor[Count]):
+    def receive(self, amount, sender):
+        self.state.total += amount
+        return self.state.total
+
+def setup(system):
+    system.cluster.host(Tally)
+    system.cluster.host(Tally, name="Apart", store=Path(__file__).with_name("apart.db"))
 """
 FLOW = """
 from holon_actors import flow
@@ -103,9 +118,9 @@ class Purse(Entity[Coins]):
 def run_node(write, tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))  # Killed systems leave their sockets there.
 
-    def run(source, *args, setup="setup", **options):
+    def run(source, *args, **options):
         file = tmp_path / write("app.py", source)
-        return running("node", str(file), f"--setup={file}:{setup}", *args, **options)
+        return running("node", str(file), f"--setup={file}:setup", *args, **options)
 
     return run
 
@@ -119,7 +134,8 @@ def test_a_non_voter_with_only_keys_is_ready_once_it_has_a_lease(run_node):
     options = (f"--join=tcp://127.0.0.1:{port}", "--heartbeat=0.5s")
     with run_node(ECHO, "--port=0", "--non-voter", *options) as host:
         wait_for(host, "keyed actors: this node is not a member of a cluster")
-        with run_node(ECHO, f"--port={port}", *options, setup="only_vote"):
+        with running("node", f"--port={port}", *options) as voter:
+            assert (voter.said["node"], voter.said["flows"]) == ("voter", [])
             wait_for(host, "ok")
         wait_for(host, "keyed actors: ")
 
@@ -133,6 +149,35 @@ def test_a_node_with_flows_and_a_voter_are_ready_without_a_lease(run_node, sourc
     options = (f"--join=tcp://127.0.0.1:{port}", "--heartbeat=0.5s")
     with run_node(source, "--port=0", *role, *options) as node:
         wait_for(node, "ok")
+
+
+@pytest.mark.parametrize(
+    ("option", "error"),
+    [
+        ("--setup=app.py:setup", "--setup needs FILE"),
+        ("--non-voter", "--non-voter needs FILE"),
+        ("--store=jobs.db", "--store needs FILE"),
+        ("--lease=5s", "--lease needs FILE"),
+    ],
+)
+def test_a_node_without_a_file_rejects_the_options_of_a_host(holon, option, error):
+    ended = holon("node", "--join=tcp://127.0.0.1:1", option)
+    assert (ended.code, error in ended.err) == (2, True), ended.err
+
+
+def test_a_node_needs_a_file_or_seeds(holon):
+    ended = holon("node", "--port=0")
+    assert (ended.code, "specify FILE, or --join" in ended.err) == (2, True), ended.err
+
+
+def test_a_stored_actor_uses_the_store_of_its_node_unless_it_has_its_own(run_node, holon, tmp_path):
+    stores = {"Tally": tmp_path / "node.db", "Apart": tmp_path / "apart.db"}
+    with run_node(STORED, "--port=0", f"--store={stores['Tally']}") as node:
+        for name, store in stores.items():
+            asked = holon("ask", node.said["address"], f"/keyed/{name}/ada", "5", "--timeout", 60)
+            assert asked.code == 0, asked.err
+            shown = holon("entities", "show", name, "ada", f"--store={store}", "--json")
+            assert json.loads(shown.out)["state"] == {"total": 5}
 
 
 def test_a_keyed_actor_reaches_the_entities_of_its_node_also_in_its_last_hook(
@@ -165,12 +210,26 @@ def test_holon_ask_waits_for_a_new_cluster_unless_it_has_a_timeout(run_node, hol
     (port,) = free_ports(1)
     options = (f"--join=tcp://127.0.0.1:{port}", "--heartbeat=2s")
     with (
-        run_node(ECHO, f"--port={port}", *options, setup="only_vote") as voter,
+        running("node", f"--port={port}", *options) as voter,
         run_node(ECHO, "--port=0", "--non-voter", *options),
     ):
         ask = ("ask", voter.said["address"], "/keyed/Echo/ada", "42")
         assert "within 0.1 s" in holon(*ask, "--timeout", "0.1s").err
         assert holon(*ask).out.strip() == "42"
+
+
+@pytest.mark.full
+def test_a_voter_without_a_file_serves_a_host_of_the_last_release(
+    run_node, holon, previous_release
+):
+    (port,) = free_ports(1)
+    seed = f"--join=tcp://127.0.0.1:{port}"
+    with (
+        running("node", f"--port={port}", seed) as voter,
+        run_node(ECHO, "--port=0", "--non-voter", seed, version=previous_release),
+    ):
+        asked = holon("ask", voter.said["address"], "/keyed/Echo/ada", "42", "--timeout", 60)
+        assert asked.out.strip() == "42", asked.err
 
 
 def test_holon_ask_reaches_a_key_on_the_last_release(run_node, holon, previous_release):
