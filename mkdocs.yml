@@ -111,6 +111,7 @@ nav:
           - how-to/test-actors.md
           - how-to/spread-actors.md
           - how-to/chat-rooms.md
+          - how-to/deploy-keyed-actors.md
           - how-to/exactly-one.md
           - how-to/embed-actors.md
           - how-to/simulate-faults.md

@@ -14,6 +14,7 @@ from holon_actors.cli.options.configuration import SECRETS
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 KUBERNETES = REPOSITORY / "docs/deploy/kubernetes"
+KEYED = KUBERNETES / "keyed"
 DIRECTORIES = sorted(file.parent for file in KUBERNETES.rglob("kustomization.yaml"))
 NAMESPACE = "shop"
 SYSTEMD = REPOSITORY / "docs/deploy/systemd"
@@ -55,7 +56,7 @@ def container_of(workload: Document) -> Document:
 
 def environment_of(workload: Document, pod: str) -> dict[str, str]:
     """Return the environment of a container, as a pod of that name has it."""
-    fields = {"metadata.name": pod, "metadata.namespace": NAMESPACE}
+    fields = {"metadata.name": pod, "metadata.namespace": NAMESPACE, "status.podIP": f"{pod}.ip"}
     values: dict[str, str] = {}
     for each in container_of(workload)["env"]:
         value = each.get("value") or fields[each["valueFrom"]["fieldRef"]["fieldPath"]]

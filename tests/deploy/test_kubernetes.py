@@ -15,6 +15,7 @@ from holon_actors.cli.options.params import DURATION
 from holon_actors.flows.loading import load_flows
 from tests.deploy.deployed import (
     DIRECTORIES,
+    KEYED,
     KUBERNETES,
     NAMESPACE,
     Document,
@@ -157,6 +158,27 @@ def test_coordinators_and_workers_know_the_addresses_of_all_pods() -> None:
     assert joined == [f"{address}?peer=coordinator" for address in advertised]
 
 
+def test_all_members_have_the_addresses_of_the_voters_as_seeds() -> None:
+    voters, hosts, gateways = workloads(KEYED)
+    service = documents(KEYED)[0]
+    name, spec = voters["metadata"]["name"], voters["spec"]
+    assert spec["serviceName"] == service["metadata"]["name"]
+    assert service["spec"]["publishNotReadyAddresses"]
+    pods = [f"{name}-{number}" for number in range(spec["replicas"])]
+    advertised = [environment_of(voters, pod)["HOLON_ADVERTISE"] for pod in pods]
+    assert advertised == [f"tcp://{pod}.{spec['serviceName']}.{NAMESPACE}:7400" for pod in pods]
+    seeds = ", ".join(f"{address}?peer=voter" for address in advertised)
+    assert environment_of(voters, "pod")["HOLON_NODE_JOIN"] == seeds
+    assert environment_of(hosts, "pod")["HOLON_NODE_JOIN"] == seeds
+    assert environment_of(gateways, "pod")["GATEWAY_SEEDS"] == seeds
+
+
+def test_hosts_and_gateways_advertise_their_ip_addresses() -> None:
+    _, hosts, gateways = workloads(KEYED)
+    assert environment_of(hosts, "pod")["HOLON_ADVERTISE"] == "tcp://pod.ip:7400"
+    assert environment_of(gateways, "pod")["GATEWAY_ADVERTISE"] == "tcp://pod.ip:7400"
+
+
 def test_the_patch_for_existing_groups_has_the_addresses_without_the_namespace() -> None:
     patch = yaml.safe_load((KUBERNETES / "short-names.yaml").read_text())
     coordinators, _ = workloads(KUBERNETES)
@@ -185,7 +207,7 @@ def test_selectors_and_targets_find_pods() -> None:
         assert target is None or (target["kind"], target["name"]) in names
 
 
-@pytest.mark.parametrize("directory", DIRECTORIES, ids=lambda each: each.name)
+@pytest.mark.parametrize("directory", sorted({*DIRECTORIES} - {KEYED}), ids=lambda each: each.name)
 async def test_the_flows_run(directory: Path) -> None:
     (flow,) = load_flows(str(directory / "flows.py")).values()
     async with Engine() as engine:

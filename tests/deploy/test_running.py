@@ -22,6 +22,7 @@ from holon_actors.distributed import CoordinatorClient
 from holon_actors.integrations.grpc import GrpcClient
 from holon_actors.integrations.http import HttpClient
 from tests.deploy.deployed import (
+    KEYED,
     KUBERNETES,
     REPOSITORY,
     Document,
@@ -58,10 +59,14 @@ class Deployed:
         self.folder = folder
         self.running = running
         self.ports: dict[str, int] = {}
-        for name in ("coordinator", "worker", "client"):
-            keygen.main([str(folder / "keys"), "--name", name], standalone_mode=False)
-        for each in kustomization()["secretGenerator"]:
-            mount(folder / each["name"], [folder / file for file in each["files"]])
+        self.add_keys(KUBERNETES, "coordinator", "worker", "client")
+
+    def add_keys(self, directory: Path, *names: str) -> None:
+        """Create keys, and then all secrets of a directory, whose other files must exist."""
+        for name in names:
+            keygen.main([str(self.folder / "keys"), "--name", name], standalone_mode=False)
+        for secret in kustomization(directory)["secretGenerator"]:
+            mount(self.folder / secret["name"], [self.folder / file for file in secret["files"]])
 
     def add_secret(self, directory: Path, text: str) -> None:
         """Create the secret of an application, which has one file."""
@@ -183,6 +188,42 @@ async def test_the_consumer_writes_the_result_of_an_entry(tmp_path: Path) -> Non
         assert [fields[b"data"] for _, fields in results] == [b"3"]
         code, log = await ended(process)
         assert code == 0, log
+
+
+async def test_a_count_outlasts_a_deploy_of_a_voter_and_of_the_host(tmp_path: Path) -> None:
+    voters, hosts, gateways = workloads(KEYED)
+    voter_pods = [f"holon-voter-{number}" for number in range(3)]
+    pods = [*voter_pods, "host-old", "host-new", "gateway-x"]
+    (tmp_path / "secrets").mkdir()
+    (tmp_path / "secrets/store-url").write_text(f"{tmp_path / 'counts.db'}\n")
+    (tmp_path / "secrets/tokens").write_text("a-token\n")
+
+    async def start_ready(workload: Document, pod: str) -> tuple[Process, dict[str, Any]]:
+        process, said = await deployed.start(workload, pod)
+        await wait_for_readiness(said["health"], "ok")
+        return process, said
+
+    async def stop(process: Process) -> None:
+        code, log = await ended(process)
+        assert code == 0, log
+
+    async with AsyncExitStack() as running:
+        deployed = Deployed(tmp_path, running)
+        deployed.add_keys(KEYED, "voter", "host", "gateway", "ops")
+        deployed.ports = dict(zip(pods, free_ports(len(pods)), strict=True))
+        (voter, _), *_ = await asyncio.gather(*(start_ready(voters, pod) for pod in voter_pods))
+        (old_host, _), (gateway, said) = await asyncio.gather(
+            start_ready(hosts, "host-old"), start_ready(gateways, "gateway-x")
+        )
+        running.callback(gateway.kill)  # A drain would wait for its delay.
+        async with HttpClient(said["http"], headers={"authorization": "Bearer a-token"}) as client:
+            assert await client.call("/count", "ada") == 1
+            await stop(voter)
+            await start_ready(voters, voter_pods[0])
+            new_host, _ = await start_ready(hosts, "host-new")
+            await stop(old_host)
+            assert await client.call("/count", "ada") == 2
+        await stop(new_host)
 
 
 def metric_of_the_autoscaler() -> str:

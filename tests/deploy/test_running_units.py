@@ -15,7 +15,7 @@ from redis import Redis
 
 from holon_actors import CoordinatorClient, Curve, HttpClient
 from holon_actors.cli.commands.keygen import command as keygen
-from tests.deploy.deployed import KUBERNETES, SYSTEMD
+from tests.deploy.deployed import KEYED, KUBERNETES, SYSTEMD
 from tests.deploy.probing import wait_for_readiness
 from tests.support.ports import free_ports
 from tests.support.services.redis import RedisServer
@@ -52,6 +52,16 @@ def start_unit(tmp_path):
         yield start
 
 
+def create_keys(directory, *names):
+    """Return the directory of the public keys."""
+    known = directory / "known"
+    known.mkdir()
+    for name in names:
+        keygen.main([str(directory), "--name", name], standalone_mode=False)
+        shutil.copy(directory / f"{name}.key", known)
+    return known
+
+
 def test_the_restriction_refuses_another_family():
     command = [*RESTRICT, "AF_UNIX", sys.executable, "-c", "import socket; socket.socket()"]
     ended = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -59,11 +69,7 @@ def test_the_restriction_refuses_another_family():
 
 
 async def test_the_coordinator_and_the_worker_run_a_flow(start_unit, tmp_path):
-    known = tmp_path / "known"
-    known.mkdir()
-    for name in ("coordinator", "worker", "client"):
-        keygen.main([str(tmp_path), "--name", name], standalone_mode=False)
-        shutil.copy(tmp_path / f"{name}.key", known)
+    known = create_keys(tmp_path, "coordinator", "worker", "client")
     (port,) = free_ports(1)
     address = f"tcp://127.0.0.1:{port}"
     start_unit("coordinator", HOLON_BIND=address, HOLON_ADVERTISE=address, HOLON_MEMBERS=address)
@@ -71,6 +77,22 @@ async def test_the_coordinator_and_the_worker_run_a_flow(start_unit, tmp_path):
     keys = Curve(tmp_path / "client.key_secret", authorized=known)
     async with CoordinatorClient(f"{address}?peer=coordinator", security=keys) as client:
         assert await client.execute("count_words", "a few words") == 3
+
+
+async def test_the_voter_and_the_host_serve_a_key(start_unit, tmp_path):
+    known = create_keys(tmp_path, "voter", "host", "ops")
+    shutil.copy(KEYED / "counters.py", tmp_path)
+    (tmp_path / "store-url").write_text(f"{tmp_path / 'counts.db'}\n")
+    voter, host = (f"tcp://127.0.0.1:{port}" for port in free_ports(2))
+    seed = f"{voter}?peer=voter"
+    start_unit("voter", HOLON_BIND=voter, HOLON_ADVERTISE=voter, HOLON_NODE_JOIN=seed)
+    said = start_unit("host", HOLON_BIND=host, HOLON_ADVERTISE=host, HOLON_NODE_JOIN=seed)
+    await wait_for_readiness(said["health"], "ok")
+    ask = ("ask", seed, "/keyed/Counter/ada", '{"type": "add", "amount": 3}', "--timeout=60")
+    keys = (f"--security={tmp_path / 'ops.key_secret'}", f"--authorized={known}")
+    command = [sys.executable, "-m", "holon_actors", *ask, *keys]
+    asked = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
+    assert asked.stdout.strip() == "3", asked.stderr
 
 
 async def test_the_server_responds(start_unit, tmp_path):
