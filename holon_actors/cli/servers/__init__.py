@@ -7,6 +7,7 @@ The modules:
   store's engine needs.
 - `holon serve` and `holon node`: `served_file` builds the servers, and `server_group` runs them as
   one. `actor_host` accepts remote children and keys, and `node_setup` runs `--setup`.
+  `voter_readiness` has a new voter wait for its hosts.
 - `holon worker`: `store_worker` is for `--store`, `celery_worker` for `--celery`, and
   `worker_restart` for `--max-tasks`. A host of entities listens on a `socket_file`.
 - `--processes`: `process_group` supervises each `served_process` over a `process_link`. `heartbeat`
