@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import math
 import threading
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -223,6 +225,24 @@ async def test_an_unused_system_starts_with_its_first_actor() -> None:
 def test_limits_out_of_range_are_refused(options: dict[str, Any]) -> None:
     with pytest.raises(ConfigError, match=next(iter(options))):
         ActorSystem("test", **options)
+
+
+@pytest.mark.parametrize("setting", ["heartbeat", "ask_timeout", "slow_handler"])
+@pytest.mark.parametrize("duration", ["30s", "0.5 min", timedelta(seconds=30), 30])
+def test_each_time_of_a_system_takes_a_duration(setting, duration):
+    assert getattr(ActorSystem("test", **{setting: duration}), setting) == 30
+
+
+@pytest.mark.parametrize("setting", ["heartbeat", "ask_timeout", "slow_handler"])
+@pytest.mark.parametrize("duration", ["soon", "0s", "", None, [30], math.nan])
+def test_a_time_that_is_no_duration_is_rejected_by_its_name(setting, duration):
+    with pytest.raises(ConfigError, match=setting):
+        ActorSystem("test", **{setting: duration})
+
+
+def test_the_limits_of_asks_and_handlers_may_be_infinite():
+    system = ActorSystem("test", ask_timeout=math.inf, slow_handler=math.inf)
+    assert (system.ask_timeout, system.slow_handler) == (math.inf, math.inf)
 
 
 def test_a_name_that_does_not_fit_an_address_is_refused() -> None:
