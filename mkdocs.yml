@@ -88,83 +88,93 @@ extra:
     concepts/actors.md: concepts/overview.md#actors-and-entities
     concepts/clusters.md: concepts/overview.md#clusters
     storage-formats.md: upgrading.md#storage-formats
+    how-to/spread-actors.md: remote-children.md#pools
 
 # A page without a label is listed under its title.
 nav:
-  - Home: index.md
-  - Start:
-      - installation.md
-      - actors-tutorial.md
-      - tour.md
-      - concepts/overview.md
-  - Actors:
-      - Actors: actors.md
-      - dispatchers.md
-      - Nodes and membership: nodes.md
-      - keyed-actors.md
-      - stored-actors.md
-      - remote-children.md
-      - remote-moves.md
-      - Values between processes: values.md
-      - Simulation: simulation.md
-      - How-to:
+  # The core, in the order in which a newcomer reads it.
+  - Manual:
+      - Home: index.md
+      - Start:
+          - installation.md
+          - actors-tutorial.md
+          - concepts/overview.md
+      - One process:
+          - Actors: actors.md
+          - supervision.md
+          - dispatchers.md
           - how-to/test-actors.md
-          - how-to/spread-actors.md
+      - Many hosts:
+          - Nodes and membership: nodes.md
+          - keyed-actors.md
+          - stored-actors.md
+          - remote-children.md
+      - Flows:
+          - tour.md
+          - tutorial.md
+      - Production:
+          - Deployment: deploy.md
+          - troubleshooting.md
+  - Details:
+      - Actors:
+          - streams.md
+          - remote-moves.md
+          - large-clusters.md
+          - Values between processes: values.md
+          - Simulation: simulation.md
+      - Flows and the engine:
+          - Flows: flows.md
+          - Engine: engine.md
+          - Resources: resources.md
+          - Retries: retries.md
+          - Differences between the ways of running: differences.md
+          - Debugging: debugging.md
+      - Clusters:
+          - Coordinators and workers: cluster.md
+          - Service mesh: mesh.md
+          - Raft: raft.md
+          - Operating Raft: raft-operation.md
+      - Serving:
+          - HTTP and gRPC: serving.md
+          - HTTP routes, results and callers: http-routes.md
+      - Operation:
+          - Command line: command-line.md
+          - Security: security.md
+          - Metrics and run reports: observability.md
+          - Logging: logging.md
+          - Tracing: tracing.md
+          - Dashboard: dashboard.md
+          - Performance: performance.md
+          - Migration: migration.md
+          - Upgrading: upgrading.md
+          - Changelog: repository/CHANGELOG.md
+  - How-to:
+      - Actors:
           - how-to/chat-rooms.md
           - how-to/deploy-keyed-actors.md
           - how-to/exactly-one.md
           - how-to/embed-actors.md
           - how-to/simulate-faults.md
           - how-to/property-based-tests.md
-  - Flows and the engine:
-      - tutorial.md
-      - Flows: flows.md
-      - Engine: engine.md
-      - Resources: resources.md
-      - Retries: retries.md
-      - Differences between the ways of running: differences.md
-      - Debugging: debugging.md
-      - How-to:
+      - Flows and the engine:
           - how-to/configure.md
           - how-to/cpu-bound-work.md
           - how-to/every-call.md
           - how-to/retry-after.md
           - how-to/several-files.md
           - how-to/debug-a-flow.md
-  - Clusters:
-      - Coordinators and workers: cluster.md
-      - Service mesh: mesh.md
-      - Raft: raft.md
-      - Operating Raft: raft-operation.md
-      - How-to:
+      - Clusters:
           - how-to/score-a-table.md
           - how-to/add-a-machine.md
           - how-to/replicate-coordinators.md
           - how-to/change-raft-members.md
           - how-to/recover-raft.md
-  - Serving:
-      - HTTP and gRPC: serving.md
-      - HTTP routes, results and callers: http-routes.md
-      - How-to:
+      - Serving:
           - how-to/serve-a-model.md
           - how-to/use-a-database.md
           - how-to/chat.md
           - how-to/testing-routes.md
-  - Operation:
-      - Deployment: deploy.md
-      - Command line: command-line.md
-      - Security: security.md
-      - troubleshooting.md
-      - Metrics and run reports: observability.md
-      - All metrics: reference/metrics.md
-      - Logging: logging.md
-      - Tracing: tracing.md
-      - Dashboard: dashboard.md
-      - Performance: performance.md
-      - Migration: migration.md
-      - Upgrading: upgrading.md
-      - Changelog: repository/CHANGELOG.md
-      - How-to:
+      - Operation:
           - how-to/monitor.md
           - how-to/sentry.md
   - Add-ons:
@@ -211,6 +221,7 @@ nav:
   - Reference:
       - concepts/glossary.md
       - Commands: reference/commands.md
+      - All metrics: reference/metrics.md
       - Python API:
           - Overview: reference/index.md
           - Actors: reference/actors.md
@@ -237,8 +248,8 @@ nav:
           - Base errors: reference/errors.md
           - Transports: reference/transports.md
           - Thespian compatibility: reference/thespian.md
-  - Contribute:
-      - Contributing: repository/CONTRIBUTING.md
-      - Architecture: repository/ARCHITECTURE.md
-      - Security policy: repository/SECURITY.md
-      - Storage formats: repository/FORMATS.md
+      - Contribute:
+          - Contributing: repository/CONTRIBUTING.md
+          - Architecture: repository/ARCHITECTURE.md
+          - Security policy: repository/SECURITY.md
+          - Storage formats: repository/FORMATS.md
