@@ -19,6 +19,7 @@ from tests.support.last_release import (
     WITHOUT_ARGS,
     WITHOUT_KEYS,
     WITHOUT_NON_VOTERS,
+    WITHOUT_STORED_ACTORS,
     Release,
     unpack_release,
 )
@@ -102,6 +103,14 @@ def release_0_11_0(
 ) -> Release:
     """The last release without keyed actors."""
     return _unpacked(request, tmp_path_factory, WITHOUT_KEYS)
+
+
+@pytest.fixture(scope="session")
+def release_0_12_0(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Release:
+    """The last release without stored actors."""
+    return _unpacked(request, tmp_path_factory, WITHOUT_STORED_ACTORS)
 
 
 @pytest.fixture(scope="session")

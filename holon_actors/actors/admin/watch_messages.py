@@ -8,7 +8,7 @@ ages, they do not change while nothing happens.
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Any
+from typing import Any, ClassVar
 
 from holon_actors.actors.kernel.message import message
 
@@ -68,12 +68,19 @@ class GetKeyed:
 
     `name` selects one name, and `key` adds the details of one of its keys. Each other member gets
     `timeout_s` to reply. With `is_local`, the node describes only itself, for another node's reply.
+
+    `busiest` adds so many running keys of each name, at most `BUSIEST_MAX`. The hosts first count
+    their messages for `SAMPLE_S`, which delays the reply. A host of release 0.12 lists none.
     """
+
+    BUSIEST_MAX: ClassVar[int] = 1_000
+    SAMPLE_S: ClassVar[float] = 1.0
 
     name: str | None = None
     key: str | None = None
     timeout_s: float = 2.0
     is_local: bool = False
+    busiest: int = 0
 
 
 @message(name="holon.admin.GetNodes")

@@ -8,6 +8,7 @@ import pytest
 from holon_actors.actors import metrics
 from holon_actors.actors.admin import Asked, Deliver
 from holon_actors.actors.admin.install import admin_of
+from holon_actors.actors.keyed import slot_walks
 from tests.actors.keyed.watched_cluster import KEYS, Room, in_cluster
 
 pytestmark = pytest.mark.slow
@@ -83,6 +84,8 @@ async def test_messages_without_a_host_are_counted_at_their_caller(cluster):
     assert list_waits(report["key"]) == [("gateway", 2, reason)]
     assert report["key"]["host"] is None
     assert read(cluster, "gateway", metrics.KEYED_WAITING) == 3
+    assert read(cluster, "gateway", metrics.KEYED_WAITING_AGE) == pytest.approx(1, abs=0.2)
+    assert report["names"][0]["waiting"][0]["age_s"] == pytest.approx(1, abs=0.2)
 
 
 @in_cluster
@@ -99,6 +102,7 @@ async def test_a_handoff_shows_the_old_actor_and_the_held_messages(cluster):
     reason = "its previous actor is still finishing at sim:east"
     assert list_waits(room) == [("west", moving, reason)]
     assert read(cluster, "west", metrics.KEYED_WAITING) == moving
+    assert read(cluster, "west", metrics.KEYED_WAITING_AGE) == pytest.approx(1, abs=0.2)
 
     key = next(iter(cluster.systems["west"]._keyed.names["Room"].host.slots))
     report = (await cluster.survey("gateway", "Room", key))["key"]
@@ -136,3 +140,51 @@ async def test_a_host_that_kills_its_actors_logs_why_once(cluster, keyed_log):
     await asyncio.sleep(30)
     (warning,) = [text for text in keyed_log.messages if "kills" in text]
     assert f"east kills its {len(KEYS)} keyed actors, because it has not reached most" in warning
+
+
+@in_cluster
+async def test_a_fenced_host_reports_its_missing_lease_and_remembers_the_fence(cluster):
+    async def describe_east():
+        (host,) = (await cluster.survey("east"))["names"][0]["hosts"]
+        assert read(cluster, "east", metrics.KEYED_NO_LEASE) == (not host["has_lease"])
+        return host["has_lease"], read(cluster, "east", metrics.KEYED_FENCES), host["fence"]
+
+    await cluster.host("east")
+    await cluster.locate_all()
+    assert await describe_east() == (True, 0, None)
+
+    cluster.sim.network.partition({"east"}, {"voter", "gateway", "west"})
+    await asyncio.sleep(30)
+    has_lease, fence_count, fence = await describe_east()
+    assert (has_lease, fence_count, fence["keys"]) == (False, 1, len(KEYS))
+    assert "not reached most voters" in fence["reason"]
+    assert 23 < fence["age_s"] < 27
+
+    cluster.sim.network.heal()
+    await asyncio.sleep(40)
+    assert (await describe_east())[:2] == (True, 1)
+
+
+@pytest.mark.parametrize("member", MEMBERS)
+@in_cluster
+async def test_keys_rank_by_their_present_messages_over_all_hosts(cluster, member, monkeypatch):
+    monkeypatch.setattr(slot_walks, "_SLICE", 2)
+    await cluster.host("east", "west")
+    hosts = await cluster.locate_all()
+    hot, once_hot = [key for key in KEYS if hosts[key] == "east"][:2]
+    stuck = next(key for key in KEYS if hosts[key] == "west")
+    for _ in range(500):
+        cluster.ref(once_hot).tell(Room.say("hello"))
+    for _ in range(6):
+        cluster.ref(stuck).tell(Room.work(5))
+    await asyncio.sleep(1)
+
+    survey = asyncio.ensure_future(cluster.survey(member, "Room", busiest=3))
+    while not survey.done():
+        cluster.ref(hot).tell(Room.say("hello"))
+        await asyncio.sleep(0.05)
+    assert survey.result()["silent"] == []
+    busiest = survey.result()["names"][0]["busiest"]
+    assert [(row["key"], row["unread"]) for row in busiest] == [(hot, 0), (stuck, 5), (once_hot, 0)]
+    assert [row["rate"] for row in busiest] == [pytest.approx(20, abs=3), 0, 0]
+    assert busiest[2]["handled"] == 501

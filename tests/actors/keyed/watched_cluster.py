@@ -60,8 +60,8 @@ class WatchedCluster:
     async def locate_all(self):
         return {key: await self.ref(key).ask(Room.locate()) for key in KEYS}
 
-    async def survey(self, member, name=None, key=None):
-        return await admin_of(self.systems[member]).ask(GetKeyed(name, key, 0.5))
+    async def survey(self, member, name=None, key=None, busiest=0):
+        return await admin_of(self.systems[member]).ask(GetKeyed(name, key, 0.5, busiest=busiest))
 
 
 async def _run_in_simulation(test, sim):
