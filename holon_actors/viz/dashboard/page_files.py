@@ -11,7 +11,7 @@ import re
 from pathlib import Path
 
 PAGE = Path(__file__).parent / "page"
-_STYLES = ("base", "layout", "actors", "panels", "views", "calls", "cluster", "store")
+_STYLES = ("base", "layout", "actors", "panels", "views", "calls", "cluster", "store", "keys")
 _IMPORT = re.compile(r'^import (?:\* as )?(\w+|\{[^}]*\}) from "(.+)";$', re.MULTILINE)
 _EXPORT = re.compile(r"^export ((?:async function|function|class|const) (\w+))", re.MULTILINE)
 _TYPES = {".html": "text/html", ".js": "text/javascript", ".svg": "image/svg+xml"}

@@ -38,6 +38,7 @@ BODY_MAX = 1_000_000  # The most bytes in the body of a request.
 MODULES: list[str] = [
     "holon_actors.viz.dashboard.call_routes",
     "holon_actors.viz.dashboard.cluster_api",
+    "holon_actors.viz.dashboard.keyed_api",
     "holon_actors.viz.dashboard.store_views",
 ]
 

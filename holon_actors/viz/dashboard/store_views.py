@@ -75,7 +75,11 @@ _RETENTION_S = 7 * 86_400.0
 async def _types(jobs: JobStore, _query: Query, _: bool) -> Data:
     """Return the entity types."""
     types = await entity_queries.entity_types(jobs.connection, COUNT_MAX)
-    return {"types": list(map(asdict, types)), "count_max": COUNT_MAX}
+    return {
+        "types": list(map(asdict, types)),
+        "count_max": COUNT_MAX,
+        "has_stored_actors": await entity_queries.has_stored_actors(jobs.connection),
+    }
 
 
 async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
@@ -118,6 +122,7 @@ async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
     ]
     return {
         "exists": entity.exists,
+        "has_stored_actors": await entity_queries.has_stored_actors(connection),
         "version": entity.version,
         "state": json_text(entity.state) if with_values and entity.version else None,
         "owner": _fields_of(entity.owner),

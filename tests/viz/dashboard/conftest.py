@@ -19,7 +19,8 @@ async def shop() -> AsyncIterator[ActorSystem]:
         yield system
         for actor in system.snapshot():
             ref = system.lookup(actor.path)
-            if ref is not None and actor.path.startswith("/user/"):
+            is_keyed = actor.path.startswith("/user/keyed:")  # Only a shutdown stops their parent.
+            if ref is not None and actor.path.startswith("/user/") and not is_keyed:
                 ref.kill()
 
 

@@ -14,6 +14,7 @@ import * as actors from "./actors_view.js";
 import * as flows from "./calls/view.js";
 import * as jobs from "./cluster/jobs.js";
 import * as workers from "./cluster/workers.js";
+import * as keys from "./keys/view.js";
 import { STORE_VIEWS } from "./store/index.js";
 
-export const VIEWS = [flows, jobs, workers, ...STORE_VIEWS, actors];
+export const VIEWS = [flows, jobs, workers, keys, ...STORE_VIEWS, actors];

@@ -63,7 +63,7 @@ export function storeAlerts({ durable }) {
       title: isExact
         ? plural(deadLetters, "dead letter")
         : `${atLeast(deadLetters, countMax)} dead letters`,
-      text: "Entities have failed to handle them. Fix the cause, and replay them.",
+      text: "Their handlers have failed. Fix the cause, and replay them.",
       href: href(["store", "dead-letters"]),
     });
   }

@@ -2,6 +2,9 @@
 //
 // An *entity* is an actor with stored state, and is identified by its type and key. Its *owner* is
 // the engine on which it is active. The *hosts* of a type are the engines that can run it.
+//
+// A stored actor has the same rows as an entity, and runs on no engine. The store records only
+// whether it has any stored actors, and not which types they are.
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
@@ -23,26 +26,34 @@ export const routes = Object.keys(PAGES);
 
 const entitiesHref = (names, query) => href(["store", "entities", ...names], query);
 
-export function render(element, params) {
-  return PAGES[params.route](element, params);
+export function render(element, params, facts) {
+  return PAGES[params.route](element, params, facts);
 }
 
-function renderTypes(element) {
+function isKnownStoredActor(type, { keyed }) {
+  const entry = keyed?.names.find(({ name }) => name === type);
+  return Boolean(entry?.hosts.some((host) => host.stored));
+}
+
+function hostsOf({ type, hosts }, hasStoredActors, facts) {
+  const engines = hosts.filter((host) => host.status !== "expired").length;
+  if (engines) return link("#/store/engines", plural(engines, "engine"));
+  if (isKnownStoredActor(type, facts)) return link(href(["keys", type]), "hosts of stored actors");
+  if (hasStoredActors && !hosts.length) return "no engine; a stored actor needs none";
+  return badge("no running engine", "warn");
+}
+
+function renderTypes(element, params, facts) {
   const body = h("div");
   element.append(panel("Entity types", null, body));
   const columns = ["Type", numeric("Entities"), numeric("Waiting messages"), "Hosts"];
-  function content({ types, count_max: countMax }) {
-    const rows = types.map((summary) => {
-      const hosts = summary.hosts.filter((host) => host.status !== "expired").length;
-      return [
-        link(entitiesHref([summary.type]), summary.type),
-        atLeast(summary.count, countMax),
-        atLeast(summary.waiting, countMax),
-        hosts
-          ? link("#/store/engines", plural(hosts, "engine"))
-          : badge("no running engine", "warn"),
-      ];
-    });
+  function content({ types, count_max: countMax, has_stored_actors: hasStoredActors }) {
+    const rows = types.map((summary) => [
+      link(entitiesHref([summary.type]), summary.type),
+      atLeast(summary.count, countMax),
+      atLeast(summary.waiting, countMax),
+      hostsOf(summary, hasStoredActors, facts),
+    ]);
     return storeTable("Entity types", columns, rows, "The store has no entities.");
   }
   const region = new PolledRegion(body, "types", content);
@@ -52,7 +63,7 @@ function renderTypes(element) {
 
 function renderKeys(element, { type, prefix, after }) {
   const body = h("div");
-  const columns = ["Key", "Active on", numeric("Events"), "Next reminder or retry", "Error"];
+  const columns = ["Key", "Engine", numeric("Events"), "Next reminder or retry", "Error"];
   function content({ entities, next }) {
     const rows = entities.map((entity) => [
       entityLink(type, entity.key, entity.key),
@@ -80,7 +91,7 @@ function renderKeys(element, { type, prefix, after }) {
   return () => region.stop();
 }
 
-function renderEntity(element, { type, key, after }) {
+function renderEntity(element, { type, key, after }, facts) {
   const heading = () => [
     link(entitiesHref([type]), type),
     " ",
@@ -91,8 +102,10 @@ function renderEntity(element, { type, key, after }) {
     const newest = after ? entitiesHref([type, key]) : null;
     const older = entity.next ? entitiesHref([type, key], { after: entity.next }) : null;
     const pages = pager(newest, older, ["Newest", "Older"]);
+    const isStoredActor = isKnownStoredActor(type, facts);
+    const tools = isStoredActor ? link(href(["keys", type, key]), "Its host and actor") : null;
     return [
-      panel(heading(), null, ...stateOf(entity)),
+      panel(heading(), tools, ...stateOf(entity)),
       panel("Reminders", null, remindersOf(entity)),
       panel(`Waiting messages (${count(entity.waiting)})`, null, messagesOf(entity)),
       panel(`History (${count(entity.events)})`, null, historyOf(entity), pages),
@@ -103,11 +116,12 @@ function renderEntity(element, { type, key, after }) {
   return () => region.stop();
 }
 
-function stateOf({ owner, version, state, failure }) {
-  const isActive = owner && owner.status !== "expired";
+function stateOf({ owner, version, state, failure, has_stored_actors: hasStoredActors }) {
+  let status = hasStoredActors ? "on no engine" : "inactive";
+  if (owner && owner.status !== "expired") status = "active";
   return [
     properties([
-      ["Status", badge(isActive ? "active" : "inactive")],
+      ["Status", badge(status)],
       ["Engine", owner ? link("#/store/engines", h("code", {}, owner.engine)) : null],
       ["Address", owner?.address],
       ["Version of the state", version || null],
@@ -118,7 +132,7 @@ function stateOf({ owner, version, state, failure }) {
   ];
 }
 
-function failureNote(failure) {
+export function failureNote(failure) {
   return h(
     "p",
     { class: "store-note is-warn" },
@@ -127,14 +141,14 @@ function failureNote(failure) {
   );
 }
 
-function stateBlock(state, version) {
+export function stateBlock(state, version) {
   if (state !== null) return block("State", state);
   if (!version) return quiet("None is stored.");
   if (control.allowed) return quiet("");
   return quiet("The state and all values are shown only with control rights.");
 }
 
-function remindersOf({ reminders }) {
+export function remindersOf({ reminders }) {
   const rows = reminders.map((reminder) => [
     reminder.name,
     relativeTime(reminder.due),

@@ -1,0 +1,117 @@
+// Derives the alerts of keyed actors (see ../alerts.js) from a survey of their cluster.
+//
+// An alert is about a name, and never about a key. A host of release 0.12 reports no lease, fence
+// or age, and so causes none.
+
+import { count, duration, plural } from "../format.js";
+import { href } from "../router.js";
+
+const WAITING_S = 2; // An ask leaves at its timeout, so even in an outage no message may be old.
+const STUCK_S = 15; // A takeover after a crash is over before this time.
+const UNSAVED_S = 5; // From then on, the asks of a stored key fail.
+const OVERDUE_S = 30;
+const RECENT_S = 300; // An older fence or conflict causes no alert.
+const SHOWN_MAX = 3; // Further names with the same problem are summarized in one alert.
+
+// Each function returns the alert of one name, or null.
+const CHECKS = [fenced, withoutLease, withoutStore, waiting, unsaved, conflicting, overdue];
+
+export function keyedAlerts({ keyed }) {
+  return CHECKS.flatMap((check) => alertsOfNames(keyed?.names ?? [], check));
+}
+
+function alertsOfNames(names, check) {
+  const alerts = names.flatMap((entry) => {
+    const alert = check(entry);
+    return alert ? [{ ...alert, href: href(["keys", entry.name]) }] : [];
+  });
+  if (alerts.length <= SHOWN_MAX) return alerts;
+  const [{ level, title }, ...others] = alerts.slice(SHOWN_MAX - 1);
+  const text = `The same holds for ${plural(others.length, "more name")}.`;
+  return [...alerts.slice(0, SHOWN_MAX - 1), { level, title, text, href: href(["keys"]) }];
+}
+
+function fenced({ name, hosts }) {
+  const recent = hosts.filter(({ fence }) => fence && fence.age_s < RECENT_S);
+  if (!recent.length) return null;
+  const [{ node, fence }] = recent.sort((a, b) => a.fence.age_s - b.fence.age_s);
+  const killed = `${node} killed the actors of ${plural(fence.keys, "key")}`;
+  return {
+    level: "warn",
+    title: `${name}: ${plural(recent.length, "host was", "hosts were")} fenced recently`,
+    text: `${killed} ${duration(fence.age_s)} ago, because ${fence.reason}`,
+  };
+}
+
+function withoutLease({ name, hosts }) {
+  const lacking = hosts.filter((host) => host.has_lease === false);
+  if (!lacking.length) return null;
+  return {
+    level: "bad",
+    title: `${name}: ${plural(lacking.length, "host has", "hosts have")} no lease`,
+    text: `The keys of ${listNodes(lacking)} get no messages until most voters reply.`,
+  };
+}
+
+function withoutStore({ name, hosts }) {
+  const affected = hosts.filter(({ stored }) => stored?.problem);
+  if (!affected.length) return null;
+  return {
+    level: "bad",
+    title: `${name}: ${plural(affected.length, "host")} cannot use the store`,
+    text: `On ${affected[0].node}, ${affected[0].stored.problem}`,
+  };
+}
+
+function waiting({ name, waiting: waits }) {
+  const late = waits.filter((wait) => wait.age_s > WAITING_S).sort((a, b) => b.age_s - a.age_s);
+  if (!late.length) return null;
+  const messages = plural(sum(late.map((wait) => wait.messages)), "message");
+  return {
+    level: late[0].age_s > STUCK_S ? "bad" : "warn",
+    title: `${name}: ${messages} waiting, for up to ${duration(late[0].age_s)}`,
+    text: `On ${late[0].node}: ${late[0].reason}`,
+  };
+}
+
+function unsaved({ name, hosts }) {
+  const ageOf = ({ stored }) => stored?.slow_writes[0]?.age_s ?? 0;
+  const late = hosts.filter((host) => ageOf(host) > UNSAVED_S);
+  if (!late.length) return null;
+  const keys = plural(sum(late.map(({ stored }) => stored.unsaved)), "key");
+  return {
+    level: "bad",
+    title: `${name}: ${keys} unsaved, for up to ${duration(Math.max(...late.map(ageOf)))}`,
+    text: `The writes of ${listNodes(late)} wait for the store or the lease.`,
+  };
+}
+
+function conflicting({ name, hosts }) {
+  const recent = hosts.filter(({ stored }) => (stored?.conflict_age_s ?? Infinity) < RECENT_S);
+  if (!recent.length) return null;
+  return {
+    level: "warn",
+    title: `${name}: writes have conflicted recently`,
+    text: `Keys on ${listNodes(recent)} dropped unsaved changes, as another writer came first.`,
+  };
+}
+
+function overdue({ name, hosts }) {
+  const delaySeconds = Math.max(0, ...hosts.map(({ stored }) => stored?.reminder_delay_s ?? 0));
+  if (delaySeconds <= OVERDUE_S) return null;
+  return {
+    level: "warn",
+    title: `${name}: reminders are overdue by up to ${duration(delaySeconds)}`,
+    text: "The hosts have a backlog, or a key is stuck or cannot start.",
+  };
+}
+
+function listNodes(hosts) {
+  const nodes = hosts.slice(0, SHOWN_MAX).map((host) => host.node);
+  const omitted = hosts.length - nodes.length;
+  return omitted ? `${nodes.join(", ")} and ${count(omitted)} more` : nodes.join(", ");
+}
+
+function sum(numbers) {
+  return numbers.reduce((total, number) => total + number, 0);
+}

@@ -1,0 +1,130 @@
+// Creates the tables of the Keys view from a survey. actors/keyed/reports.py defines its rows.
+//
+// A host that has not replied has null for its counts. One of release 0.12 has counts, and lacks
+// the other fields.
+
+import { h } from "../dom.js";
+import { count, duration, escapeControls, plural, rate } from "../format.js";
+import { href } from "../router.js";
+import { storeTable } from "../store/elements.js";
+import { numeric } from "../tables.js";
+import { badge, link, quiet } from "../widgets.js";
+
+const HOST_COLUMNS = ["Host", "Lease", numeric("Actors"), numeric("Shards"), numeric("Moving")];
+const STORED_COLUMNS = [numeric("Unsaved keys"), numeric("Conflicts"), numeric("Reminder delay")];
+
+export function keyText(key) {
+  return h("code", { class: "key-text" }, escapeControls(key));
+}
+
+function keyLink(name, key) {
+  return link(href(["keys", name, key]), keyText(key));
+}
+
+export function nodeText({ node, address }) {
+  return h("span", {}, node, " ", h("span", { class: "quiet" }, address));
+}
+
+export function isOldHost(host) {
+  return host.actors !== null && host.has_lease === undefined;
+}
+
+// Returns the hosts of a name, and a table for each kind of delay that it has.
+export function nameTables(entry) {
+  return [
+    hostsTable(entry),
+    ...fenceNotes(entry),
+    ...section("Waiting messages", waitsTable(entry.name, entry.waiting)),
+    ...section("Unsaved for longest", unsavedTable(entry)),
+    ...section("Slowest actors", slowTable(entry)),
+  ];
+}
+
+export function section(title, table) {
+  return table ? [h("h3", {}, title), table] : [];
+}
+
+function hostsTable({ name, hosts }) {
+  const isStored = hosts.some((host) => host.stored);
+  const rows = hosts.map((host) => {
+    const counts = [host.actors, host.shards, host.moving].map(countOrBlank);
+    const cells = [nodeText(host), leaseBadge(host), ...counts];
+    return isStored ? [...cells, ...storedCells(host.stored)] : cells;
+  });
+  const columns = isStored ? [...HOST_COLUMNS, ...STORED_COLUMNS] : HOST_COLUMNS;
+  return storeTable(`Hosts of ${name}`, columns, rows, "No member hosts this name.");
+}
+
+function countOrBlank(number) {
+  return number === null ? null : count(number);
+}
+
+function leaseBadge(host) {
+  if (host.actors === null) return badge("no reply", "warn");
+  if (isOldHost(host)) return badge("not reported by Holon 0.12");
+  return host.has_lease ? badge("valid", "good") : badge("missing", "bad");
+}
+
+function storedCells(stored) {
+  if (!stored) return STORED_COLUMNS.map(() => null);
+  const delay = stored.reminder_delay_s >= 1 ? duration(stored.reminder_delay_s) : "none";
+  return [count(stored.unsaved), count(stored.conflicts), delay];
+}
+
+function fenceNotes({ hosts }) {
+  const fencedHosts = hosts.filter((host) => host.fence);
+  return fencedHosts.map(({ node, fence }) => {
+    const killed = `killed the actors of ${plural(fence.keys, "key")}`;
+    return quiet(`${duration(fence.age_s)} ago, ${node} ${killed}, because ${fence.reason}.`);
+  });
+}
+
+export function waitsTable(name, waits) {
+  if (!waits.length) return null;
+  const rows = waits.map((wait) => [
+    nodeText(wait),
+    count(wait.messages),
+    wait.age_s === undefined ? "unknown" : duration(wait.age_s),
+    wait.reason,
+  ]);
+  const columns = ["Member", numeric("Messages"), numeric("Oldest"), "Reason"];
+  return storeTable(`Waiting messages of ${name}`, columns, rows);
+}
+
+function unsavedTable({ name, hosts }) {
+  const rows = hosts.flatMap(({ node, stored, has_lease: hasLease }) =>
+    (stored?.slow_writes ?? []).map((write) => [
+      keyLink(name, write.key),
+      node,
+      duration(write.age_s),
+      stored.problem ?? (hasLease ? "the store has not responded" : "its host has no lease"),
+    ]),
+  );
+  const columns = ["Key", "Host", numeric("Unsaved for"), "Cause"];
+  return rows.length ? storeTable(`Unsaved keys of ${name}`, columns, rows) : null;
+}
+
+function slowTable({ name, slow }) {
+  const rows = slow.map((actor) => [
+    keyLink(name, actor.key),
+    actor.node,
+    count(actor.unread),
+    actor.doing,
+  ]);
+  const columns = ["Key", "Host", numeric("Unread"), "Doing"];
+  return rows.length ? storeTable(`Slowest actors of ${name}`, columns, rows) : null;
+}
+
+export function busiestTable({ name, busiest }) {
+  const rows = busiest.map((actor) => [
+    keyLink(name, actor.key),
+    actor.node,
+    rate(actor.rate),
+    count(actor.unread),
+    count(actor.handled),
+    actor.doing,
+  ]);
+  const counts = ["Messages", "Unread", "Handled since its start"].map(numeric);
+  const columns = ["Key", "Host", ...counts, "Doing"];
+  return storeTable(`Busiest keys of ${name}`, columns, rows, "No running key was reported.");
+}

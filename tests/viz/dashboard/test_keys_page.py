@@ -1,0 +1,146 @@
+"""An operator looks at keyed and stored actors, in a real browser."""
+
+import asyncio
+
+import pytest
+
+from holon_actors import ActorSystem
+from holon_actors.cli.attach.following import followed
+from holon_actors.cli.attach.targets import Access
+from holon_actors.viz import Dashboard
+from tests.actors.keyed.room_host import Room, list_host_arguments
+from tests.deploy.probing import running
+from tests.durable.stored.kit import Account
+from tests.viz.dashboard.browser import AXE, opened, violations
+from tests.viz.dashboard.conftest import TOKEN
+from tests.viz.dashboard.test_page import HOSTILE, pytestmark, sees
+
+__all__ = ["pytestmark"]
+
+KEY = f"a/b?#%20  {HOSTILE}"
+ALERTS = """
+async (surveys) => {
+  const { keyedAlerts } = await import("/js/keys/alerts.js");
+  const titles = (names) => keyedAlerts({ keyed: { names } }).map((a) => `${a.level} ${a.title}`);
+  return surveys.map(titles);
+}
+"""
+
+
+async def check_page(page):
+    assert await page.locator("img[src=x]").count() == 0
+    assert not AXE.exists() or await violations(page) == []
+
+
+async def test_an_operator_finds_a_hot_key_and_sees_its_state_only_with_a_token(shop, tmp_path):
+    store = tmp_path / "bank.db"
+    shop.cluster.host(Account, store=store)
+    await shop.cluster.ref(Account, "quiet").ask(Account.add(1), 60)
+    for message in (Account.note("a secret"), Account.plan("interest", 4711, 3600)):
+        await shop.cluster.ref(Account, KEY).ask(message, 60)
+    shop.cluster.ref("Acount", KEY).tell("hello")
+
+    async with Dashboard(shop, store=store, tokens=[TOKEN]) as dashboard, opened() as page:
+        await page.goto(dashboard.address)
+        await sees(page, "Acount: 1 message waiting", "#findings")
+        await sees(page, "no member has called cluster.host for 'Acount'", "#view")
+        await sees(page, "valid", "#view")
+        await check_page(page)
+
+        await page.locator("a[href='#/keys/Account']").click()
+        busiest = page.get_by_role("group", name="Busiest keys of Account").get_by_role("link")
+        await busiest.first.wait_for()
+        assert await busiest.all_text_contents() == [KEY, "quiet"]
+        await check_page(page)
+
+        await busiest.first.click()
+        await sees(page, "Actor on shop", "#view")
+        await sees(page, "interest", "#view")
+        await sees(page, "shown only with control rights", "#view")
+        assert "a secret" not in await page.content()
+        assert "4711" not in await page.get_by_role("group", name="Reminders").inner_text()
+        await page.get_by_role("button", name="Unlock control").click()
+        await page.get_by_label("Token").fill(TOKEN)
+        await page.keyboard.press("Enter")
+        await sees(page, "a secret", "#view")
+        await sees(page, "4711", "#view")
+        await check_page(page)
+
+        await page.get_by_label("Key of Account").fill("nobody")
+        await page.keyboard.press("Enter")
+        await sees(page, "its next message starts one", "#view")
+        await sees(page, "None is stored", "#view")
+        assert "nobody" not in shop._keyed.names["Account"].host.slots
+
+        await page.get_by_role("link", name="Entities").click()
+        await sees(page, "hosts of stored actors", "#view")
+
+
+async def test_a_store_alone_does_not_call_a_stored_actor_inactive(shop, tmp_path):
+    store = tmp_path / "bank.db"
+    shop.cluster.host(Account, store=store)
+    await shop.cluster.ref(Account, "ada").ask(Account.add(1), 60)
+    async with Dashboard(store=store) as dashboard, opened() as page:
+        await page.goto(f"{dashboard.address}/#/store/entities")
+        await sees(page, "a stored actor needs none", "#view")
+        await page.goto(f"{dashboard.address}/#/store/entities/Account/ada")
+        await sees(page, "on no engine", "#view")
+        await sees(page, "Nothing needs attention")
+
+
+def describe(name="Room", waits=(), stored=None, **host):
+    healthy = {"unsaved": 0, "slow_writes": [], "conflict_age_s": None, "reminder_delay_s": 0}
+    row = {"node": "east", "has_lease": True, "fence": None, "stored": healthy | (stored or {})}
+    waiting = [{"node": "east", "messages": 2, "reason": "", "age_s": age_s} for age_s in waits]
+    return {"name": name, "hosts": [row | host], "waiting": waiting}
+
+
+async def test_each_problem_of_a_name_has_its_alert_and_a_good_day_has_none(dashboard):
+    def write(age_s):
+        return {"unsaved": 7, "slow_writes": [{"key": "ada", "age_s": age_s}]}
+
+    old_node = {"node": "east", "actors": 1, "messages": 1}
+    table = [
+        (describe(waits=[1], stored=write(2) | {"reminder_delay_s": 9}), None),
+        (describe(fence={"age_s": 400}, stored={"conflict_age_s": 400}), None),
+        ({"name": "Room", "hosts": [old_node], "waiting": [old_node]}, None),
+        (describe(fence={"age_s": 9, "keys": 3}), "warn Room: 1 host was fenced recently"),
+        (describe(has_lease=False), "bad Room: 1 host has no lease"),
+        (describe(stored={"problem": "down"}), "bad Room: 1 host cannot use the store"),
+        (describe(waits=[4, 1]), "warn Room: 2 messages waiting, for up to 4.0 s"),
+        (describe(waits=[4, 20]), "bad Room: 4 messages waiting, for up to 20.0 s"),
+        (describe(stored=write(8)), "bad Room: 7 keys unsaved, for up to 8.0 s"),
+        (describe(stored={"conflict_age_s": 0}), "warn Room: writes have conflicted recently"),
+        (
+            describe(stored={"reminder_delay_s": 90}),
+            "warn Room: reminders are overdue by up to 1m 30s",
+        ),
+    ]
+    many_names = [describe(f"Name{number}", has_lease=False) for number in range(50)]
+    async with opened() as page:
+        await page.goto(dashboard.address)
+        surveys = [[entry] for entry, _ in table]
+        *alerts, of_many_names = await page.evaluate(ALERTS, [*surveys, many_names])
+    assert alerts == [[] if title is None else [title] for _, title in table]
+    assert len(of_many_names) == 3
+
+
+@pytest.mark.full
+async def test_release_0_12_is_shown_as_a_host_and_as_the_dashboards_process(release_0_12_0):
+    async with ActorSystem("seed", bind="tcp://127.0.0.1:0") as seed, opened() as page:
+        (member,) = seed.cluster.members
+        arguments = *list_host_arguments("old"), f"--join={member.address}"
+        with running(*arguments, version=release_0_12_0) as old:
+            await seed.cluster.ref(Room, "ada").ask(Room.say(), 60)
+            async with followed(old.said["address"], Access(timeout_s=60)) as old_system:
+                notes = {seed: "list no keys: old", old_system: "process runs Holon 0.12"}
+                for system, note in notes.items():
+                    async with Dashboard(system) as dashboard:
+                        await page.goto(f"{dashboard.address}/#/keys/Room")
+                        await sees(page, note, "#view")
+                        await sees(page, "not reported by Holon 0.12", "#view")
+                        await page.goto(f"{dashboard.address}/#/keys/Room/ada")
+                        await sees(page, "Actor on old", "#view")
+                        await page.goto("about:blank")
+            old.process.terminate()
+            await asyncio.to_thread(old.process.wait)
