@@ -26,6 +26,7 @@ RULES = {each["alert"]: each for each in yaml.safe_load(FILE.read_text())["group
 CALLS = 'holon_flow_calls_total{flow="pay",code="%s"}'
 FINISHED = 'holon_durable_jobs_finished_total{flow="pay",status="%s"}'
 ENGINE = 'holon_engine_%s{instance="a"}'
+ROOM = 'holon_%s{name="Room"}'
 # By alert: series with a value each minute, on a good day and on a bad one. Then the labels and
 # the summary of the alert after 20 minutes of the bad one.
 DAYS = {
@@ -82,6 +83,48 @@ DAYS = {
         {'holon_consumer_messages_total{source="in",outcome="dead"}': "0x15 1x5"},
         {"source": "in"},
         "Messages of in have become dead letters",
+    ),
+    "HolonHostFenced": (
+        {ROOM % "keyed_fences_total": "1x20"},
+        {ROOM % "keyed_fences_total": "0x15 1x5"},
+        {"name": "Room"},
+        "A host of Room has been fenced, and has killed its actors",
+    ),
+    "HolonHostHasNoLease": (
+        {ROOM % "keyed_lease_missing": "0x19 1"},
+        {f'holon_keyed_lease_missing{{name="Room",instance="{i}"}}': "1x20" for i in "ab"},
+        {"name": "Room"},
+        "2 host(s) of Room have no lease",
+    ),
+    "HolonKeyedMessagesWait": (
+        {ROOM % "keyed_waiting_seconds": "0.02x18 9 9"},
+        {ROOM % "keyed_waiting_seconds": "0x10 4x10"},
+        {"name": "Room"},
+        "Messages to Room keep waiting for a host or an actor",
+    ),
+    "HolonStateUnsaved": (
+        {ROOM % "stored_unsaved_seconds": "0.5x20"},
+        {ROOM % "stored_unsaved_seconds": "0+60x20"},
+        {"name": "Room"},
+        "A key of Room has been unsaved for 20m 0s",
+    ),
+    "HolonStateConflicts": (
+        {ROOM % "stored_conflicts_total": "3x20"},
+        {ROOM % "stored_conflicts_total": "0x15 1x5"},
+        {"name": "Room"},
+        "Keys of Room have dropped changes, as another writer came first",
+    ),
+    "HolonRemindersOverdue": (
+        {ROOM % "stored_reminder_delay_seconds": "1x17 300 200 100"},
+        {ROOM % "stored_reminder_delay_seconds": "0+60x20"},
+        {"name": "Room"},
+        "A reminder of Room is overdue by 20m 0s",
+    ),
+    "HolonReminderDeadLetters": (
+        {'holon_stored_reminders_total{name="Room",outcome="failed"}': "0+1x20"},
+        {'holon_stored_reminders_total{name="Room",outcome="dead-letter"}': "0x15 1x5"},
+        {"name": "Room"},
+        "Reminders of Room have become dead letters",
     ),
     "HolonRaftHasNoLeader": (
         {

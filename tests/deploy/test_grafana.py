@@ -62,6 +62,8 @@ def start_commands(stack: ExitStack, directory: Path, redis_url: str) -> dict[st
     scheduled = str(Path(__file__).with_name("scheduled_flows.py"))
     start("durable", "worker", scheduled, f"--store={directory / 'jobs.db'}")
     start("node", "node", FLOWS, "--port=0", "--name=back")
+    tallies = Path(__file__).with_name("tally_host.py")
+    start("host", "node", str(tallies), f"--setup={tallies}:setup", "--port=0", "--name=host")
     start(
         "server", "serve", FLOWS, "--http=0", "--mesh=0", f"--discovery={said['node']['address']}"
     )
