@@ -159,6 +159,7 @@ class FailureDecision:
     delay_s: float = 0.0
     past: tuple[float, ...] = ()
     is_over_limit: bool = False  # Whether it escalates because there were too many restarts.
+    replaces_resume: bool = False  # Whether it restarts because the actor has no client.
 
 
 def allow_restart(
@@ -224,7 +225,7 @@ def judge_reconnect(
     delay_s = strategy.backoff.delay_s(len(recent), rng) if strategy.backoff else 0.0
     if not is_allowed:
         delay_s = max(delay_s, _RECONNECT_DELAY_MIN_S)
-    return FailureDecision(Directive.RESTART, delay_s, recent)
+    return FailureDecision(Directive.RESTART, delay_s, recent, replaces_resume=True)
 
 
 def check_shutdown(where: str, seconds: object) -> None:

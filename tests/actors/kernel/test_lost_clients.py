@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
+import math
 from contextlib import suppress
 
 import anyio
@@ -15,8 +16,12 @@ from holon_actors import (
     ActorFailed,
     ActorSystem,
     Backoff,
+    Child,
     Directive,
+    OneForAll,
     OneForOne,
+    RestForOne,
+    Supervisor,
     handler,
     remotable,
 )
@@ -219,6 +224,47 @@ async def test_a_child_whose_parent_resumes_after_its_escalation_does_not_reconn
         system.spawn(Escalating, Refused, starts, supervision=escalates)
         await asyncio.sleep(3.5)
         assert find_pauses(starts) == [0, 1, 1, 1]
+
+
+class Counter(Actor):
+    def __init__(self, first_ref):
+        self.count = 0
+        if not first_ref.done():
+            first_ref.set_result(self.ref)
+
+    def receive(self, message, sender):
+        self.count += 1
+        return self.count
+
+
+async def check_that_the_sibling_serves(system, kind, *, is_later, dispatcher="loop"):
+    server = system.spawn(Server, refusals=math.inf)
+    first_ref = asyncio.get_running_loop().create_future()
+    failures = asyncio.Queue()
+    system.events.subscribe(ActorFailed, failures.put_nowait)
+    children = [Child(Careless, server, dispatcher=dispatcher), Child(Counter, first_ref)]
+    strategy = kind(decide=resume_unless_bug, max_restarts=1)
+    system.spawn(Supervisor, children if is_later else children[::-1], strategy, math.inf)
+
+    counter = await asyncio.wait_for(first_ref, 60)
+    for count in (1, 2, 3):
+        await failures.get()
+        assert await counter.ask("count", 60) == count
+
+
+@virtual
+@pytest.mark.parametrize("kind", [OneForOne, OneForAll, RestForOne])
+@pytest.mark.parametrize("is_later", [True, False], ids=["later", "earlier"])
+async def test_the_sibling_of_a_resuming_actor_that_never_connects_keeps_serving(kind, is_later):
+    async with ActorSystem("test") as system:
+        await check_that_the_sibling_serves(system, kind, is_later=is_later)
+
+
+@everywhere
+async def test_that_sibling_serves_wherever_the_actor_runs(scene, dispatcher):
+    await check_that_the_sibling_serves(
+        scene.system, OneForAll, is_later=True, dispatcher=dispatcher
+    )
 
 
 @virtual
