@@ -44,7 +44,8 @@ def values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
 
         def started(name: str, **more: Any) -> AbstractAsyncContextManager[Any]:
             found.update(more, name=name)
-            return nullcontext(SimpleNamespace(_fatal=None, system=SimpleNamespace(_keyed=None)))
+            system = SimpleNamespace(_keyed=None, cluster=SimpleNamespace(), clock=lambda: 0.0)
+            return nullcontext(SimpleNamespace(_fatal=None, system=system))
 
         monkeypatch.setattr(served_file.mesh, "MeshNode", started)
         monkeypatch.setattr(served_file, "serve", serve)
