@@ -165,6 +165,12 @@ def test_a_node_without_a_file_rejects_the_options_of_a_host(holon, option, erro
     assert (ended.code, error in ended.err) == (2, True), ended.err
 
 
+def test_a_node_without_a_file_rejects_a_store_in_its_configuration(holon, write):
+    configuration = write("holon.toml", '[node]\nstore = "jobs.db"\n')
+    ended = holon("node", "--join=tcp://127.0.0.1:1", "--config", configuration)
+    assert (ended.code, "--store needs FILE" in ended.err) == (2, True), ended.err
+
+
 def test_a_node_needs_a_file_or_seeds(holon):
     ended = holon("node", "--port=0")
     assert (ended.code, "specify FILE, or --join" in ended.err) == (2, True), ended.err

@@ -164,5 +164,5 @@ def _key_of(parameter: click.Parameter) -> str:
     """Return what a parameter is called in the file: its flag, or FILE as `file`."""
     if isinstance(parameter, click.Option):
         return max(parameter.opts, key=len).lstrip("-")
-    metavar = str(parameter.metavar or parameter.name)
+    metavar = str(parameter.metavar or parameter.name).strip("[]")
     return metavar.partition("[")[0].partition(":")[0].lower()
