@@ -297,3 +297,20 @@ async def test_remind_at_each_start_is_refused(bank, hook):
     await bank.host(cls)
     error = await find_outcome(bank.ref(cls).ask(Account.add(0)))
     assert isinstance(error, ConfigError) or "call it in a handler" in str(error)
+
+
+@pytest.mark.parametrize("mistake", ["called on self", "method", "not called"])
+@simulated
+async def test_a_reminder_without_a_message_is_an_error_that_changes_nothing(bank, mistake):
+    class Hasty(Account):
+        @handler
+        def plan_closing(self) -> None:
+            if mistake == "called on self":
+                self.remind("closing", self.close(), after=5)
+            self.remind("closing", self.close if mistake == "method" else Hasty.close, after=5)
+
+    await bank.host(Hasty)
+    await bank.ref(Hasty).ask(Account.add(3))
+    error = await find_outcome(bank.ref(Hasty).ask(Hasty.plan_closing()))
+    assert "call the handler on its class" in str(error)
+    assert await bank.ref(Hasty).ask(Account.add(0)) == 3
