@@ -37,7 +37,7 @@ def _stored(name: str, title: str, kind: str, factors: dict[str, float]) -> tupl
     )
     work = Work(
         name=name,
-        title=f"stored actors on two hosts, CPU time: {title}",
+        title=f"stored actors: {title}",
         unit=MICROSECONDS,
         entrants=entrants,
         targets=tuple(Relative(factor=factor, peers=(peer,)) for peer, factor in factors.items()),
@@ -89,5 +89,5 @@ HOST_WORKS = (
     ),
     *_stored("stored-read", "read", "stored", {_KEYED: 0.85, _ENTITY: 4.5}),
     *_stored("stored-write", "write", "stored", {_ENTITY: 3}),
-    *_stored("stored-write-behind", "write with save_every", "save-every", {_KEYED: 0.6}),
+    *_stored("stored-write-behind", "save_every", "save-every", {_KEYED: 0.6}),
 )
