@@ -14,6 +14,8 @@ from benchmarks.workers._serve import warm_up_size
 KEYS = [f"meter-{number}" for number in range(10_000)]
 HOST_COUNT = 2
 _CALLER_COUNT = 128
+# The first host of a new cluster serves all keys, until the second has taken its share.
+_SPREAD_S = 2.5
 
 # Adds an amount to the total of the actor behind a reference, and returns the new total.
 Add = Callable[[Any, int], Awaitable[int]]
@@ -58,6 +60,8 @@ async def measure_asks(
             lambda number: add(refs[number % len(refs)], added), ask_count
         )
 
+    await ask_in_turn(0, 1)
+    await asyncio.sleep(_SPREAD_S)
     await ask_in_turn(0, max(len(refs), warm_up_size(count)))
     await asyncio.sleep(settle_s)
     before_s = _read_cpu_s()
