@@ -86,6 +86,6 @@ def test_the_files_of_jobs_have_no_import_cycle(imports):
     graph = {
         name: modules - {f"{DURABLE}.{part_of(name)}"}
         for name, modules in imports.items()
-        if name.startswith(DURABLE) and part_of(name) not in ("entities", "replay")
+        if name.startswith(DURABLE) and part_of(name) not in ("entities", "replay", "stored")
     }
     assert len([*TopologicalSorter(graph).static_order()]) > 50

@@ -63,6 +63,11 @@ def note_sent(cell: Cell, recipient: ActorRef[Any], verb: str, message: Any) -> 
         observer.sent(cell, recipient, verb, message)
 
 
+def replace_receive(cell: Cell, handler: Handler) -> None:
+    """Give a new instance its first handler, to which `unbecome` returns at last."""
+    cell._handler = handler
+
+
 def become(cell: Cell, handler: Handler) -> None:
     """Install `handler`, and remember the current one for `unbecome`."""
     behaviours = cell._uncommon().behaviours
