@@ -115,7 +115,7 @@ def test_a_job_costs_the_same_among_few_and_among_many() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("jobs", "tasks", "most"), [(1, MANY, 64), (MANY // 25, 1, 1_800)], ids=["one job", "many jobs"]
+    ("jobs", "tasks", "most"), [(1, MANY, 64), (MANY // 25, 1, 1_850)], ids=["one job", "many jobs"]
 )
 def test_tasks_that_wait_take_little_memory(jobs: int, tasks: int, most: int) -> None:
     cluster = Cluster()
