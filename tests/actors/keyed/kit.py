@@ -11,6 +11,9 @@ from tests.actors.keyed.record import KEYS, Device, Record, pick
 
 # Members are forgotten after an hour, and no longer gossiped after half of it. Here that is sooner.
 FORGET_AFTER_S = 40
+# A new voter may list a host whose leave it has missed. Until that one counts as down and its lease
+# is revoked, a new host takes no keys, and the other hosts serve them.
+FIRST_BID_MAX_S = 30
 
 
 class Sink(Actor):
@@ -224,14 +227,20 @@ class Site:
         await self._check_all_hosts_serve()
 
     async def _check_all_hosts_serve(self):
+        if await self._find_idle_hosts():
+            await asyncio.sleep(FIRST_BID_MAX_S)
+            idle_hosts = await self._find_idle_hosts()
+            assert not idle_hosts, f"a host serves no key: {sorted(idle_hosts)}"
+
+    async def _find_idle_hosts(self):
         cluster = self.systems["gateway"].cluster
         idle_hosts = set(self.hosts)
         for number in range(200):
             ref = cluster.ref(Device, f"probe-{number}")
             idle_hosts.discard(await ref.ask(Device.locate(), 60))
             if not idle_hosts:
-                return
-        raise AssertionError(f"a host serves no key: {sorted(idle_hosts)}")
+                break
+        return idle_hosts
 
     def check_no_actor_replaced(self):
         assert all(len(self.record.actors[key]) == 1 for key in KEYS), "state is lost"
