@@ -86,6 +86,36 @@ def test_a_join_stops_a_window_of_keys_at_a_time_and_loses_no_save():
     simulate(main)
 
 
+def test_the_queue_of_a_join_stays_short_if_saves_wait_beyond_the_default_limit():
+    async def main(sim):
+        database = Database(save_s=0.5)
+        voter = await fill(sim, QueuedTally, database)
+        await start_node(sim, "new", ["voter"], QueuedTally, database)
+        await asyncio.sleep(100)
+        assert database.queued_max <= 70
+        assert 120 < (await ask_all(voter, Tally.locate(), KEYS)).count("new") < 180
+        assert await ask_all(voter, Tally.add(0), KEYS) == [1] * len(KEYS)
+        database.save_s = 0
+
+    simulate(main)
+
+
+class PatientTally(QueuedTally, shutdown=1000):
+    pass
+
+
+def test_hooks_that_hang_within_their_own_limit_do_not_hold_up_a_join():
+    async def main(sim):
+        voter = await fill(sim, PatientTally, Database(stuck=KEYS))
+        await start_node(sim, "new", ["voter"], PatientTally, Database(save_s=0))
+        await asyncio.sleep(35)
+        fresh_keys = [f"fresh-{number}" for number in range(100)]
+        assert (await ask_all(voter, Tally.locate(), fresh_keys)).count("new") > 35
+        sim.crash("old")
+
+    simulate(main)
+
+
 @pytest.mark.parametrize("cause", ["shutdown", "idle_timeout", "max_active"])
 def test_the_default_limit_cancels_no_save_while_their_queue_moves(cause):
     async def main(sim):
