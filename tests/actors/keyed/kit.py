@@ -35,6 +35,7 @@ class Site:
         self._idle_timeout = idle_timeout
         self._numbers = count()
         self._talks = {}
+        self._stopped_systems = set()
         self._background = []
 
     @property
@@ -91,6 +92,7 @@ class Site:
         await self.end_talk(name)
         system = self.systems.pop(name)
         self.hosts.discard(name)
+        self._stopped_systems.add(system)
         await system.shutdown(60, drain=self.sim.draw("drain", 2) == 1)
         self.sim.crash(name)
 
@@ -159,19 +161,20 @@ class Site:
             if verb == "tell":
                 ref.tell(message)
             else:
-                await self._wait_briefly(
-                    ref.send(message) if verb == "send" else ref.ask(message, 90)
-                )
+                call = ref.send(message) if verb == "send" else ref.ask(message, 90)
+                await self._wait_briefly(system, call)
             await asyncio.sleep(pick(sim, "gap", (0, 0.001, 0.001, 0.01, 0.2, 0.6)))
 
-    async def _wait_briefly(self, call):
+    async def _wait_briefly(self, caller, call):
         """Let a call begin, and go on if it is slow. A key that waits must not end the traffic."""
 
         async def finish():
             try:
                 await call
             except ActorError as error:
-                self.errors.append(error)
+                # A node that shuts down ends its own open calls.
+                if caller not in self._stopped_systems:
+                    self.errors.append(error)
 
         task = asyncio.create_task(finish())
         await asyncio.wait([task], timeout=0.2)
