@@ -6,7 +6,7 @@ import pytest
 
 from holon_actors.durable import CodecError
 from holon_actors.durable.entities.owner import activator, asks, drain
-from holon_actors.durable.entities.owner.activation import Activation, CrashGuard
+from holon_actors.durable.entities.owner.activation import Activation
 from holon_actors.durable.entities.owner.asks import Asks
 from holon_actors.durable.entities.owner.commits import Commits
 from holon_actors.durable.entities.owner.inbox import EntityInbox
@@ -77,7 +77,7 @@ def test_a_crash_that_is_not_counted_is_found(monkeypatch):
 
 @pytest.mark.full
 def test_a_blamed_bystander_is_found(monkeypatch):
-    monkeypatch.setattr(CrashGuard, "blames_of", lambda guard, _: guard._buffer.head.crashes - 3)
+    monkeypatch.setattr(WriteBuffer, "count_blames", lambda buffer, _: buffer.head.crashes - 3)
     assert_found(poison_messages, AssertionError, "the dead letters are", **OPTIONS)
 
 
