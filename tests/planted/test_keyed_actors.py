@@ -122,10 +122,6 @@ def counts_any_stop_as_queued(stop_pace, slot, now, *, has_finished):
     stop_pace._moving_until = math.inf
 
 
-def takes_any_late_stop_for_hanging(stop_pace, slot, now):
-    return stop_pace._window[slot] < now - 10
-
-
 def puts_any_stop_into_window(stop_pace, slot, now):
     stop_pace._window[slot] = stop_pace._began_at.setdefault(slot, now)
 
@@ -334,15 +330,9 @@ EXAMPLE_BUGS = {
     ),
     "a stop that queues leaves the window": (
         StopPace,
-        "_is_hanging",
-        takes_any_late_stop_for_hanging,
+        "note_extension",
+        does_nothing,
         test_saves.test_the_queue_of_a_join_stays_short_if_saves_wait_beyond_the_default_limit,
-    ),
-    "a stop that hangs stays in the window": (
-        StopPace,
-        "_is_hanging",
-        returns(False),
-        test_saves.test_hooks_that_hang_within_their_own_limit_do_not_hold_up_a_join,
     ),
     "idle stops fill the window": (
         StopPace,

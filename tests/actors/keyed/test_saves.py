@@ -116,6 +116,26 @@ def test_hooks_that_hang_within_their_own_limit_do_not_hold_up_a_join():
     simulate(main)
 
 
+class UnevenTally(Tally, shutdown=120):
+    """Takes between 20 and 25 seconds to save, and waits for no other actor."""
+
+    async def save(self):
+        await asyncio.sleep(20 + KEYS.index(self.key) % 6)
+        await super().save()
+
+
+def test_a_join_stops_further_keys_beside_slow_hooks_with_a_declared_limit():
+    async def main(sim):
+        database = {}
+        await fill(sim, UnevenTally, database)
+        await start_node(sim, "new", ["voter"], UnevenTally, database)
+        await asyncio.sleep(48)
+        assert len(database) > 155
+        sim.crash("old")
+
+    simulate(main)
+
+
 @pytest.mark.parametrize("cause", ["shutdown", "idle_timeout", "max_active"])
 def test_the_default_limit_cancels_no_save_while_their_queue_moves(cause):
     async def main(sim):
