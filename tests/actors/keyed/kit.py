@@ -162,18 +162,20 @@ class Site:
                 ref.tell(message)
             else:
                 call = ref.send(message) if verb == "send" else ref.ask(message, 90)
-                await self._wait_briefly(system, call)
+                await self._wait_briefly(system, call, (source, number))
             await asyncio.sleep(pick(sim, "gap", (0, 0.001, 0.001, 0.01, 0.2, 0.6)))
 
-    async def _wait_briefly(self, caller, call):
+    async def _wait_briefly(self, caller, call, message_id):
         """Let a call begin, and go on if it is slow. A key that waits must not end the traffic."""
 
         async def finish():
             try:
                 await call
             except ActorError as error:
-                # A node that shuts down ends its own open calls.
-                if caller not in self._stopped_systems:
+                if caller in self._stopped_systems:
+                    # A node that shuts down ends its own open calls, so their hosts may skip them.
+                    self.record.unhandled.discard(message_id)
+                else:
                     self.errors.append(error)
 
         task = asyncio.create_task(finish())
