@@ -152,7 +152,8 @@ def test_a_closed_pipe_or_ctrl_c_ends_an_endless_run(start_holon, tmp_path, name
         process.send_signal(signal.SIGINT)
     assert process.wait(50) == (0 if end == "pipe" else 130)
     assert "Traceback" not in process.stderr.read()
-    if name == "endless" and isolation != "process":
+    # The command does not wait for the thread or the process of a cancelled flow.
+    if isolation == "inline":
         assert (tmp_path / "closed").exists()
 
 
