@@ -7,6 +7,7 @@ import pickle
 import subprocess
 import sys
 import time
+from contextvars import ContextVar
 from datetime import timedelta
 
 import pytest
@@ -555,3 +556,29 @@ asyncio.run(main())
 def test_a_cluster_without_keyed_actors_never_imports_them():
     command = [sys.executable, "-c", _WITHOUT_KEYS]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "[]\n"
+
+
+@pytest.mark.parametrize("is_in_thread", [False, True])
+async def test_a_constructor_has_the_variables_of_the_call_of_host_and_not_of_a_sender(
+    is_in_thread,
+):
+    tenant = ContextVar("tenant")
+
+    class Desk(Actor):
+        def __init__(self, key):
+            self.tenant = tenant.get()
+
+        @handler
+        def name_tenant(self) -> str:
+            return self.tenant
+
+    async with ActorSystem("office") as system:
+        tenant.set("of the host")
+        if is_in_thread:
+            await asyncio.to_thread(system.cluster.host, Desk)
+        else:
+            system.cluster.host(Desk)
+        tenant.set("of the sender")
+        for key in ("first", "second"):
+            desk = system.cluster.ref(Desk, key)
+            assert await desk.ask(Desk.name_tenant(), timeout=30) == "of the host"
