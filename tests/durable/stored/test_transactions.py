@@ -375,3 +375,21 @@ async def test_a_task_that_an_actor_has_left_behind_cannot_write_over_its_succes
     await asyncio.sleep(10)
     assert [type(outcome) for outcome in outcomes] == [ActorStopped]
     assert await bank.read_cents(Leaky) == 7
+
+
+@simulated
+async def test_a_concurrent_stream_that_fails_after_a_change_gives_its_own_error(bank):
+    class Printer(Account):
+        @handler(concurrent=4)
+        async def print_lines(self) -> AsyncIterator[str]:
+            yield "first line"
+            await asyncio.sleep(1)
+            self.state.cents += 1
+            raise PermissionError("no paper")
+
+    await bank.host(Printer)
+    lines = []
+    with pytest.raises(PermissionError, match="no paper"):  # noqa: PT012
+        async for line in bank.ref(Printer).stream(Printer.print_lines()):
+            lines.append(line)  # noqa: PERF401  # The error would discard a comprehension.
+    assert (lines, await bank.ref(Printer).ask(Printer.add(0))) == (["first line"], 0)
