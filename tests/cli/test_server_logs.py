@@ -110,3 +110,28 @@ def test_the_error_that_ends_a_server_is_a_record_of_its_json_log(real_holon, wr
     ended = real_holon("worker", file, "--store=:memory:", "--log-format=json")
     record = json.loads(ended.err)
     assert (record["level"], "no disk" in record["message"]) == ("error", True)
+
+
+@pytest.fixture
+def announced(start_holon, environment, tmp_path):
+    """Start and stop a coordinator. Returns what stdout has."""
+    environment["XDG_RUNTIME_DIR"] = str(tmp_path)
+
+    def serve(*options):
+        server = start_holon("coordinator", "--bind=tcp://127.0.0.1:0", *options)
+        line = server.stdout.readline()
+        server.terminate()
+        return line + server.communicate(timeout=40)[0]
+
+    return serve
+
+
+def test_with_a_json_log_the_json_line_of_the_start_is_also_a_record(announced):
+    assert json.loads(announced("--json")).keys() == {"address"}
+    record = json.loads(announced("--json", "--log-format=json"))
+    assert record.keys() == {"address", "time", "level", "logger", "message"}
+    assert record["message"] == f"accepting jobs at {record['address']}"
+
+
+def test_with_a_json_log_alone_a_script_reads_the_address_from_the_text_of_the_start(announced):
+    assert re.fullmatch(r"accepting jobs at tcp://[\d.:]+\n", announced("--log-format=json"))

@@ -27,7 +27,8 @@ PORT = 3400
 
 _EPILOG = """
 It never creates the store. A store from `HOLON_STORE` or a configuration file is shown beside the
-local system, if exactly one is running.
+local system, if exactly one is running. If the port in `HOLON_HEALTH` is taken, as within the pod
+of a server, it logs a warning, and runs without that port.
 
 On a serving command, `--dashboard PORT` serves one dashboard for a command's store and all its
 processes. The port stays the same after a reload. A coordinator's dashboard also shows the actors
@@ -124,7 +125,9 @@ def command(
         text = f"dashboard for {' and '.join(subjects)} at {dashboard.address}"
         return Announcement(printable(text), fields)
 
-    serve(make, ServingOptions(**serving), describe)
+    # Under `kubectl exec`, the command inherits HOLON_HEALTH from the server that has that port.
+    is_inherited = ctx.get_parameter_source("health") is click.core.ParameterSource.ENVIRONMENT
+    serve(make, ServingOptions(**serving, health_is_optional=is_inherited), describe)
 
 
 def _has_implicit_system(ctx: click.Context) -> bool:

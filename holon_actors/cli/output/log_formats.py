@@ -30,6 +30,10 @@ class JsonLines(logging.Formatter):
     """Formats log records as JSON Lines, with the time in UTC."""
 
     def format(self, record: logging.LogRecord) -> str:
+        return json_line(self.to_fields(record))
+
+    def to_fields(self, record: logging.LogRecord) -> dict[str, str]:
+        """Return the fields of a record's line."""
         created = time.gmtime(record.created)
         line = {
             "time": f"{time.strftime('%Y-%m-%dT%H:%M:%S', created)}.{int(record.msecs):03d}Z",
@@ -45,11 +49,16 @@ class JsonLines(logging.Formatter):
             line["traceback"] = record.exc_text
         if record.stack_info:
             line["stack"] = record.stack_info
-        return json_line(line)
+        return line
 
 
 def log_line(level: int, text: str, traceback: str | None = None) -> str:
     """Return a line for a JSON log that no logger has made."""
+    return json_line(log_fields(level, text, traceback))
+
+
+def log_fields(level: int, text: str, traceback: str | None = None) -> dict[str, str]:
+    """Return the fields of a `log_line`."""
     record = logging.LogRecord("holon_actors", level, "", 0, text, (), None)
     record.exc_text = traceback
-    return JsonLines().format(record)
+    return JsonLines().to_fields(record)

@@ -37,7 +37,7 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options import params
 from holon_actors.cli.options.configuration import config_option, option
-from holon_actors.cli.output.log_formats import log_line
+from holon_actors.cli.output.log_formats import log_fields, log_line
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.servers.hangup import surviving_hangups
 from holon_actors.cli.servers.heartbeat import connect_to_watchdog, heartbeats
@@ -52,6 +52,7 @@ from holon_actors.serving.lifecycle import STARTING, FatalError
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
     from holon_actors.cli.options.dashboard import DashboardOptions
+    from holon_actors.serving.health import HealthServer
     from holon_actors.viz.tracing.environment import Sampler
     from holon_actors.viz.tracing.otlp import OtlpExporter
 
@@ -229,6 +230,7 @@ class ServingOptions:
     """The values of `serving_options`."""
 
     health: tuple[str, int] | None = None  # host and port
+    health_is_optional: bool = False  # go on without the health port if it is taken
     log_level: str = "warning"
     log_format: str = "text"
     drain_timeout: float = 30.0
@@ -248,7 +250,13 @@ class ServingOptions:
 
 
 # The fields of `ServingOptions` that `serving_options` does not fill. `SERVING` has the others.
-_NOT_FROM_OPTIONS = ("service", "captures_info", "dashboard", "server_logs_cut_off")
+_NOT_FROM_OPTIONS = (
+    "health_is_optional",
+    "service",
+    "captures_info",
+    "dashboard",
+    "server_logs_cut_off",
+)
 SERVING = tuple(
     field.name for field in fields(ServingOptions) if field.name not in _NOT_FROM_OPTIONS
 )
@@ -392,7 +400,7 @@ async def _serve(
     starting = make()
     health_state = _HealthState(starting)
     async with (
-        _health(health_state, options.health) as health,
+        _health(health_state, options) as health,
         exported_traces(options) as record_traces,
         starting as server,
         AsyncExitStack() as stack,
@@ -408,7 +416,7 @@ async def _serve(
                 if dashboard is not None:
                     text = f"{started.text}\ndashboard at {dashboard}"
                     started = Announcement(text, started.fields | {"dashboard": dashboard})
-                announce(started, health, as_json=options.as_json)
+                announce(started, health, options)
             if fatal.error is None:
                 with fatal.notifying(lambda _: task.cancel()):
                     await server.serve_forever()
@@ -425,12 +433,15 @@ async def _serve(
     return abandoned, health
 
 
-def announce(started: Announcement, health: str | None, *, as_json: bool) -> None:
+def announce(started: Announcement, health: str | None, options: ServingOptions) -> None:
     """Print that a server has started. `health` is the URL of its health endpoints, or None."""
-    if as_json:
+    if options.as_json:
         fields = dict(started.fields)
         if health is not None:
             fields["health"] = health
+        # A container's log has both streams, so this line also has the fields of a log record.
+        if options.log_format == "json":
+            fields |= log_fields(logging.INFO, started.text)
         click.echo(json_line(fields))
         return
 
@@ -471,25 +482,38 @@ def _dashboard(
 
 
 @asynccontextmanager
-async def _health(
-    health_state: _HealthState, address: tuple[str, int] | None
-) -> AsyncIterator[str | None]:
-    """Serve the health pages during the block. Yields their URL."""
-    if address is None:
+async def _health(health_state: _HealthState, options: ServingOptions) -> AsyncIterator[str | None]:
+    """Serve the health pages during the block. Yields their URL, or None if there are none."""
+    health = _bind_health_port(health_state, options)
+    if health is None:
         yield None
         return
-    from holon_actors.serving.health import HealthServer  # noqa: PLC0415  # slow to import
-
-    host, port = address
-    health = HealthServer(
-        port,
-        host=host,
-        why_not_ready=health_state.why_not_ready,
-        why_not_alive=health_state.why_not_alive,
-        metrics=health_state.metrics,
-    )
     health.start()
     try:
         yield health.url
     finally:
         health.close()
+
+
+def _bind_health_port(health_state: _HealthState, options: ServingOptions) -> HealthServer | None:
+    if options.health is None:
+        return None
+    from holon_transports.errors import EndpointInUse  # noqa: PLC0415  # keeps startup fast
+
+    from holon_actors.serving.health import HealthServer  # noqa: PLC0415  # slow to import
+
+    host, port = options.health
+    try:
+        return HealthServer(
+            port,
+            host=host,
+            why_not_ready=health_state.why_not_ready,
+            why_not_alive=health_state.why_not_alive,
+            metrics=health_state.metrics,
+        )
+    except EndpointInUse as error:
+        if not options.health_is_optional:
+            reason = f"{error.reason} (the port of --health or HOLON_HEALTH)"
+            raise EndpointInUse(error.endpoint, reason) from error
+        _logger.warning("continuing without the health port of HOLON_HEALTH: %s", error)
+        return None

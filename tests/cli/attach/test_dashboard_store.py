@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import signal
+import socket
 from contextlib import closing
 
 import pytest
@@ -66,3 +67,52 @@ def test_a_store_that_cannot_be_shown_is_an_error(holon, tmp_path, arguments, re
     ended = holon("dashboard", "--port", "0", "--store", *arguments)
     assert (ended.code, reason in ended.err, "hunter2" in ended.err) == (2, True, False)
     assert not (tmp_path / "missing.db").exists()
+
+
+@pytest.fixture
+def taken_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield listener.getsockname()[1]
+
+
+@pytest.fixture
+def store_path(tmp_path):
+    path = str(tmp_path / "store.db")
+    with closing(store_at(path)) as store:
+        asyncio.run(DurableEngine(store).submit("report"))
+    return path
+
+
+@pytest.mark.system
+def test_it_starts_in_a_pod_whose_server_has_the_health_port(
+    start_holon, environment, store_path, taken_port
+):
+    environment["HOLON_HEALTH"] = f"127.0.0.1:{taken_port}"
+    process, line = started(start_holon, "--store", store_path, "--json")
+    announcement = json.loads(line)
+    assert "health" not in announcement
+    assert get(announcement["address"])[0] == 200
+    assert "continuing without the health port of HOLON_HEALTH" in process.stderr.readline()
+
+
+@pytest.mark.system
+def test_in_a_pod_of_its_own_it_serves_the_health_port_of_the_environment(
+    start_holon, environment, store_path
+):
+    environment["HOLON_HEALTH"] = "127.0.0.1:0"
+    _, line = started(start_holon, "--store", store_path, "--json")
+    assert get(f"{json.loads(line)['health']}/healthz")[0] == 200
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    "command",
+    ["dashboard --port 0 --store {store} --health {port}", "coordinator --bind tcp://127.0.0.1:0"],
+)
+def test_any_other_health_port_that_is_taken_is_an_error_that_names_the_setting(
+    real_holon, environment, store_path, taken_port, command
+):
+    environment["HOLON_HEALTH"] = str(taken_port)
+    ended = real_holon(*command.format(store=store_path, port=taken_port).split())
+    assert ended.code == 1
+    assert "(the port of --health or HOLON_HEALTH)" in ended.err
