@@ -11,6 +11,9 @@ RUN python -m venv /opt/holon \
     && /opt/holon/bin/pip install --no-cache-dir ".[raft,mesh,http,grpc,kafka,redis,postgres,viz,yaml,fast]"
 
 FROM python:3.13-slim
+# The base image has no bytecode for the standard library, and the user below cannot write any.
+# Without this step, every start would compile those modules again.
+RUN python -m compileall -q /usr/local/lib
 COPY --from=build /opt/holon /opt/holon
 # /data is a mount point: a new volume inherits the owner of this directory.
 RUN useradd --uid 10001 --create-home holon \
@@ -20,5 +23,7 @@ ENV PATH=/opt/holon/bin:$PATH \
 USER 10001:10001
 WORKDIR /home/holon
 # Exec form, without a shell, so that SIGTERM reaches `holon` and starts a graceful shutdown.
+# Process 1 misses a signal that comes while Python starts. So pass `--init` to `docker run`, and
+# give a pod `shareProcessNamespace: true`.
 ENTRYPOINT ["holon"]
 CMD ["--help"]

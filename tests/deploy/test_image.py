@@ -25,6 +25,12 @@ def test_signals_reach_the_command() -> None:
     assert {container_of(each)["args"][0] for each in workloads()} <= COMMANDS.keys()
 
 
+def test_the_last_stage_compiles_the_standard_library_while_it_may_write() -> None:
+    last_stage = DOCKERFILE.rpartition("\nFROM ")[2]
+    as_root, _, _ = last_stage.partition("\nUSER ")
+    assert "RUN python -m compileall -q /usr/local/lib" in as_root
+
+
 def test_it_has_every_extra_that_a_command_can_ask_for() -> None:
     (extras,) = re.findall(r'pip install .*"\.\[(.*)\]"', DOCKERFILE)
     sources = (file.read_text() for file in (REPOSITORY / "holon_actors").rglob("*.py"))

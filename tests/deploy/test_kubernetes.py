@@ -18,6 +18,7 @@ from tests.deploy.deployed import (
     KEYED,
     KUBERNETES,
     NAMESPACE,
+    REPOSITORY,
     Document,
     container_of,
     directory_of,
@@ -34,6 +35,7 @@ def name_of(document: Any) -> str | None:
 
 
 MESH_SERVICE, MESH = yaml.safe_load_all((KUBERNETES / "mesh.yaml").read_text())
+HOW_TO = REPOSITORY / "docs/how-to/deploy-keyed-actors.md"
 DNS_TTL_S = 30  # in the default Corefile of Kubernetes
 
 each_document = pytest.mark.parametrize("document", [*documents(), MESH_SERVICE, MESH], ids=name_of)
@@ -111,6 +113,53 @@ def test_pods_may_do_nothing_that_they_need_not(workload: Document) -> None:
         "readOnlyRootFilesystem": True,
         "capabilities": {"drop": ["ALL"]},
     }
+
+
+@pytest.mark.parametrize("workload", [*workloads(), MESH], ids=name_of)
+def test_the_command_is_not_process_1_which_would_miss_an_early_sigterm(workload: Document) -> None:
+    assert workload["spec"]["template"]["spec"]["shareProcessNamespace"] is True
+
+
+@each_workload
+def test_a_pod_asks_for_json_on_both_streams(workload: Document) -> None:
+    assert environment_of(workload, "pod")["HOLON_LOG_FORMAT"] == "json"
+    assert "--json" in container_of(workload)["args"]
+
+
+def test_a_rolling_update_of_the_coordinators_outlasts_the_cache_of_dns() -> None:
+    coordinators, _ = workloads(KUBERNETES)
+    assert coordinators["spec"]["minReadySeconds"] > DNS_TTL_S
+
+
+def test_the_how_to_creates_its_namespace_first_and_names_it_in_every_command() -> None:
+    first, *others = re.findall(r"kubectl [^`\n]*", HOW_TO.read_text())
+    assert first == f"kubectl create namespace {NAMESPACE}"
+    assert others
+    assert [command for command in others if f"--namespace {NAMESPACE}" not in command] == []
+
+
+def test_the_how_to_states_what_its_pods_request() -> None:
+    pods = []
+    surge_pods = []
+    for workload in workloads(KEYED):
+        pods += [workload] * workload["spec"]["replicas"]
+        if workload["kind"] == "Deployment":
+            surge_pods += [workload] * workload["spec"]["strategy"]["rollingUpdate"]["maxSurge"]
+    page = " ".join(HOW_TO.read_text().split())
+    assert f"request {describe_requests(pods)}," in page
+    assert f"needs {describe_requests(surge_pods)} more" in page
+
+
+def describe_requests(pods: list[Document]) -> str:
+    """Return the sum of what pods request, as in "2 cores and 1 GiB"."""
+    millicores = 0
+    mebibytes = 0
+    for pod in pods:
+        requests = container_of(pod)["resources"]["requests"]
+        cpu = requests["cpu"]
+        millicores += int(cpu.removesuffix("m")) if cpu.endswith("m") else int(cpu) * 1000
+        mebibytes += int(requests["memory"].removesuffix("Mi"))
+    return f"{millicores / 1000:g} cores and {mebibytes / 1024:g} GiB"
 
 
 @each_workload

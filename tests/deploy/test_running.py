@@ -39,6 +39,14 @@ from tests.support.ports import free_ports
 from tests.support.services.redis import RedisServer
 
 COORDINATORS, WORKERS = workloads(KUBERNETES)
+LOG_FIELDS = {"time", "level", "logger", "message"}
+
+
+def assert_only_records(log: str) -> None:
+    """Check that a log is not empty, and that each of its lines is a JSON record."""
+    assert log
+    for line in log.splitlines():
+        assert json.loads(line).keys() >= LOG_FIELDS
 
 
 def mount(folder: Path, files: list[Path]) -> None:
@@ -107,7 +115,6 @@ class Deployed:
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-c", START),
             *(self.here(each, pod, folders) for each in container["args"]),
-            "--json",
             env=kept
             | {name: self.here(value, pod, folders) for name, value in values.items()}
             | {"PYTHONPATH": paths},
@@ -120,15 +127,17 @@ class Deployed:
         line = await process.stdout.readline()
         if not line:
             raise AssertionError((await process.communicate())[1].decode())
-        return process, json.loads(line)
+        announcement = json.loads(line)
+        assert announcement.keys() >= LOG_FIELDS
+        return process, announcement
 
 
 async def ended(process: Process) -> tuple[int | None, str]:
-    """Ask a process to drain. Returns its exit code and its log."""
+    """Ask a process to drain. Returns its exit code and the rest of both its streams."""
     if process.returncode is None:
         process.send_signal(signal.SIGTERM)
-    _, errors = await process.communicate()
-    return process.returncode, errors.decode()
+    output, errors = await process.communicate()
+    return process.returncode, (output + errors).decode()
 
 
 @pytest.mark.full
@@ -148,6 +157,7 @@ async def test_a_job_runs_on_what_the_manifests_start(tmp_path: Path) -> None:
         for process, _ in reversed(pods):
             code, log = await ended(process)
             assert code == 0, log
+            assert_only_records(log)
 
 
 async def test_the_server_takes_calls_with_a_token_also_during_the_drain_delay(
@@ -188,6 +198,7 @@ async def test_the_consumer_writes_the_result_of_an_entry(tmp_path: Path) -> Non
         assert [fields[b"data"] for _, fields in results] == [b"3"]
         code, log = await ended(process)
         assert code == 0, log
+        assert_only_records(log)
 
 
 async def test_a_count_outlasts_a_deploy_of_a_voter_and_of_the_host(tmp_path: Path) -> None:
@@ -206,6 +217,7 @@ async def test_a_count_outlasts_a_deploy_of_a_voter_and_of_the_host(tmp_path: Pa
     async def stop(process: Process) -> None:
         code, log = await ended(process)
         assert code == 0, log
+        assert_only_records(log)
 
     async with AsyncExitStack() as running:
         deployed = Deployed(tmp_path, running)

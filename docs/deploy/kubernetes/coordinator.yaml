@@ -20,6 +20,9 @@ spec:
   replicas: 3 # must match the number of addresses in HOLON_MEMBERS
   serviceName: holon-coordinator
   podManagementPolicy: Parallel # the first pod is not ready until it has found a second one
+  # DNS caches a pod's old address for 30 seconds. A rolling update that stopped the next pod sooner
+  # would leave no majority that can reach each other.
+  minReadySeconds: 35
   selector:
     matchLabels: { app.kubernetes.io/name: holon-coordinator }
   template:
@@ -29,6 +32,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      shareProcessNamespace: true # as process 1, holon would miss a SIGTERM while it starts
       terminationGracePeriodSeconds: 45 # must be longer than HOLON_DRAIN_TIMEOUT
       securityContext:
         runAsNonRoot: true
@@ -46,7 +50,7 @@ spec:
       containers:
         - name: coordinator
           image: holon
-          args: [coordinator]
+          args: [coordinator, --json]
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

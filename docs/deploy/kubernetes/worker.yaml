@@ -15,6 +15,7 @@ spec: # no `replicas` here: the autoscaler sets it
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      shareProcessNamespace: true # as process 1, holon would miss a SIGTERM while it starts
       terminationGracePeriodSeconds: 150 # must be longer than HOLON_DRAIN_TIMEOUT
       securityContext:
         runAsNonRoot: true
@@ -25,7 +26,7 @@ spec: # no `replicas` here: the autoscaler sets it
       containers:
         - name: worker
           image: holon
-          args: [worker, /flows/flows.py]
+          args: [worker, /flows/flows.py, --json]
           env:
             - name: HOLON_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -16,6 +16,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      shareProcessNamespace: true # as process 1, holon would miss a SIGTERM while it starts
       terminationGracePeriodSeconds: 90 # the drain timeout, and time to leave the group
       securityContext:
         runAsNonRoot: true
@@ -34,6 +35,7 @@ spec:
             - --output=counts
             - --dlq=texts.dead
             - --flow-timeout=30s
+            - --json
           env:
             - { name: HOLON_REDIS_URL_FILE, value: /secrets/redis-url }
             # For Kafka, instead:

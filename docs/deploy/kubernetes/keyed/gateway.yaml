@@ -27,6 +27,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      shareProcessNamespace: true # as process 1, holon would miss a SIGTERM while it starts
       terminationGracePeriodSeconds: 55 # must be longer than the drain delay and timeout
       securityContext:
         runAsNonRoot: true
@@ -37,7 +38,7 @@ spec:
       containers:
         - name: gateway
           image: holon
-          args: [serve, /flows/gateway.py, --http, "0.0.0.0:8000"]
+          args: [serve, /flows/gateway.py, --http, "0.0.0.0:8000", --json]
           env:
             - name: POD_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }

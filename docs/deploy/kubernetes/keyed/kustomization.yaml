@@ -1,5 +1,4 @@
 # kubectl apply -k docs/deploy/kubernetes/keyed --namespace NAME
-# Tests run these commands and settings as processes. No kubelet has run them.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -30,6 +30,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      shareProcessNamespace: true # as process 1, holon would miss a SIGTERM while it starts
       terminationGracePeriodSeconds: 45 # must be longer than HOLON_DRAIN_TIMEOUT
       securityContext:
         runAsNonRoot: true
@@ -46,7 +47,7 @@ spec:
       containers:
         - name: voter
           image: holon
-          args: [node, --name, voter]
+          args: [node, --name, voter, --json]
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -27,6 +27,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      shareProcessNamespace: true # as process 1, holon would miss a SIGTERM while it starts
       terminationGracePeriodSeconds: 55 # must be longer than the drain delay and timeout
       securityContext:
         runAsNonRoot: true
@@ -37,7 +38,7 @@ spec:
       containers:
         - name: server
           image: holon
-          args: [serve, /flows/flows.py, --http, "0.0.0.0:8000", --grpc, "0.0.0.0:9000"]
+          args: [serve, /flows/flows.py, --http, "0.0.0.0:8000", --grpc, "0.0.0.0:9000", --json]
           env:
             - { name: HOLON_TOKENS_FILE, value: /secrets/tokens }
             # Each replica has its own idempotency keys, unless they share a store:
