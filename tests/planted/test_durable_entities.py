@@ -85,7 +85,7 @@ def test_a_poison_reminder_that_repeats_is_found(monkeypatch):
     def keep_interval(value, **changes):
         return value if "every_s" in changes else replace(value, **changes)
 
-    monkeypatch.setattr("holon_actors.durable.entities.owner.inbox.replace", keep_interval)
+    monkeypatch.setattr("holon_actors.durable.rows.key_buffer.replace", keep_interval)
     scenario = mutant(poison_messages, kinds=["periodic"])
     assert_found(scenario, AssertionError, "it has crashed", **OPTIONS)
 

@@ -48,6 +48,7 @@ from holon_actors.durable.rows.job_rows import (
     marker_for,
     request_to,
 )
+from holon_actors.durable.rows.key_buffer import RETRY_DELAYS_S, KeyBuffer, Work
 from holon_actors.durable.rows.key_queues import (
     KeyLimits,
     KeyQueue,
@@ -108,6 +109,7 @@ __all__ = [
     "HEADS",
     "HOLON_VERSION",
     "INBOX_MARKERS",
+    "RETRY_DELAYS_S",
     "SCHEDULING",
     "SECOND",
     "DeadLetter",
@@ -124,6 +126,7 @@ __all__ = [
     "JobRef",
     "JobRows",
     "JobSpan",
+    "KeyBuffer",
     "KeyLimits",
     "KeyQueue",
     "Kind",
@@ -149,6 +152,7 @@ __all__ = [
     "Ticket",
     "Times",
     "UsedId",
+    "Work",
     "child_nonce",
     "declared_by",
     "entity_layouts",

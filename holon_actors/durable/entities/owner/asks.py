@@ -309,7 +309,7 @@ class Asks:
             stored = Stored(
                 ask.data, now, sender, None, given_id, ask.version, ask.trace, ask.wire_digest
             )
-            activation.add_dead_letter("ask", stored, error, ask.crashes)
+            activation.give_up_ask(stored, error, ask.crashes)
         self._reply(turn, failed(error))
 
     async def _start_and_run(self, turn: Turn) -> None:
