@@ -343,3 +343,19 @@ def test_the_connect_timeout_of_the_environment_outranks_the_default(monkeypatch
     assert postgres_store._options_of("postgresql://db/shop")["connect_timeout"] == 10
     monkeypatch.setenv("PGCONNECT_TIMEOUT", "3")
     assert "connect_timeout" not in postgres_store._options_of("postgresql://db/shop")
+
+
+@pytest.mark.parametrize(
+    ("query", "address", "expected"),
+    [
+        ("host=a,b,c&port=1,2,3", ("c", 3), {"host": "c,a,b", "port": "3,1,2"}),
+        ("host=a,a&port=1,2", ("a", 2), {"host": "a,a", "port": "2,1"}),
+        ("host=a,b&port=1", ("b", 1), {"host": "b,a", "port": "1"}),
+        ("host=a,b&hostaddr=::1,::2", ("b", 5432), {"host": "b,a", "hostaddr": "::2,::1"}),
+        ("hostaddr=::1,::2", ("::2", 5432), {"hostaddr": "::2,::1"}),
+        ("host=a,b", ("c", 5432), {"host": "a,b"}),
+    ],
+)
+def test_the_working_server_comes_first_in_all_lists_of_an_address(query, address, expected):
+    options = psycopg.conninfo.conninfo_to_dict(f"postgresql://?{query}")
+    assert postgres_store._put_server_first(options, (*address, "db")) == expected
