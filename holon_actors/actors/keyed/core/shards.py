@@ -54,5 +54,18 @@ def find_shards_won(address: str, rival: str) -> int:
 
 @lru_cache(maxsize=2)  # A host compares its own scores with those of one rival after another.
 def _list_scores(address: str) -> list[bytes]:
-    digest = hashlib.shake_128(address.encode()).digest(_SCORE_BYTES * SHARD_COUNT)
+    digest = _digest_address(address)
     return [digest[start : start + _SCORE_BYTES] for start in range(0, len(digest), _SCORE_BYTES)]
+
+
+def guess_host(addresses: Iterable[str], shard: int) -> str:
+    """Return the host that wants a shard. During a move, another one may still have it."""
+    start = _SCORE_BYTES * (SHARD_COUNT - 1 - shard)  # The first score is the highest shard's.
+    return max(
+        addresses, key=lambda address: _digest_address(address)[start : start + _SCORE_BYTES]
+    )
+
+
+@lru_cache(maxsize=32)
+def _digest_address(address: str) -> bytes:
+    return hashlib.shake_128(address.encode()).digest(_SCORE_BYTES * SHARD_COUNT)

@@ -37,6 +37,13 @@ class KeyedHost(Protocol):
         """Deliver the message of a `send`, and reply once the mailbox has it."""
 
 
+class Lane(Protocol):
+    """A host's end of the lane of a client."""
+
+    def admit(self, number: int, name: str, key: str) -> bool:
+        """Return whether to deliver a message. Raises `RemoteProtocolError`."""
+
+
 class SessionObserver(Protocol):
     """Follows the sessions of a node. Unlike a subscriber to events, it misses none."""
 

@@ -1,0 +1,237 @@
+"""A client's end of a lane: it sends the messages, and learns their fate from the host."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, cast
+
+from holon_transports import CodecError
+
+from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.reasons import LINK_FULL, NODE_LOST
+from holon_actors.actors.kernel.ref import ActorRef, DeadRef
+from holon_actors.actors.keyed.core import wire
+from holon_actors.actors.keyed.core.environment import NodeId
+from holon_actors.actors.keyed.core.lanes import LaneSender, LinkCheck
+from holon_actors.actors.keyed.core.shards import find_shard
+from holon_actors.actors.keyed.remote_route import RemoteRoute
+from holon_actors.actors.keyed.waiting import Pending
+from holon_actors.actors.remote.conversations.conversation import Conversation
+from holon_actors.actors.remote.conversations.proxies import mark_undelivered
+from holon_actors.actors.remote.errors import RemoteProtocolError
+from holon_actors.actors.remote.sending.envelopes import (
+    IN_LANE,
+    KEYED_ASK,
+    KEYED_SEND,
+    KEYED_TELL,
+    LOCATE,
+    OPEN_LANE,
+)
+from holon_actors.actors.remote.sending.outbound import CLOSED
+from holon_actors.actors.remote.sending.traced_messages import in_trace
+from holon_actors.trace_context import current_trace
+
+if TYPE_CHECKING:
+    from holon_actors.actors.keyed.lanes.router import ClientRouter
+
+
+class _ImmediateReply:
+    """Stands for the future of an ask, and passes its value or its error on at once.
+
+    The callback of a future would run later, and so after the end of a session that has followed.
+    """
+
+    def __init__(self, take_outcome: Callable[[object], None]) -> None:
+        self.set_result = take_outcome
+        self.set_exception = take_outcome
+
+    def done(self) -> bool:
+        return False
+
+
+class LaneRoute(RemoteRoute):
+    """The way from a client to the keys of one name on one host. See `core.lanes`."""
+
+    __slots__ = (
+        "_is_locating",
+        "_number",
+        "_router",
+        "check",
+        "has_store_outage",
+        "host",
+        "is_open",
+        "sender",
+        "used_at",
+    )
+
+    def __init__(self, router: ClientRouter, conversation: Conversation, host: NodeId) -> None:
+        super().__init__(conversation, router.name)
+        now = conversation.clock()
+        self.host = host
+        self.is_open = True
+        self.has_store_outage = False
+        self.used_at = now
+        self.sender: LaneSender[Pending] = LaneSender()
+        self.check = LinkCheck(self._system.heartbeat, now)
+        self._router = router
+        self._is_locating = False
+        self._number = self._request(self._end, OPEN_LANE)
+
+    # --- the protocol ---
+
+    def _request(self, take_outcome: Callable[[object], None], kind: int, *fields: object) -> int:
+        number = self.conversation.new_number()
+        reply = cast("asyncio.Future[object]", _ImmediateReply(take_outcome))
+        node = DeadRef(self._system, Address(self.host_name, "/", None, self.host.address))
+        self.conversation.asks[number] = (reply, node)
+        self.outbound.add_own((kind, number, self._name, *fields), None)
+        return number
+
+    def locate(self, shard: int | None) -> None:
+        """Ask the peer what it has taken and serves. With a `shard`, also ask for the hosts."""
+        if self.is_open and not self._is_locating:
+            self._is_locating = True
+            self.check.asked_at = self.conversation.clock()
+            self._request(self._take_location, LOCATE, self._number, shard)
+
+    def _take_location(self, outcome: object) -> None:
+        self._is_locating = False
+        if isinstance(outcome, BaseException):
+            self._router.note_failure(self.host.address, outcome)
+            return
+        try:
+            location = wire.unpack_location(outcome)
+        except RemoteProtocolError as error:
+            self.conversation.session.abort(f"protocol violation: {error}")
+            return
+        self.has_store_outage = location.has_store_outage
+        self.sender.confirm(location.last_taken)
+        now = self.conversation.clock()
+        is_believed = self.check.take_reply(self._router.stalls.note_running(now), now)
+        serving = location.serving if is_believed and self.is_open else 0
+        self._router.take_location(self, location, serving)
+
+    def _end(self, outcome: object) -> None:
+        """Take the number of the last message that the host has taken, or the loss of the link."""
+        self.is_open = False
+        if type(outcome) is int:
+            ignored = self.sender.end(outcome)
+            for number in ignored:
+                self.conversation.asks.pop(number, None)
+            self._router.note_end(self, list(ignored.values()))
+            return
+        unconfirmed = self.sender.lose()  # The conversation itself fails the asks.
+        self._router.note_loss(self)
+        for tell in unconfirmed:
+            recipient = self._router.make_ref(tell.key)
+            self._system.dead_letter(tell.message, tell.sender, recipient, NODE_LOST)
+
+    # --- messages ---
+
+    def tell(
+        self,
+        ref: ActorRef[Any],
+        key: str,
+        message: Any,
+        sender: ActorRef[Any] | None,
+        *,
+        has_waited: bool = False,
+    ) -> None:
+        """See `RemoteRoute`."""
+        outbound = self.outbound
+        if outbound._run is not CLOSED:  # An open batch is not counted in `free_slots` yet.
+            outbound.close_run()
+        if outbound.free_slots <= 0 and not has_waited:
+            self._system.dead_letter(message, sender, ref, LINK_FULL)
+            return
+        tell = Pending(key, message, sender, None, current_trace.get())
+        if self._hold_for_check(tell):
+            return
+        number = self.conversation.new_number()
+        header = self._make_header(number, KEYED_TELL, tell, ())
+        # The tell is kept before it is sent, so that it is reported if sending ends the session.
+        self.sender.tells[number] = tell
+        try:
+            outbound.add(header, message)
+        except CodecError as error:
+            self.sender.tells.pop(number, None)
+            outbound._unsent(ref, sender, [(message, error)])
+
+    def ask(
+        self,
+        ref: ActorRef[Any],
+        key: str,
+        message: Any,
+        sender: ActorRef[Any] | None,
+        reply: asyncio.Future[Any],
+        limit_s: float | None,
+        *,
+        is_send: bool = False,
+    ) -> int:
+        """See `RemoteRoute`. The number is 0 if the ask has to wait for a check of the link."""
+        conversation = self.conversation
+        deadline = math.inf if limit_s is None else conversation.clock() + limit_s
+        call = Pending(key, message, sender, reply, current_trace.get(), is_send, deadline)
+        if self._hold_for_check(call):
+            return 0
+        number = conversation.new_number()
+        if is_send:
+            header = self._make_header(number, KEYED_SEND, call, (number,))
+        else:
+            header = self._make_header(number, KEYED_ASK, call, (number, limit_s))
+        self.sender.calls[number] = call
+        conversation.asks[number] = (reply, ref)
+        try:
+            conversation.add_urgent(self.outbound.add, header, message)
+        except CodecError as error:
+            self.sender.calls.pop(number, None)
+            conversation.asks.pop(number, None)
+            mark_undelivered(error)
+            raise
+        return number
+
+    def end_ask(self, number: int, message: object, reply: asyncio.Future[Any]) -> None:
+        """See `RemoteRoute`."""
+        self.sender.calls.pop(number, None)
+        if number in self.conversation.asks:
+            super().end_ask(number, message, reply)
+
+    def _make_header(
+        self, number: int, kind: int, pending: Pending, last_fields: tuple[object, ...]
+    ) -> tuple[object, ...]:
+        source = 0 if pending.sender is None else self.outbound.source(pending.sender)
+        header = (
+            IN_LANE,
+            self._number,
+            number,
+            kind,
+            self._name,
+            pending.key,
+            source,
+            *last_fields,
+        )
+        if pending.trace is None:
+            return header
+        return in_trace(self.conversation, header, pending.trace)
+
+    def _hold_for_check(self, pending: Pending) -> bool:
+        """Note a use of this lane. If its link is in doubt, make the message wait: return True."""
+        router = self._router
+        session = self.conversation.session
+        now = self.used_at = self.conversation.clock()
+        is_due = self.check.is_due(router.stalls.note_running(now), session.silent_s(now))
+        if is_due and not session.busy and self._may_close_routes(pending):
+            router.take_back(self, [pending])
+            return True
+        if router.step_timer is None:
+            router.step_within(router.search.tick_s)
+        return False
+
+    def _may_close_routes(self, pending: Pending) -> bool:
+        """Return whether no message could overtake another if this one went back to wait."""
+        # While the route of a shard is being opened, later messages of it are still waiting.
+        is_routed = self._router.routes[find_shard(pending.key)] is self
+        has_open_call = not all(call.has_caller_left for call in self.sender.calls.values())
+        return is_routed and not has_open_call and not self.sender.tells
