@@ -38,7 +38,8 @@ class MemberReader:
             return self._members
         me = cluster._me
         history = cluster._history
-        version = (cluster._members_version, me, history.is_joining, history.joined_at)
+        farewells = cluster._farewells
+        version = (cluster._members_version, me, history.is_joining, history.joined_at, farewells)
         if version != self._version:
             self._version = version
             self._members = self._convert(me, cluster._list_states())
@@ -70,4 +71,5 @@ class MemberReader:
             voters_with_vote=tuple(voter for voter in voter_ids if voter.address in with_vote),
             states={state.address: (state.incarnation, state.state) for state in states},
             findable_since=compute_findable_since(cluster._history),
+            farewells=frozenset(map(NodeId._make, cluster._farewells.items())),
         )

@@ -229,6 +229,32 @@ def test_a_change_of_the_voters_costs_a_blocked_host_no_state(change):
     simulate(main)
 
 
+@pytest.mark.parametrize("fate", ["stays away", "returns", "returns before the next step"])
+def test_a_blocked_voter_keeps_its_state_while_the_only_other_one_leaves(fate, monkeypatch):
+    async def main(sim):
+        for name in "ab":
+            await start_node(sim, name, "ab", Tally, database)
+        await asyncio.sleep(10)
+        await ask_all(sim.node("a"), Tally.add(1))
+        sim.busy("a")
+        await stop_node(sim, "b")
+        if fate == "returns before the next step":
+            monkeypatch.setattr(sim.node("a")._keyed, "step_soon", lambda *_: None)
+        returning = None
+        if fate != "stays away":
+            returning = asyncio.ensure_future(start_node(sim, "b", "ab", Tally, database))
+        await asyncio.sleep(5)
+        sim.resume("a")
+        await asyncio.sleep(3)
+        monkeypatch.undo()
+        if returning is not None:
+            await returning
+        assert await ask_all(sim.node("a"), Tally.add(1)) == [2] * len(KEYS)
+
+    database = {}
+    simulate(main)
+
+
 def test_the_keys_of_a_crashed_host_return_although_the_voters_block_again_and_again():
     async def block_often(sim):
         while True:

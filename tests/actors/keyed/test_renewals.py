@@ -1,6 +1,7 @@
 """Which voters renew a lapsed lease, and what a voter doubts after an isolation."""
 
 import math
+from dataclasses import replace
 
 import pytest
 
@@ -90,6 +91,22 @@ def test_a_voter_that_wakes_up_alone_waits_as_a_new_cluster(fate, is_by_hand, wa
     alone = list_members(b=fate, c=fate)
     assert keep_running(voter, alone, range(100, 107)).is_established != waits
     assert keep_running(voter, alone, [107]).is_established
+
+
+@pytest.mark.parametrize(("farewells", "is_passed_on"), [("", False), ("b", False), ("bc", True)])
+def test_a_voter_that_was_blocked_passes_itself_on_only_after_the_farewells_of_all_others(
+    farewells, is_passed_on
+):
+    members = list_members(b="alive", c="alive")
+    voter = start_voter(members)
+    voter.answer(members.me, make_beat(10), members, 10)
+    keep_running(voter, members, [30])
+    members = replace(
+        list_members(newcomer="alive"), farewells=frozenset(NodeId(name, 1) for name in farewells)
+    )
+    keep_running(voter, members, [31])
+    ((_, introduction),) = voter.introduce(members, OpenLinks(), 31)
+    assert list(introduction.hosts) == ([members.me] if is_passed_on else [])
 
 
 def test_the_flags_of_a_renewal_arrive_and_are_false_in_the_messages_of_0_12_0():

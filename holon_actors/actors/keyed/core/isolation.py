@@ -4,6 +4,9 @@ A voter is *isolated* when it wakes up after the time of a revocation, and while
 most voters alive for the time of a lease. Meanwhile the others may have revoked a host that it
 still lists, and may have been replaced by voters that it has never met. So it passes no such host
 on. And if it then learns that most voters are gone, it must not take itself for the whole cluster.
+
+That doubt ends if all other voters have sent it a *farewell*, the notice of their own leave. They
+then still took it for a voter, so it would be the whole cluster if their successors had not joined.
 """
 
 from __future__ import annotations
@@ -39,6 +42,11 @@ class Isolation:
         if has_lost_majority or not is_recent:
             self._earlier_voters = members.voters
         return has_lost_majority
+
+    def detect_farewells(self, members: Members) -> bool:
+        """Return whether all other voters from before the isolation have left with a farewell."""
+        others = set(self._earlier_voters) - {members.me}
+        return members.me in self._earlier_voters and bool(others) and others <= members.farewells
 
     def note_down_by_hand(self) -> None:
         """Take the operator's word that the voters which are gone have no successors."""
