@@ -31,6 +31,7 @@ def command(
 
     PATH may be /keyed/NAME/KEY, on any member of the cluster. All text after NAME/ is the key, with
     its spaces and slashes. A key that is escaped as in its address (a=2Fb for a/b) works too.
+    If a path can be read both ways (year=2027), give the whole address, holon://cluster/keyed/...
     """
     answer = deliver(read_message(words, input_format, max_input), access, ask=True)
     click.echo(value_text(answer, as_json, terminal_width()))

@@ -36,6 +36,7 @@ def command(
 
     PATH may be /keyed/NAME/KEY, on any member of the cluster. All text after NAME/ is the key, with
     its spaces and slashes. A key that is escaped as in its address (a=2Fb for a/b) works too.
+    If a path can be read both ways (year=2027), give the whole address, holon://cluster/keyed/...
 
     The command waits only if a bounded mailbox is full, or a key has no host. If you omit ENDPOINT,
     it prints the system that it found to stderr, and asks for confirmation on a terminal.
