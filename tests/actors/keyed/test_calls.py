@@ -582,3 +582,32 @@ async def test_a_constructor_has_the_variables_of_the_call_of_host_and_not_of_a_
         for key in ("first", "second"):
             desk = system.cluster.ref(Desk, key)
             assert await desk.ask(Desk.name_tenant(), timeout=30) == "of the host"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("caller", "count"), [("host", "4 unread"), ("web", "0 not yet delivered")]
+)
+def test_a_timeout_calls_only_the_messages_in_a_mailbox_unread(caller, count):
+    class Stuck(Actor):
+        def __init__(self, key):
+            pass
+
+        async def receive(self, message, sender):
+            await asyncio.sleep(message)
+            return self.ref
+
+    async def main(sim):
+        await sim.node("host").cluster.join("sim://host")
+        sim.node("host").cluster.host(Stuck)
+        await sim.node("web").cluster.join("sim://host", voter=False)
+        key_ref = sim.node(caller).cluster.ref(Stuck, "one")
+        actor_ref = await key_ref.ask(0)
+        for ref in (key_ref, actor_ref):
+            for seconds in (10, 0, 0, 0):
+                ref.tell(seconds)
+            with pytest.raises(AskTimeout, match=f", {count}\\)"):
+                await ref.ask(0)
+            await asyncio.sleep(10)
+
+    Simulation(seed=1).run(main)
