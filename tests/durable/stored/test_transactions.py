@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from holon_actors import ActorStopped, CodecError, StoredActor, handler
+from holon_actors import ActorStopped, ActorSystem, CodecError, StoredActor, handler
+from holon_actors.actors.kernel.streams import writing
 from tests.durable.stored.kit import Account, find_outcome, simulated
 
 pytestmark = pytest.mark.slow
@@ -393,3 +394,21 @@ async def test_a_concurrent_stream_that_fails_after_a_change_gives_its_own_error
         async for line in bank.ref(Printer).stream(Printer.print_lines()):
             lines.append(line)  # noqa: PERF401  # The error would discard a comprehension.
     assert (lines, await bank.ref(Printer).ask(Printer.add(0))) == (["first line"], 0)
+
+
+async def test_a_stream_that_never_waits_lets_the_event_loop_run(monkeypatch):
+    class Chatterer(Account):
+        @handler(concurrent=4)
+        async def count_until_the_loop_runs(self) -> AsyncIterator[int]:
+            for _ in range(5):
+                has_run = asyncio.Event()
+                asyncio.get_running_loop().call_soon(has_run.set)
+                while not has_run.is_set():
+                    yield 1
+
+    monkeypatch.setattr(writing, "_SLICE_S", -1.0)  # Each item finds its time slice used up.
+    async with ActorSystem("host") as system:
+        system.cluster.host(Chatterer, store=":memory:")
+        message = Chatterer.count_until_the_loop_runs()
+        items = system.cluster.ref(Chatterer, "one").stream(message, timeout=60)
+        assert sum([item async for item in items]) <= 2 * 5
