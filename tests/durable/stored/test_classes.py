@@ -5,13 +5,14 @@ import logging
 import subprocess
 import sys
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import Annotated, Generic, TypeVar
 
 import pytest
-from pydantic import BaseModel
+from pydantic import AfterValidator, BaseModel, Field, create_model
 
 from holon_actors import Actor, ActorSystem, ConfigError, StoredActor, blocking, handler
 from holon_actors.actors.kernel.message import wire_name
+from holon_actors.durable import StateUnreadable
 from holon_actors.viz import TraceRecorder
 from tests.actors.kit import PATIENT
 from tests.durable.stored.kit import Account, Ledger, Meter
@@ -55,6 +56,69 @@ async def test_a_test_builds_the_actor_by_itself():
     assert (account.add(5), account.state.notes) == (5, ["hello ada"])
     account.close()
     assert account.state == Ledger()
+
+
+def test_an_actor_that_a_test_has_built_logs_and_says_what_else_it_lacks(caplog):
+    account = Account("ada")
+    account.log.warning("overdrawn")
+    assert "Account" in caplog.text
+    assert not hasattr(account, "ref")
+    for use in (lambda: account.system, account.stop, lambda: account.schedule(1, "tick")):
+        with pytest.raises(AttributeError, match="this Account was built directly"):
+            use()
+
+
+SECRET = "open sesame"
+
+
+class OldLock(BaseModel):
+    code: str
+
+
+class NewLock(BaseModel):
+    code: str = Field(repr=False)
+    maker: str
+
+
+def reject_lock(lock):
+    raise LookupError("no such maker")
+
+
+@pytest.mark.parametrize(
+    ("hint", "upgrade", "text"),
+    [
+        (NewLock, None, "['maker'] Field required"),
+        (OldLock, lambda _: NewLock(code=SECRET), "raised ValidationError: ['maker']"),
+        (OldLock, lambda _: [SECRET], "returned a list"),
+        (Annotated[OldLock, AfterValidator(reject_lock)], None, "in reject_lock"),
+    ],
+    ids=["new field", "failed upgrade", "wrong result of an upgrade", "bug in a validator"],
+)
+async def test_the_log_of_an_unreadable_state_has_the_cause_and_no_value(
+    hint, upgrade, text, tmp_path, caplog
+):
+    def define_safe(lock_hint, version=1):
+        class Safe(
+            StoredActor[create_model("Door", lock=(lock_hint | None, None))], version=version
+        ):
+            @handler
+            def lock(self) -> None:
+                self.state.lock = OldLock(code=SECRET)
+
+        if version > 1:
+            Safe.upgrade = classmethod(lambda cls, state, version: upgrade(state))
+        return Safe
+
+    async def lock(cls):
+        async with ActorSystem("vault", ask_timeout=60) as system:
+            system.cluster.host(cls, store=tmp_path / "safes.db")
+            await system.cluster.ref(cls, "one").ask(cls.lock())
+
+    await lock(define_safe(OldLock))
+    with pytest.raises(StateUnreadable):
+        await lock(define_safe(hint, version=1 if upgrade is None else 2))
+    assert text in caplog.text
+    assert SECRET not in caplog.text
 
 
 async def test_a_generic_base_takes_a_model_and_further_arguments():
