@@ -169,6 +169,9 @@ def test_each_alert_fires_on_its_bad_day_and_not_on_its_good_one(tmp_path):
             "exp_annotations": rule["annotations"] | {"summary": summary},
         }
         tests += day(name, good, []), day(name, bad, [alert])
+        if name == "HolonStoreUnavailable":  # A host of stored actors has a series for each name.
+            series = 'holon_stored_store_unavailable{instance="a",name="%s"}'
+            tests.append(day(name, {series % "Room": "1x20", series % "Cart": "1x20"}, [alert]))
     file = tmp_path / "days.yaml"
     file.write_text(json.dumps({"rule_files": [str(FILE)], "tests": tests}))
     done = subprocess.run(

@@ -261,3 +261,9 @@ async def test_the_flows_run(directory: Path) -> None:
     (flow,) = load_flows(str(directory / "flows.py")).values()
     async with Engine() as engine:
         assert await engine.execute(flow, "a few words") == 3
+
+
+def test_the_budget_of_keyed_hosts_holds_while_they_are_unready_without_their_store():
+    text = (REPOSITORY / "docs/deploy/kubernetes/keyed/host.yaml").read_text()
+    (budget,) = [part for part in yaml.safe_load_all(text) if part["kind"] == "PodDisruptionBudget"]
+    assert budget["spec"].get("unhealthyPodEvictionPolicy", "IfHealthyBudget") == "IfHealthyBudget"

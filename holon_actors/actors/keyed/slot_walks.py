@@ -24,6 +24,8 @@ class Delays:
     """The slots that keep something waiting, each with the time at which that wait has begun."""
 
     working_since: dict[Slot, float] = field(default_factory=dict)
+    # These actors are in a handler that lets no other message pass.
+    handling_since: dict[Slot, float] = field(default_factory=dict)
     unsaved_since: dict[Slot, float] = field(default_factory=dict)
 
 
@@ -49,6 +51,8 @@ async def find_delays(host: Host) -> Delays:
             times = [time for time in (activity.started_at, activity.oldest_at) if time is not None]
             if times:
                 delays.working_since[slot] = min(times)
+            if activity.started_at is not None and slot.cell._current is not None:
+                delays.handling_since[slot] = activity.started_at
     return delays
 
 

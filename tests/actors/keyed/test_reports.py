@@ -71,6 +71,8 @@ async def test_a_stuck_actor_is_found_with_and_without_its_key(cluster):
         assert (actor["node"], actor["unread"]) == (hosts[KEYS[3]], 1)
         assert actor["doing"].startswith("handling Room.work for 2")
         assert [row["key"] for row in report["names"][0]["slow"]] == [KEYS[3]]
+        (handler,) = [row for host in report["names"][0]["hosts"] for row in host["slow_handlers"]]
+        assert (handler["key"], int(handler["age_s"])) == (KEYS[3], 2)
 
 
 @in_cluster

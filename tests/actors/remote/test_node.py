@@ -541,6 +541,22 @@ async def test_a_lost_link_is_one_log_record_with_all_facts(
     ]
 
 
+@virtual_pair
+async def test_the_end_of_a_lost_link_is_logged_at_the_level_of_its_start(
+    pair: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    one, two = pair
+    with caplog.at_level(logging.WARNING, "holon_actors.remote"):
+        await one.connect("inproc://two")
+        channel = one._remote.known(two.endpoint).channel
+        one._remote.packet_receiver.broken(channel, "somebody cut the wire")
+        await one.connect("inproc://two")
+    assert [text for text in caplog.messages if text.startswith("one: ")] == [
+        "one: the link with two@inproc:two is down: somebody cut the wire",
+        "one: the link with two@inproc:two is up again",
+    ]
+
+
 @pytest.mark.parametrize(("later_s", "level"), [(0, "INFO"), (60, "WARNING")])
 @virtual_pair
 async def test_an_aborted_handshake_is_no_warning_just_after_the_peer_has_shut_down(

@@ -116,9 +116,11 @@ async def test_an_outage_refuses_asks_applies_tells_and_loses_nothing(bank):
     assert read_metric(host, "holon_stored_unsaved_keys") == 1
     assert read_metric(host, "holon_stored_unsaved_seconds") > 40
     assert "store is unavailable" in host._keyed.explain_unready()
+    assert read_metric(host, "holon_stored_store_unavailable") == 1
     bank.sim.network.mend("a", "store")
     await asyncio.sleep(15)
     assert await bank.read_cents(Account, "changed") == 111
+    assert read_metric(host, "holon_stored_store_unavailable") == 0
     assert read_metric(host, "holon_stored_unsaved_keys") == 0
 
 
@@ -133,6 +135,30 @@ async def test_a_shutdown_in_an_outage_names_the_unsaved_key(bank, cls, stored_l
     report = await host.shutdown()
     assert f"/user/keyed:{cls.__name__}/ada" in report.abandoned
     assert f"has lost 1 keys of {cls.__name__}" in stored_log.text
+
+
+@simulated
+async def test_a_fenced_host_reports_no_loss_of_a_key_whose_write_the_store_has(
+    bank, stored_log, monkeypatch
+):
+    host = await bank.host(Account)
+    await bank.ref(Account).ask(Account.add(1))
+    keyed_host = host._keyed.names["Account"].host
+    store = keyed_host.states.connection.store
+    commit = store.commit
+
+    async def commit_and_freeze(writes):
+        results = await commit(writes)
+        bank.sim.pause("a")
+        return results
+
+    monkeypatch.setattr(store, "commit", commit_and_freeze)
+    bank.ref(Account).tell(Account.add(10))
+    await asyncio.sleep(20)
+    bank.sim.resume("a")
+    await asyncio.sleep(10)
+    assert (keyed_host.fence_count, await bank.read_cents(Account)) == (1, 11)
+    assert "has lost" not in stored_log.text
 
 
 @simulated

@@ -107,6 +107,11 @@ async def test_each_problem_of_a_name_has_its_alert_and_a_good_day_has_none(dash
         (describe(fence={"age_s": 9, "keys": 3}), "warn Room: 1 host was fenced recently"),
         (describe(has_lease=False), "bad Room: 1 host has no lease"),
         (describe(stored={"problem": "down"}), "bad Room: 1 host cannot use the store"),
+        (describe(slow_handlers=[{"key": "ada", "age_s": 3}]), None),
+        (
+            describe(slow_handlers=[{"key": "ada", "age_s": 8}]),
+            "bad Room: a key has been handling one message for 8.0 s",
+        ),
         (describe(waits=[4, 1]), "warn Room: 2 messages waiting, for up to 4.0 s"),
         (describe(waits=[4, 20]), "bad Room: 4 messages waiting, for up to 20.0 s"),
         (describe(stored=write(8)), "bad Room: 7 keys unsaved, for up to 8.0 s"),

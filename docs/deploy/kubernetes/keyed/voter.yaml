@@ -40,6 +40,8 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints: # the loss of two voters stops all keys
         - maxSkew: 1
+          # In production, add this line, or two voters may share a machine after a third was away:
+          # minDomains: 3
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
           labelSelector:

@@ -8,13 +8,14 @@ import { href } from "../router.js";
 
 const WAITING_S = 2; // An ask leaves at its timeout, so even in an outage no message may be old.
 const STUCK_S = 15; // A takeover after a crash is over before this time.
+const HANDLING_S = 5; // As for any other actor, a key is stuck after this time on one message.
 const UNSAVED_S = 5; // From then on, the asks of a stored key fail.
 const OVERDUE_S = 30;
 const RECENT_S = 300; // An older fence or conflict causes no alert.
 const SHOWN_MAX = 3; // Further names with the same problem are summarized in one alert.
 
 // Each function returns the alert of one name, or null.
-const CHECKS = [fenced, withoutLease, withoutStore, waiting, unsaved, conflicting, overdue];
+const CHECKS = [fenced, withoutLease, withoutStore, stuck, waiting, unsaved, conflicting, overdue];
 
 export function keyedAlerts({ keyed }) {
   return CHECKS.flatMap((check) => alertsOfNames(keyed?.names ?? [], check));
@@ -60,6 +61,19 @@ function withoutStore({ name, hosts }) {
     level: "bad",
     title: `${name}: ${plural(affected.length, "host")} cannot use the store`,
     text: `On ${affected[0].node}, ${affected[0].stored.problem}`,
+  };
+}
+
+function stuck({ name, hosts }) {
+  const handlers = hosts.flatMap(({ node, slow_handlers: slow = [] }) =>
+    slow.map((handler) => ({ ...handler, node })),
+  );
+  const [oldest] = handlers.sort((a, b) => b.age_s - a.age_s);
+  if (!oldest || oldest.age_s <= HANDLING_S) return null;
+  return {
+    level: "bad",
+    title: `${name}: a key has been handling one message for ${duration(oldest.age_s)}`,
+    text: `The other messages of ${oldest.key} wait on ${oldest.node}.`,
   };
 }
 
