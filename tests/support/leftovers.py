@@ -35,6 +35,7 @@ _BOUNDED_TABLES = (
     *("CompressionTable.", "DecompressionTable.", "Inbound._", "IncomingSends._targets"),
     *("Outbound._numbers", "Listener._channels", "Node._alarms", "LinkLog._down"),
     *("Listener._unconnected", "EndedRef.", "Guest._sources", "LinkLog._shut_down_at"),
+    "LinkLog._loss_levels",
     # The codec's idle encoders.
     *("holon_transports.codec.stored._idle_encoders", "StoredEncoder.", "Extensions."),
     # Recent events, restarts, threads and calls.
