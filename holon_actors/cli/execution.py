@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import holon_actors
+from holon_actors import version
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.cli.streamed_run import Show, StreamedRun
 from holon_actors.flows import Flow, failure_path
@@ -28,7 +28,7 @@ from holon_actors.runtime.outcomes import CallOutcome, is_stop_request, outcome_
 from holon_actors.util.libraries import has_orm
 from holon_actors.util.values.secret_errors import without_secrets
 
-LIBRARY = str(Path(holon_actors.__path__[0]))  # the directory of Holon's own code
+LIBRARY = str(Path(version.__file__).parent)  # the directory of Holon's own code
 _TRACEBACK_LINE = re.compile(r'^ *File "(.+)", line (\d+)', re.MULTILINE)
 
 
