@@ -40,7 +40,6 @@ from holon_actors.durable.rows.job_rows import (
     CLOCKS_DIFFER_S,
     INBOX_MARKERS,
     JobRows,
-    JobSpan,
     child_nonce,
     event_write,
     expiry_key,
@@ -48,6 +47,7 @@ from holon_actors.durable.rows.job_rows import (
     marker_for,
     request_to,
 )
+from holon_actors.durable.rows.job_spans import JobSpan
 from holon_actors.durable.rows.key_buffer import RETRY_DELAYS_S, KeyBuffer, Work
 from holon_actors.durable.rows.key_queues import (
     KeyLimits,
