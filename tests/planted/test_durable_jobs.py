@@ -5,7 +5,7 @@ import pytest
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.replay.matching import Replay
-from holon_actors.durable.rows import keys
+from holon_actors.durable.rows import JobRows, keys
 from tests.durable.simulation.changes import random_change
 from tests.durable.simulation.jobs import random_jobs
 from tests.planted.kit import assert_found, mutant
@@ -50,14 +50,14 @@ def test_a_replay_that_starts_new_steps_before_it_has_caught_up_is_found(monkeyp
 
 @pytest.mark.full
 def test_a_second_start_of_a_step_that_is_not_idempotent_is_found(monkeypatch):
-    note = Journal.note_interruptions
+    note = JobRows.note_interruptions
 
-    def forget_the_start(journal, records):
-        note(journal, records)
+    def forget_the_start(rows, records):
+        note(rows, records)
         for record in records:
             record.may_have_run = False
 
-    monkeypatch.setattr(Journal, "note_interruptions", forget_the_start)
+    monkeypatch.setattr(JobRows, "note_interruptions", forget_the_start)
     assert_found(mutant(random_jobs, leaf="once"), AssertionError, "starts twice", **OPTIONS)
 
 

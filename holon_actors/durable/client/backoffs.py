@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from holon_actors.durable.client.records import is_waiting_backoff, may_be_retrying, read_records
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import JobRows, keys, marker_for, request_to
+from holon_actors.durable.rows import JobRows, keys, marker_for, record_changes, request_to
 
 
 async def end_backoffs(connection: StoreConnection, job: JobRows, *, dry_run: bool) -> bool:
@@ -39,7 +39,7 @@ async def end_backoffs(connection: StoreConnection, job: JobRows, *, dry_run: bo
             # The marker makes the owner write, and so notice that it has lost the job.
             job.put(*marker_for(head, row_version))
         for record in backoffs:
-            record.due = now
+            record_changes.end_backoff(record, now)
             job.save(record)
         job.enqueue(now)
         if await connection.write(job.write(row_version)):

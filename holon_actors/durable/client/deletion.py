@@ -79,7 +79,7 @@ class Deletion:
 
         large = [job for job in jobs if job not in sizes]
         unmarked = [job for job in large if not job.head.is_being_deleted]
-        marks = [_mark(job, self._connection.new_row_version()) for job in unmarked]
+        marks = [job.start_deletion(self._connection.new_row_version()) for job in unmarked]
         applied.update(zip(unmarked, await self._write(marks), strict=True))
         self.changed.update(job.head.nonce for job, is_applied in applied.items() if is_applied)
         for job in large:
@@ -232,16 +232,6 @@ def _groups(sizes: dict[JobRows, int]) -> Iterator[list[JobRows]]:
         group.append(job)
         rows += size
     yield group
-
-
-def _mark(job: JobRows, row_version: int) -> Write:
-    """Return the write after which a job is in no list, and no release of Holon resumes it."""
-    head = job.head
-    head.expires_at = 0.0
-    if head.status == "failed":
-        head.status = "cancelled"
-        head.stopping = "cancelled"
-    return job.write(row_version)
 
 
 def _deletion_of(rows: Sequence[Row], job_id: str, row_version: int) -> Write:

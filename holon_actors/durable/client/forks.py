@@ -23,7 +23,15 @@ from holon_actors.durable.client.reports import STEP_KINDS, step_id
 from holon_actors.durable.client.saved_histories import read_history
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import is_submission
-from holon_actors.durable.rows import Head, JobInput, JobRecord, keys, only_with_force, pack
+from holon_actors.durable.rows import (
+    Head,
+    JobInput,
+    JobRecord,
+    keys,
+    only_with_force,
+    pack,
+    submit_changes,
+)
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import require
 
@@ -68,7 +76,7 @@ async def fork_job(
         inherited = _with_new_keys(
             [record for record in records if _is_kept(record, start)], head.nonce
         )
-        _continue_behind(head, original, inherited)
+        submit_changes.continue_behind(head, original, inherited)
         copied = await _receipts(connection, original, head, inherited)
         for record in inherited:
             number = keys.number(record.seq)
@@ -96,17 +104,6 @@ def _new_head(original: Head, before: str | int, new_id: str, nonce: bytes) -> H
         tags=original.tags,
         needs_0_4=original.needs_0_4,
     )
-
-
-def _continue_behind(head: Head, original: Head, inherited: Sequence[JobRecord]) -> None:
-    """Put a fork with records into the state of a resumed job, or of one in its cleanup."""
-    if inherited:
-        head.started_at = original.started_at or original.created_at  # for `flows.now`
-        head.stopping = next((record.name for record in inherited if record.kind == "stop"), None)
-        head.has_started = True
-        head.starts_again = head.stopping is None
-        done = (record for record in inherited if record.status == "done")
-        head.steps_done = sum(record.kind in ("step", "event", "child") for record in done)
 
 
 def _start_of(job_id: str, records: Sequence[JobRecord], before: str | int) -> JobRecord:

@@ -21,7 +21,16 @@ from weakref import WeakValueDictionary
 
 from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
 from holon_actors.durable.connection import IncreasingTimes, StoreConnection
-from holon_actors.durable.rows import Head, JobRows, QueueState, keys, life_cycle, pack, unpack
+from holon_actors.durable.rows import (
+    Head,
+    JobRows,
+    QueueState,
+    keys,
+    life_cycle,
+    pack,
+    submit_changes,
+    unpack,
+)
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, Write
 from holon_actors.util.backoff import backoff_s
 
@@ -182,23 +191,13 @@ def time_behind(queues: Sequence[Range], snapshot: Snapshot) -> float:
 def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -> None:
     """Give a queued job the input and the options of a new submit."""
     head = queued.head
-    for name in ("digests", "priority", "version", "any_version", "span", "tags"):
-        setattr(head, name, getattr(new.head, name))
-    queued.set_input(new.given.packed())
+    submit_changes.replace_submit(queued, new.head, new.given.packed())
     start = now + new.ranked_delay(options, now, queued)
-    was_due = head.due_at or now
     if options.start_at is None:
+        was_due = head.due_at or now
         latest = max(head.created_at + _POSTPONED_MAX * options.delay_s, was_due, now)
         start = min(start, latest)
-    head.timeout_s = timeout_s = options.timeout_s
-    head.deadline = None if timeout_s is None else start + timeout_s
-    queued.reset(now, is_postponed=start > now)
-    if start > now:
-        head.ready_at = None
-        head.wake_at = head.due_at = start
-    elif head.ready_at is None and head.held_by is None:
-        head.wake_at = None
-        head.ready_at = head.due_at = min(was_due, now)
+    submit_changes.reschedule(queued, now, start, options.timeout_s)
 
 
 async def why_held(connection: StoreConnection, head: Head) -> str:

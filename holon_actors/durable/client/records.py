@@ -21,6 +21,7 @@ from holon_actors.durable.rows import (
     Retry,
     keys,
     output_rows,
+    record_changes,
 )
 from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range
@@ -38,10 +39,7 @@ async def read_records(connection: StoreConnection, job_id: str) -> list[JobReco
     records = []
     record_range = keys.under(keys.records(job_id))
     async for rows in connection.scan(record_range):
-        for row in rows:
-            record = JobRecord.of(row.value)
-            record.data = record.inline
-            records.append(record)
+        records += [record_changes.load(row.value) for row in rows]
     return records
 
 

@@ -37,6 +37,7 @@ from holon_actors.durable.rows import (
     Outcome,
     child_nonce,
     keys,
+    record_changes,
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -133,8 +134,7 @@ class Children:
         at_most_once = _may_not_repeat(call.flow)
         status = "running" if is_new or call.record is None else call.record.status
         record = self._journal.start_attempt(call, status, at_most_once=at_most_once)
-        record.child = job_id
-        run.head.has_children = True
+        record_changes.attach_child(run.head, record, job_id)
         if is_new:
             self._waits.add(call, job.head.nonce)
         self._creating[record] = None
@@ -210,8 +210,7 @@ class Children:
         return [keys.head(child), keys.outcome(child), message]
 
     def _note_waiting(self, record: JobRecord) -> None:
-        if record.status in ("running", "interrupted"):
-            record.status = "waiting"
+        if record_changes.confirm_child(record):
             self._journal.save(record)
 
     # --- stopping ---
@@ -229,8 +228,7 @@ class Children:
 
     def cancel(self, record: JobRecord) -> None:
         """Cancel the child of a record, unless it has finished or is cancelled."""
-        if record.has_open_child and not record.is_stopping:
-            record.is_stopping = True
+        if record_changes.await_cancelled_child(record):
             self._waits.stopping[self._nonce_of(record)] = record
             if record.status == "waiting":
                 self._journal.rows.cancel_child(record)

@@ -24,7 +24,7 @@ from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay import Pause
-from holon_actors.durable.rows import JobRecord
+from holon_actors.durable.rows import JobRecord, run_changes
 
 
 class CrashGuard:
@@ -74,7 +74,7 @@ class CrashGuard:
         """Wait for the slot, and commit the raised count."""
         head = self._head
         self._release = await self._services.crashed_code.enter(head.code_crashes)
-        head.code_crashes += 1
+        run_changes.suspect_code(head)
         self._journal.rows.is_changed = True
         is_durable = self._journal.durable()
         self._journal.flush()
@@ -99,7 +99,7 @@ class CrashGuard:
             self._entering.cancel()
         release = self._release
         if release is not None:
-            self._head.code_crashes = 0 if self._may_run else self._head.code_crashes - 1
+            run_changes.clear_code(self._head, has_run=self._may_run)
             self._journal.rows.is_changed = True
             self._journal.durable().add_done_callback(lambda _: release())
         self._entering = self._release = None

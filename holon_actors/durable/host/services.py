@@ -51,7 +51,7 @@ from holon_actors.durable.replay import (
     StepCall,
     defines_another,
 )
-from holon_actors.durable.rows import Event, Head, JobInput, Outcome
+from holon_actors.durable.rows import Event, Head, JobInput, Outcome, run_changes
 from holon_actors.errors import Rejected, see_manual
 from holon_actors.flows import Flow
 from holon_actors.runtime import Engine
@@ -341,7 +341,7 @@ class JobServices:
                 head.accepted_module = module_of(flow)
             elif head.accepted_module != module_of(flow):
                 return pause
-        head.started_at = head.started_at or self.connection.now()
+        run_changes.note_code_runs(head, self.connection.now())
         self.spans.open(head, job_input)
         return None
 

@@ -27,7 +27,7 @@ from holon_actors.durable.host.journal import count_job, record_of
 from holon_actors.durable.host.services import JobServices, Runner
 from holon_actors.durable.host.step_run import StartedStep
 from holon_actors.durable.replay import Permit, StepCall
-from holon_actors.durable.rows import JobInput, JobRows, Outcome
+from holon_actors.durable.rows import JobInput, JobRows, Outcome, record_changes, run_changes
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
 from holon_actors.runtime.errors import WrongIsolation
@@ -77,14 +77,13 @@ class SingleStepRun:
         """Write the start of the step, with all changes so far. The future is True if that is
         applied.
         """
-        head = self.head
         call = self._call
-        head.any_version = False
-        head.version = self._flow.meta.version
+        at_most_once = call.step.at_most_once
+        run_changes.bind_version(self.head, self._flow.meta.version)
         now = self._services.connection.now()
-        record = self._record = record_of(call, 1, now, at_most_once=call.step.at_most_once)
-        record.attempts = 1
-        record.may_have_run = True
+        record = self._record = record_of(call, 1, now, at_most_once=at_most_once)
+        record_changes.start_attempt(record, "running", at_most_once=at_most_once)
+        record_changes.allow_to_run(record)
         self._rows.save(record)
         self._rows.start(now)
         written = self._write()
@@ -162,15 +161,10 @@ class SingleStepRun:
         services.capacity.note_use(head, 0)
         services.lease.finished_steps.add(record.name)
 
-        now = record.finished_at = services.connection.now()
-        record.status = "done"
-        record.may_have_run = False
-        record.order = record.seq + 1
-        record.protects_cleanup = True
-        self._rows.save_result(record, data)
-        record.size = len(data) if record.is_large else 0
-
-        head.steps_done = 1
+        now = services.connection.now()
+        record_changes.succeed(head, record, data, now)
+        record_changes.receive(record, record.seq + 1)
+        self._rows.save_outcome(record)
         self._outcome = self._rows.finish("done", data, now, services.retention_s)
         self._rows.take_due_span()
         count_job(services.steps.engine, head, [record], None, now, self._call.value)

@@ -52,7 +52,7 @@ from holon_actors.durable.replay import (
     Watch,
     pause_for,
 )
-from holon_actors.durable.rows import Head, JobRecord, life_cycle
+from holon_actors.durable.rows import Head, JobRecord, life_cycle, record_changes
 from holon_actors.flows import active_probe
 from holon_actors.flows.calling.body import AsyncCall, Wiring
 from holon_actors.flows.combinators.timing import TimeoutBody
@@ -640,8 +640,8 @@ class StepRun:
         self._timeouts.start_around(self.call)
         self._before = None if call.record is None else replace(call.record)
         record = journal.start_attempt(call, "running", at_most_once=self._step.at_most_once)
-        record.may_have_run = self.has_started = True
-        record.has_receipt = self._step.has_transaction
+        record_changes.allow_to_run(record, has_receipt=self._step.has_transaction)
+        self.has_started = True
         is_durable = self._waiting = journal.durable()
         return is_durable
 
@@ -679,10 +679,7 @@ class StepRun:
             self._run.journal.discard(record)
             self.call.record = None
             return
-        record.attempts = before.attempts
-        record.rerun_at = before.rerun_at
-        record.may_have_run = before.may_have_run
-        record.status = "cancelled" if record.status == "cancelled" else before.status
+        record_changes.undo_start(record, before)
         self._run.journal.save(record)
 
     def _result_of(self, execution: Execution[Any]) -> Any:
@@ -751,9 +748,10 @@ class StepRun:
         record = self.call.record
         assert record is not None
         if record.status == "running":
-            record.status = "interrupted"
-            if type(error) is not RolledBack:  # Rollbacks have a limit of their own, in `receipts`.
-                record.crashes += not self._services.capacity.is_draining
+            is_rollback = type(error) is RolledBack  # Rollbacks have their limit in `receipts`.
+            is_crash = not is_rollback and not self._services.capacity.is_draining
+            record_changes.interrupt(record, is_crash=is_crash)
+            if not is_rollback:
                 self._services.report.interrupted(run.head, self._step, error)
             run.journal.save(record)
 

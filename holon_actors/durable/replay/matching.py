@@ -43,7 +43,7 @@ from holon_actors.durable.replay.calls import (
     SleepTimes,
     current_position,
 )
-from holon_actors.durable.rows import JobRecord
+from holon_actors.durable.rows import JobRecord, record_changes
 from holon_actors.flows.combinators.waiting import SleepBody
 from holon_actors.util.loops.asyncio_private import callback_of, run_handle
 from holon_actors.util.user_errors import error_text
@@ -598,7 +598,7 @@ class Replay:
         if not self._is_forced:
             return False, self._pause()
         for record in self._owed.values():
-            record.is_exempt = True
+            record_changes.exempt(record)
             self.exempted.append(record)
         self._owed.clear()
         return True, None

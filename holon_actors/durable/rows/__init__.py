@@ -6,9 +6,15 @@ its further puts and deletes, only if that row still has the expected version.
 
 Start with `keys` (where rows are), `layouts` (what they hold) and `job_rows` (how a job changes).
 
-Where to make a change:
+Other packages change a job by calling a named transition, and rarely assign a field of `Head` or
+`JobRecord` themselves. Where to find or add one:
 
+- A submit, a child or a fork: `submit_changes.py`.
+- A claim, a release, a pause or the end of a job: `JobRows`.
 - Whether a job has started: `life_cycle.py`.
+- A request to stop, crashes, and the causes of a failure: `run_changes.py`.
+- A step, a wait or a child: `record_changes.py`.
+- A `resume`: `resuming.py`.
 """
 
 from holon_actors.durable.rows import (
@@ -16,8 +22,11 @@ from holon_actors.durable.rows import (
     keys,
     life_cycle,
     output_rows,
+    record_changes,
+    run_changes,
     schedule_rows,
     staged_rows,
+    submit_changes,
     topics,
 )
 from holon_actors.durable.rows.entity_layouts import (
@@ -170,12 +179,15 @@ __all__ = [
     "only_with_force",
     "output_rows",
     "pack",
+    "record_changes",
     "request_to",
+    "run_changes",
     "schedule_key",
     "schedule_of",
     "schedule_rows",
     "share_places",
     "staged_rows",
+    "submit_changes",
     "time_of",
     "topics",
     "unpack",
