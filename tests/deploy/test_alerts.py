@@ -96,6 +96,15 @@ DAYS = {
         {"name": "Room"},
         "2 host(s) of Room have no lease",
     ),
+    "HolonNameHasNoHost": (
+        {
+            'holon_keyed_shards{name="Room",instance="a"}': "4096x10 stale",
+            'holon_keyed_shards{name="Room",instance="b"}': "_x11 0 4096x8",
+        },
+        {f'holon_keyed_shards{{name="Room",instance="{i}"}}': "2048x10 stale" for i in "ab"},
+        {"name": "Room"},
+        "No host serves the keys of Room",
+    ),
     "HolonKeyedMessagesWait": (
         {ROOM % "keyed_waiting_seconds": "0.02x18 9 9"},
         {ROOM % "keyed_waiting_seconds": "0x10 4x10"},

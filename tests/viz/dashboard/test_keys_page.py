@@ -45,6 +45,7 @@ async def test_an_operator_finds_a_hot_key_and_sees_its_state_only_with_a_token(
         await sees(page, "Acount: 1 message waiting", "#findings")
         await sees(page, "no member has called cluster.host for 'Acount'", "#view")
         await sees(page, "valid", "#view")
+        await sees(page, "Clients", "#view")
         await check_page(page)
 
         await page.locator("a[href='#/keys/Account']").click()

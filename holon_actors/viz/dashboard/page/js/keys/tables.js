@@ -1,7 +1,7 @@
 // Creates the tables of the Keys view from a survey. actors/keyed/reports.py defines its rows.
 //
 // A host that has not replied has null for its counts. One of release 0.12 has counts, and lacks
-// the other fields.
+// the other fields. One of 0.13 lacks only `clients`.
 
 import { h } from "../dom.js";
 import { count, duration, escapeControls, plural, rate } from "../format.js";
@@ -10,7 +10,7 @@ import { storeTable } from "../store/elements.js";
 import { numeric } from "../tables.js";
 import { badge, link, quiet } from "../widgets.js";
 
-const HOST_COLUMNS = ["Host", "Lease", numeric("Actors"), numeric("Shards"), numeric("Moving")];
+const HOST_COLUMNS = ["Host", "Lease", ...["Actors", "Shards", "Moving", "Clients"].map(numeric)];
 const STORED_COLUMNS = [numeric("Unsaved keys"), numeric("Conflicts"), numeric("Reminder delay")];
 
 export function keyText(key) {
@@ -47,7 +47,7 @@ export function section(title, table) {
 function hostsTable({ name, hosts }) {
   const isStored = hosts.some((host) => host.stored);
   const rows = hosts.map((host) => {
-    const counts = [host.actors, host.shards, host.moving].map(countOrBlank);
+    const counts = [host.actors, host.shards, host.moving, host.clients ?? null].map(countOrBlank);
     const cells = [nodeText(host), leaseBadge(host), ...counts];
     return isStored ? [...cells, ...storedCells(host.stored)] : cells;
   });
