@@ -17,6 +17,7 @@ from tests.support.fork_server import end_fork_server
 from tests.support.last_release import (
     PREVIOUS,
     WITHOUT_ARGS,
+    WITHOUT_CLIENTS,
     WITHOUT_KEYS,
     WITHOUT_NON_VOTERS,
     WITHOUT_STORED_ACTORS,
@@ -111,6 +112,14 @@ def release_0_12_0(
 ) -> Release:
     """The last release without stored actors."""
     return _unpacked(request, tmp_path_factory, WITHOUT_STORED_ACTORS)
+
+
+@pytest.fixture(scope="session")
+def release_0_13_0(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Release:
+    """The last release without `ClusterClient`."""
+    return _unpacked(request, tmp_path_factory, WITHOUT_CLIENTS)
 
 
 @pytest.fixture(scope="session")

@@ -112,7 +112,7 @@ class ClusterClient:
         if loop is not None:
             return self._find_run(loop).caller
         for run in list(self._runs.values()):  # Any thread may tell through a loop that runs.
-            if run.loop.is_running() and not (run.caller.is_closing or run.is_inherited):
+            if run.loop.is_running() and not run.caller.is_closing:
                 return run.caller
         raise SystemNotRunning(
             "ClusterClient needs a running event loop; without one use blocking.ClusterClient"
@@ -122,7 +122,7 @@ class ClusterClient:
         run = self._runs.get(loop)
         if run is None or run.is_abandoned or run.is_inherited:
             return self._start_run(loop)
-        if run.thread_id != threading.get_ident():
+        if run.caller.thread_id != threading.get_ident():
             run.abandon()  # The loop has moved to this thread, and a system cannot follow it.
             return self._start_run(loop)
         return run

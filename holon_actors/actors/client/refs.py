@@ -6,6 +6,7 @@ router at each call, and lets the message continue the application's trace.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
@@ -24,6 +25,7 @@ from holon_actors.actors.keyed.router import KeyRef, Router, find_ref_class
 from holon_actors.telemetry.application_spans import innermost_span
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.typed_values.setting_checks import Duration
+from holon_actors.util.loops.asyncio_private import running_loop
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -52,7 +54,7 @@ def _derive_class(ref_class: type) -> type[_ClientRef]:
 class _ClientRef(KeyRef):
     """A reference to a key that passes each message to a member's kind of reference."""
 
-    __slots__ = ("_actor_class", "_bound", "_find_caller", "_name")
+    __slots__ = ("_actor_class", "_binding", "_find_caller", "_name")
 
     def __init__(
         self, find_caller: FindCaller, cls: type[Actor] | str, name: str, key: str
@@ -61,7 +63,8 @@ class _ClientRef(KeyRef):
         self._actor_class = cls
         self._name = name
         self._key = key
-        self._bound: KeyRef | None = None  # The reference for the caller that was used last.
+        # The caller that was used last, and its reference. A thread replaces both at once.
+        self._binding: tuple[LaneCaller, KeyRef] | None = None
 
     @property
     def address(self) -> Address:
@@ -80,14 +83,25 @@ class _ClientRef(KeyRef):
         return find_shard(self._key)
 
     def _bind(self, caller: LaneCaller) -> KeyRef:
-        router = caller.find_router(self._name)
-        bound = self._bound
-        if bound is None or bound._router is not router:
-            bound = self._bound = router.make_ref_as(self._actor_class, self._key)
+        if self._binding is not None:
+            last_caller, bound = self._binding
+            if last_caller is caller:
+                return bound
+        bound = caller.find_router(self._name).make_ref_as(self._actor_class, self._key)
+        self._binding = (caller, bound)
         return bound
 
     def _bind_open(self) -> KeyRef:
         """Return the reference for a new message. Raises `ActorStopped` if the client is closed."""
+        if self._binding is not None:  # This saves four calls for most messages of async code.
+            caller, bound = self._binding
+            is_on_its_loop = caller.loop is running_loop()
+            if (
+                is_on_its_loop
+                and caller.thread_id == threading.get_ident()
+                and not caller.is_closing
+            ):
+                return bound
         caller = self._find_caller()
         if caller.is_closing:
             raise ActorStopped(self.address, "shutdown")
@@ -95,7 +109,11 @@ class _ClientRef(KeyRef):
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         bound = self._bind_open()
-        token = current_trace.set(innermost_span())
+        span = innermost_span()
+        if span is current_trace.get():
+            bound.tell(message, sender)
+            return
+        token = current_trace.set(span)
         try:
             bound.tell(message, sender)
         finally:
@@ -104,8 +122,8 @@ class _ClientRef(KeyRef):
     async def ask(self, message: Any, timeout: Duration | None = None, **options: Any) -> Any:
         bound = self._bind_open()
         span = innermost_span()
-        if span is current_trace.get():
-            return await bound.ask(message, timeout, **options)
+        if span is current_trace.get() and not options:  # Passing keywords on is slow.
+            return await bound.ask(message, timeout)
         return await self._call_within(span, bound.ask, message, timeout, **options)
 
     def ask_future(

@@ -48,7 +48,6 @@ class ClientRun:
         context.run(current_trace.set, None)
         self.caller = context.run(LaneCaller, ActorSystem(**system_options), seeds)
         self.loop = asyncio.get_running_loop()
-        self.thread_id = threading.get_ident()
         self.is_abandoned = False  # If so, the client gets a new run when it uses the loop again.
         self.is_inherited = False  # If so, this is the copy in a forked process.
         self._closing: asyncio.Task[None] | None = None
@@ -112,7 +111,8 @@ class ClientRun:
 
     def abandon(self) -> None:
         """Close the sockets at once. The event loop must not be running in another thread."""
-        self.is_abandoned = not self.caller.is_closing
+        if not self.caller.is_closing:
+            self.is_abandoned = True
         self._close_sockets()
 
     def _close_sockets(self) -> None:
@@ -167,6 +167,7 @@ def _close_all() -> None:
 def _forget_runs_of_parent() -> None:
     for run in _open_runs:
         run.is_inherited = True
+        run.caller.is_closing = True
         _left_in_fork.append(run)
     _open_runs.clear()
 

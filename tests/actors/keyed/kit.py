@@ -28,9 +28,11 @@ class Site:
         self.sim = sim
         self.record = Record(sim)
         self.systems = {}  # The running members, by name.
+        self.clients = {}  # The `ClusterClient` of each node that is no member.
         self.hosts = set()
         self.seeds = []  # The seeds with which the first voters have started.
         self.errors = []  # What the asks and sends of `talk` have raised.
+        self.failed_calls = set()  # The source and the number of each of those.
         self.calls = []
         self._idle_timeout = idle_timeout
         self._numbers = count()
@@ -134,6 +136,10 @@ class Site:
 
     # --- traffic ---
 
+    def find_keys(self, name):
+        """Return what gives a member or a client its references."""
+        return self.clients.get(name) or self.systems[name].cluster
+
     def talk(self, *names):
         """Let nodes tell, send and ask at random, until `end_talk`."""
         for name in names:
@@ -145,7 +151,8 @@ class Site:
 
     async def _talk(self, name):
         sim = self.sim
-        system = self.systems[name]
+        system = sim.node(name)
+        keys = self.find_keys(name)
         source = f"{name}#{next(self._numbers)}"
         for number in count():
             if name not in self._talks:
@@ -153,7 +160,7 @@ class Site:
             if sim.nodes[name] != "up":
                 await asyncio.sleep(0.05)
                 continue
-            ref = system.cluster.ref(Device, pick(sim, "key", KEYS))
+            ref = keys.ref(Device, pick(sim, "key", KEYS))
             work = pick(sim, "work", ("quick",) * 12 + ("slow", "ask", "stop"))
             message = Device.take(source, number, sim.time(), work)
             self.record.unhandled.add((source, number))
@@ -177,6 +184,7 @@ class Site:
                     self.record.unhandled.discard(message_id)
                 else:
                     self.errors.append(error)
+                    self.failed_calls.add(message_id)
 
         task = asyncio.create_task(finish())
         await asyncio.wait([task], timeout=0.2)
@@ -185,8 +193,8 @@ class Site:
     # --- checks ---
 
     def ask_all(self, message, name="gateway", timeout=60, **options):
-        cluster = self.systems[name].cluster
-        asks = (cluster.ref(Device, key).ask(message, timeout) for key in KEYS)
+        keys = self.find_keys(name)
+        asks = (keys.ref(Device, key).ask(message, timeout) for key in KEYS)
         return asyncio.gather(*asks, **options)
 
     async def count_all(self, name="gateway", work="quick"):
@@ -227,7 +235,7 @@ class Site:
         self.sim.network.calm()
         await asyncio.sleep(seconds)
         await self.end_talk(*self._talks)
-        places = {tuple(await self.locate_all(name)) for name in self.systems}
+        places = {tuple(await self.locate_all(name)) for name in [*self.systems, *self.clients]}
         assert len(places) == 1, f"the nodes find keys on different hosts: {places}"
         await self._check_all_hosts_serve()
 

@@ -228,15 +228,17 @@ async def add_host_meanwhile(site):
     site.meanwhile(site.start(site.make_name("host")))
 
 
+FAULTS = (
+    *(crash_host, crash_voters, declare_down_wrongly, add_host_meanwhile),
+    *(split, split, cut_link, reset_link, fill_link, lose_packets, stand_still, stand_still),
+)
+
+
 async def any_faults_run_no_key_twice(sim):
     """Faults of every kind overlap, under traffic."""
     site = await form_any_cluster(sim)
-    faults = (
-        *(crash_host, crash_voters, declare_down_wrongly, add_host_meanwhile),
-        *(split, split, cut_link, reset_link, fill_link, lose_packets, stand_still, stand_still),
-    )
     for _ in range(6):
-        await pick(sim, "fault", faults)(site)
+        await pick(sim, "fault", FAULTS)(site)
         await pause(sim, (*PAUSES_S, 6))
         site.check()
     await site.settle(20)

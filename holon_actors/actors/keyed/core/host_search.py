@@ -11,7 +11,7 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from holon_actors.actors.keyed.core.messages import Location
+from holon_actors.actors.keyed.core.messages import LocateReply
 from holon_actors.actors.keyed.core.shards import guess_host
 
 TOO_OLD = "it runs Holon 0.13.0 or older, and a ClusterClient needs 0.14.0"
@@ -57,7 +57,7 @@ class HostSearch:
         self._wide_search_at = now + _EARLY_FACTOR * self.tick_s
 
     def widen(self) -> None:
-        """Make the next search wide, as a host is lost."""
+        """Make the next search wide, as a host or an attempt to ask one is lost."""
         self._wide_search_at = -math.inf
 
     def is_due(self, now: float) -> bool:
@@ -101,7 +101,7 @@ class HostSearch:
         """Note that a node can be asked."""
         self._problems.pop(endpoint, None)
 
-    def take_location(self, location: Location, now: float) -> None:
+    def take_location(self, location: LocateReply, now: float) -> None:
         """Note a node's reply. A new host in it makes a search due at once."""
         if location.is_in_outage:
             self._outage_at = now

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import threading
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -38,6 +39,8 @@ class LaneCaller:
         first = system.rng.randrange(len(seeds))  # Many clients spread over the seeds.
         self.seeds = [*seeds[first:], *seeds[:first]]
         self.system = system
+        self.loop = system.loop
+        self.thread_id = threading.get_ident()
         self.routers: dict[str, ClientRouter] = {}
         self.stalls = StallDetector(system.heartbeat, system.clock())
         self.is_closing = False  # This stays True once `is_closed` is.
@@ -59,7 +62,7 @@ class LaneCaller:
             )
         router = self.routers.setdefault(name, ClientRouter(self, name))
         if self.is_closed:
-            router.reject_waiting(_CLOSED)
+            router.stop(_CLOSED)
         return router
 
     def resolve(self, address: Address) -> ActorRef[Any]:
@@ -157,16 +160,15 @@ class LaneCaller:
         for router in self._list_routers():
             router.log_waiting("lost")
             router.reject_waiting(_CLOSED)
-            router.close_routes({})
 
     def stop(self) -> None:
-        """Take no further message and no further step."""
+        """Take no further message and no further step. The event loop may have closed."""
         self.is_closing = True
         self.is_closed = True
         if self._link_timer is not None:
             self._link_timer.cancel()
         for router in self._list_routers():
-            router.cancel_step()
+            router.stop(_CLOSED)
 
     def hang_up_all(self) -> None:
         """End the sessions that this caller has opened, in a system that goes on."""

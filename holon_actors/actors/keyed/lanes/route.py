@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, cast
+from itertools import starmap
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from holon_transports import CodecError
 
@@ -31,10 +32,19 @@ from holon_actors.actors.remote.sending.envelopes import (
 )
 from holon_actors.actors.remote.sending.outbound import CLOSED
 from holon_actors.actors.remote.sending.traced_messages import in_trace
-from holon_actors.trace_context import current_trace
+from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors.keyed.lanes.router import ClientRouter
+
+# A lane in use looks for doubts about its link this often, and not for each message.
+_REVIEW_TICKS = 0.5
+
+_Header: TypeAlias = tuple[object, ...]
+# The first fields of a `Pending`. A tuple is cheaper, and few messages are ever returned.
+_Sent: TypeAlias = tuple[
+    str, object, ActorRef[Any] | None, asyncio.Future[Any] | None, TraceContext | None, bool, float
+]
 
 
 class _ImmediateReply:
@@ -57,6 +67,7 @@ class LaneRoute(RemoteRoute):
     __slots__ = (
         "_is_locating",
         "_number",
+        "_review_at",
         "_router",
         "check",
         "has_store_outage",
@@ -72,11 +83,12 @@ class LaneRoute(RemoteRoute):
         self.host = host
         self.is_open = True
         self.has_store_outage = False
-        self.used_at = now
-        self.sender: LaneSender[Pending] = LaneSender()
+        self.used_at = now  # This may lag by the time between two reviews.
+        self.sender: LaneSender[_Sent] = LaneSender()
         self.check = LinkCheck(self._system.heartbeat, now)
         self._router = router
         self._is_locating = False
+        self._review_at = -math.inf
         self._number = self._request(self._end, OPEN_LANE)
 
     # --- the protocol ---
@@ -109,7 +121,7 @@ class LaneRoute(RemoteRoute):
         self.has_store_outage = location.has_store_outage
         self.sender.confirm(location.last_taken)
         now = self.conversation.clock()
-        is_believed = self.check.take_reply(self._router.stalls.note_running(now), now)
+        is_believed = self.check.take_reply(self._router.caller.stalls.note_running(now), now)
         serving = location.serving if is_believed and self.is_open else 0
         self._router.take_location(self, location, serving)
 
@@ -120,11 +132,11 @@ class LaneRoute(RemoteRoute):
             ignored = self.sender.end(outcome)
             for number in ignored:
                 self.conversation.asks.pop(number, None)
-            self._router.note_end(self, list(ignored.values()))
+            self._router.note_end(self, list(starmap(Pending, ignored.values())))
             return
         unconfirmed = self.sender.lose()  # The conversation itself fails the asks.
         self._router.note_loss(self)
-        for tell in unconfirmed:
+        for tell in starmap(Pending, unconfirmed):
             recipient = self._router.make_ref(tell.key)
             self._system.dead_letter(tell.message, tell.sender, recipient, NODE_LOST)
 
@@ -146,11 +158,16 @@ class LaneRoute(RemoteRoute):
         if outbound.free_slots <= 0 and not has_waited:
             self._system.dead_letter(message, sender, ref, LINK_FULL)
             return
-        tell = Pending(key, message, sender, None, current_trace.get())
-        if self._hold_for_check(tell):
+        conversation = self.conversation
+        trace = current_trace.get()
+        tell = (key, message, sender, None, trace, False, math.inf)
+        if conversation.clock() > self._review_at and self._hold_for_check(tell):
             return
-        number = self.conversation.new_number()
-        header = self._make_header(number, KEYED_TELL, tell, ())
+        number = conversation.new_number()
+        source = 0 if sender is None else outbound.source(sender)
+        header: _Header = (IN_LANE, self._number, number, KEYED_TELL, self._name, key, source)
+        if trace is not None:
+            header = in_trace(conversation, header, trace)
         # The tell is kept before it is sent, so that it is reported if sending ends the session.
         self.sender.tells[number] = tell
         try:
@@ -172,15 +189,30 @@ class LaneRoute(RemoteRoute):
     ) -> int:
         """See `RemoteRoute`. The number is 0 if the ask has to wait for a check of the link."""
         conversation = self.conversation
-        deadline = math.inf if limit_s is None else conversation.clock() + limit_s
-        call = Pending(key, message, sender, reply, current_trace.get(), is_send, deadline)
-        if self._hold_for_check(call):
+        now = conversation.clock()
+        trace = current_trace.get()
+        deadline = math.inf if limit_s is None else now + limit_s
+        call = (key, message, sender, reply, trace, is_send, deadline)
+        if now > self._review_at and self._hold_for_check(call):
             return 0
         number = conversation.new_number()
+        source = 0 if sender is None else self.outbound.source(sender)
+        lane = self._number
+        header: _Header = (
+            IN_LANE,
+            lane,
+            number,
+            KEYED_ASK,
+            self._name,
+            key,
+            source,
+            number,
+            limit_s,
+        )
         if is_send:
-            header = self._make_header(number, KEYED_SEND, call, (number,))
-        else:
-            header = self._make_header(number, KEYED_ASK, call, (number, limit_s))
+            header = (IN_LANE, lane, number, KEYED_SEND, self._name, key, source, number)
+        if trace is not None:
+            header = in_trace(conversation, header, trace)
         self.sender.calls[number] = call
         conversation.asks[number] = (reply, ref)
         try:
@@ -198,40 +230,30 @@ class LaneRoute(RemoteRoute):
         if number in self.conversation.asks:
             super().end_ask(number, message, reply)
 
-    def _make_header(
-        self, number: int, kind: int, pending: Pending, last_fields: tuple[object, ...]
-    ) -> tuple[object, ...]:
-        source = 0 if pending.sender is None else self.outbound.source(pending.sender)
-        header = (
-            IN_LANE,
-            self._number,
-            number,
-            kind,
-            self._name,
-            pending.key,
-            source,
-            *last_fields,
-        )
-        if pending.trace is None:
-            return header
-        return in_trace(self.conversation, header, pending.trace)
-
-    def _hold_for_check(self, pending: Pending) -> bool:
+    def _hold_for_check(self, sent: _Sent) -> bool:
         """Note a use of this lane. If its link is in doubt, make the message wait: return True."""
         router = self._router
         session = self.conversation.session
         now = self.used_at = self.conversation.clock()
-        is_due = self.check.is_due(router.stalls.note_running(now), session.silent_s(now))
-        if is_due and not session.busy and self._may_close_routes(pending):
-            router.take_back(self, [pending])
-            return True
-        if router.step_timer is None:
-            router.step_within(router.search.tick_s)
+        is_due = self.check.is_due(router.caller.stalls.note_running(now), session.silent_s(now))
+        if is_due and not session.busy:
+            pending = Pending(*sent)
+            if self._may_close_routes(pending.key):
+                router.take_back(self, [pending])
+                return True
+        self._review_at = now + _REVIEW_TICKS * router.search.tick_s
+        router.step_within(router.search.tick_s)
         return False
 
-    def _may_close_routes(self, pending: Pending) -> bool:
-        """Return whether no message could overtake another if this one went back to wait."""
+    def require_review(self) -> None:
+        """Have the next message call for a step, as the router has taken its last one."""
+        self._review_at = -math.inf
+
+    def _may_close_routes(self, key: str) -> bool:
+        """Return whether no message could overtake another if one for a key went back to wait."""
         # While the route of a shard is being opened, later messages of it are still waiting.
-        is_routed = self._router.routes[find_shard(pending.key)] is self
-        has_open_call = not all(call.has_caller_left for call in self.sender.calls.values())
+        is_routed = self._router.routes[find_shard(key)] is self
+        has_open_call = not all(
+            Pending(*call).has_caller_left for call in self.sender.calls.values()
+        )
         return is_routed and not has_open_call and not self.sender.tells

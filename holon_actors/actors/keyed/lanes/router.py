@@ -14,7 +14,7 @@ from holon_actors.actors.errors import InvalidAddress, NodeUnreachable
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.keyed.core.environment import NodeId
 from holon_actors.actors.keyed.core.host_search import TOO_OLD, Contact, HostSearch
-from holon_actors.actors.keyed.core.messages import Location
+from holon_actors.actors.keyed.core.messages import LocateReply
 from holon_actors.actors.keyed.core.shards import find_shard
 from holon_actors.actors.keyed.lanes.route import LaneRoute
 from holon_actors.actors.keyed.router import KeyRef, Router
@@ -36,9 +36,8 @@ class ClientRouter(Router):
         self.search = HostSearch(name, caller.seeds, system.heartbeat)
         super().__init__(system, name, lambda _: self.search.explain(), self._has_store_outage)
         self.lanes: dict[str, LaneRoute] = {}  # The open lanes, by the endpoint of their host.
-        self.stalls = caller.stalls
-        self.step_timer: asyncio.TimerHandle | None = None
-        self._caller = caller
+        self.caller = caller
+        self._step_timer: asyncio.TimerHandle | None = None
         self._clock = system._dispatcher.clock
         self._step_due_at = math.inf
         self._dialling: set[str] = set()
@@ -70,7 +69,7 @@ class ClientRouter(Router):
         """Forget a lane, and find new routes for the messages that its host has not taken."""
         del self.lanes[lane.host.address]
         self.take_back(lane, ignored)
-        self._caller.note_progress()
+        self.caller.note_progress()
 
     def note_loss(self, lane: LaneRoute) -> None:
         """Forget a lane whose session has ended."""
@@ -94,7 +93,7 @@ class ClientRouter(Router):
         if is_first and self.waiting.count:
             self._begin_search()
 
-    def take_location(self, lane: LaneRoute, location: Location, serving: int) -> None:
+    def take_location(self, lane: LaneRoute, location: LocateReply, serving: int) -> None:
         """Note a node's reply, and route those of the shards in `serving` that have no route."""
         now = self._clock()
         self.search.note_reachable(lane.host.address)
@@ -104,12 +103,14 @@ class ClientRouter(Router):
         self._leave_replaced_hosts(location, serving)
         for mask in self._masks.values():
             serving &= ~mask
-        if serving:
+        if serving and not self.caller.is_closed:
             self.open_routes(lane.host, serving, lane)
+        if self.caller.is_closing and lane.sender.tells:
+            lane.locate(None)  # A script that exits must not wait a tick for the confirmation.
         self._follow_outage(now)
-        self._caller.note_progress()
+        self.caller.note_progress()
 
-    def _leave_replaced_hosts(self, location: Location, serving: int) -> None:
+    def _leave_replaced_hosts(self, location: LocateReply, serving: int) -> None:
         """Hang up on each blocked host that is no longer listed, and whose shards another serves.
 
         The link to a blocked host lasts for minutes, even if an operator has declared it down.
@@ -136,22 +137,27 @@ class ClientRouter(Router):
     def step_within(self, delay_s: float) -> None:
         """Have a step follow, no later than this."""
         due_at = self._clock() + delay_s
-        if due_at >= self._step_due_at or self._caller.is_closed:
+        if due_at >= self._step_due_at or self.caller.is_closed:
             return
-        self.cancel_step()
+        self._cancel_step()
         self._step_due_at = due_at
         system = self.system
-        self.step_timer = system.loop.call_later(delay_s, self._step, context=system._context)
+        self._step_timer = system.loop.call_later(delay_s, self._step, context=system._context)
 
-    def cancel_step(self) -> None:
-        """Take no step until `step_within` is called again."""
-        if self.step_timer is not None:
-            self.step_timer.cancel()
-        self.step_timer = None
+    def stop(self, reason: str) -> None:
+        """Reject all later messages, and take no further step. This ends no ask."""
+        self._rejection = reason
+        self.close_routes({})
+        self._cancel_step()
+
+    def _cancel_step(self) -> None:
+        if self._step_timer is not None:
+            self._step_timer.cancel()
+        self._step_timer = None
         self._step_due_at = math.inf
 
     def _step(self) -> None:
-        self.cancel_step()
+        self._cancel_step()
         now = self._clock()
         if self.waiting.count and self.search.is_due(now):
             self._seek_hosts(now)
@@ -166,9 +172,12 @@ class ClientRouter(Router):
                 lane.locate(None)
         self._follow_outage(now)
         self.warn_if_late()
-        if not self.is_idle:
+        if self.is_idle:
+            for lane in self.lanes.values():
+                lane.require_review()
+        else:
             self.step_within(self.search.pause_s if self.waiting.count else self.search.tick_s)
-        self._caller.note_progress()
+        self.caller.note_progress()
 
     def _seek_hosts(self, now: float) -> None:
         if self.search.is_wide(now):
@@ -193,18 +202,21 @@ class ClientRouter(Router):
     async def _dial_and_locate(self, contact: Contact, shard: int) -> None:
         try:
             node = Address(contact.name, "/", None, contact.endpoint)
-            conversation = self._caller.reach(node)
+            conversation = self.caller.reach(node)
             peer = await conversation.wait_up(node)
         except (NodeUnreachable, InvalidAddress) as error:
             self.note_failure(contact.endpoint, error)
             return
+        except asyncio.CancelledError:
+            self.search.widen()  # `asyncio.run` cancels all tasks before it lets a client close.
+            raise
         finally:
             self._dialling.discard(contact.endpoint)
         if LANES not in peer.capabilities:
             self.search.note_problem(contact.endpoint, TOO_OLD)
             return
         self.search.note_reachable(contact.endpoint)
-        if self._caller.is_closed:
+        if self.caller.is_closed:
             return
         # A seed may be another address of a host, and each host has only one lane.
         if peer.endpoint not in self.lanes:

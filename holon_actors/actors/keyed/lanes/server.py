@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holon_actors.actors.keyed.addresses import is_valid_key
 from holon_actors.actors.keyed.core import wire
 from holon_actors.actors.keyed.core.lanes import LaneReceiver
-from holon_actors.actors.keyed.core.messages import Location
+from holon_actors.actors.keyed.core.messages import LocateReply
 from holon_actors.actors.keyed.core.ownership import Ownership
 from holon_actors.actors.keyed.core.shards import SHARD_COUNT, find_shard
 from holon_actors.actors.remote.conversations.conversation import Conversation
@@ -30,9 +29,9 @@ class ServedLane:
 
     def admit(self, number: int, name: str, key: str) -> bool:
         """Return whether to deliver a message. Raises `RemoteProtocolError`."""
-        if name != self.ownership.name or not is_valid_key(key):
+        if name != self.ownership.name or type(key) is not str:  # `Host` checks the rest of a key.
             raise RemoteProtocolError("an invalid name or key in a lane")
-        has_shard = bool(self.ownership.accepting >> find_shard(key) & 1)
+        has_shard = self.ownership.accepting >> find_shard(key) & 1 == 1
         if self.receiver.admit(number, has_shard=has_shard):
             return True
         self.end()
@@ -80,7 +79,7 @@ class LaneServer:
     def locate(
         self, conversation: Conversation, lane_number: int, name: str, shard: int | None
     ) -> list[object]:
-        """Return a packed `Location`. It names the hosts only if the client seeks a `shard`."""
+        """Return a packed `LocateReply`. It names the hosts only if the client seeks a `shard`."""
         _check_name(name)
         if shard is not None and not 0 <= shard < SHARD_COUNT:
             raise RemoteProtocolError("an invalid shard")
@@ -89,7 +88,7 @@ class LaneServer:
         reason = ""
         if entry is not None and shard is not None and entry.router.routes[shard] is None:
             reason = entry.router.explain(shard)
-        location = Location(
+        location = LocateReply(
             serving=0 if lane is None else lane.ownership.serving,
             last_taken=0 if lane is None else lane.receiver.last_taken,
             hosts=None if shard is None else self._list_hosts(name),
