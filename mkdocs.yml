@@ -117,6 +117,7 @@ nav:
           - troubleshooting.md
   - Details:
       - Actors:
+          - cluster-client.md
           - streams.md
           - remote-moves.md
           - large-clusters.md
