@@ -153,6 +153,8 @@ nav:
       - Actors:
           - how-to/chat-rooms.md
           - how-to/deploy-keyed-actors.md
+          - how-to/save-keyed-state.md
+          - how-to/hold-a-connection.md
           - how-to/exactly-one.md
           - how-to/embed-actors.md
           - how-to/simulate-faults.md

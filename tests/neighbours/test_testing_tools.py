@@ -9,7 +9,7 @@ def test_the_tests_of_the_page_pass_and_cover_a_process_actor(run_python, projec
     page = [block for block in blocks() if block.page == "docs/how-to/test-actors.md"]
     (settings,) = [block.text for block in page if block.language == "ini"]
     (project / ".coveragerc").write_text(settings)
-    assert "2 passed" in run_python("-m", "coverage", "run", "-m", "pytest", "test_meters.py")
+    assert "3 passed" in run_python("-m", "coverage", "run", "-m", "pytest", "test_meters.py")
     run_python("-m", "coverage", "combine")
     assert run_python("-m", "coverage", "report", "--format=total", "meters.py") == "100"
 
