@@ -2,7 +2,8 @@
 
 Run `python -m benchmarks.publish` on an idle machine. A page marks the place of a table with a
 comment such as `<!-- figures: actors -->`. If a measurement fails, no page is changed.
-With names of tables as arguments, it measures and writes only those, and their rows in the README.
+With names of tables as arguments, it measures and writes only those. The README's table is always
+copied from the manual, so the argument `headlines` writes it without measuring anything.
 """
 
 import re
@@ -13,12 +14,13 @@ from pathlib import Path
 
 from benchmarks.presence import absent
 from benchmarks.process import measure
-from benchmarks.published_rows import TABLES, Row
+from benchmarks.published_rows import HEADLINES, TABLES, Headline, Row
 from benchmarks.running import run_work
 from benchmarks.table import WORKS
 from benchmarks.work import OURS
 
 PAGES = ("README.md", "docs/performance.md")
+_README_TABLE = "headlines"
 _REPEAT = 3
 _HEAD = "| Benchmark | Holon | Compared with | Its result | Ratio |\n|---|---|---|---|---|\n"
 _MARKED_TABLE = re.compile(r"<!-- figures: (\w+) -->\n\n(?:\|.*\n)+")
@@ -58,9 +60,10 @@ def round_ratio(ratio: float) -> str:
 
 def publish(root: Path, only: Sequence[str] = ()) -> None:
     """Measure all tables, or `only` these, and replace them in the pages below `root`."""
-    if not TABLES.keys() >= set(only):
-        sys.exit(f"the tables are: {', '.join(TABLES)}")
-    tables = dict.fromkeys(only or TABLES, _HEAD)
+    names = [*TABLES, _README_TABLE]
+    if not set(names) >= set(only):
+        sys.exit(f"the tables are: {', '.join(names)}")
+    tables = {name: _HEAD for name in only or TABLES if name != _README_TABLE}
     for name in tables:
         for row in TABLES[name]:
             lines = "".join(_measure_row(row))
@@ -68,15 +71,28 @@ def publish(root: Path, only: Sequence[str] = ()) -> None:
             tables[name] += lines
     readme, manual = (root / page for page in PAGES)
     _replace_tables(manual, tables)
-    _replace_tables(readme, {"headlines": _select_headlines(manual.read_text("utf-8"))})
+    manual_lines = manual.read_text("utf-8").splitlines()
+    headlines = "".join(_copy_headline(headline, manual_lines) for headline in HEADLINES)
+    _replace_tables(readme, {_README_TABLE: _HEAD + headlines})
 
 
-def _select_headlines(manual_text: str) -> str:
-    """Return the table of the README, whose lines are copies of the manual's."""
-    labels = [row.label for rows in TABLES.values() for row in rows if row.is_headline]
-    starts = tuple(f"| {label} |" for label in labels)
-    lines = manual_text.splitlines(keepends=True)
-    return _HEAD + "".join(line for line in lines if line.startswith(starts))
+def _copy_headline(headline: Headline, manual_lines: list[str]) -> str:
+    """Return a line of the README's table, with the figures that the manual has for it."""
+    (row,) = [row for rows in TABLES.values() for row in rows if row.work == headline.work]
+    starts = [
+        index for index, line in enumerate(manual_lines) if line.startswith(f"| {row.label} |")
+    ]
+    if len(starts) != 1:
+        sys.exit(f"the manual must have one row {row.label!r}, and has {len(starts)}")
+
+    # A row has one line for each peer, and only its first line has Holon's figure.
+    _, ours, *_ = _split_cells(manual_lines[starts[0]])
+    *_, theirs, ratio = _split_cells(manual_lines[starts[0] + row.peers.index(headline.peer)])
+    return f"| {headline.label} | {ours} | {headline.peer_label} | {theirs} | {ratio} |\n"
+
+
+def _split_cells(line: str) -> list[str]:
+    return [cell.strip() for cell in line.split("|")[1:-1]]
 
 
 def _replace_tables(page: Path, tables: dict[str, str]) -> None:

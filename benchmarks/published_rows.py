@@ -10,7 +10,15 @@ class Row(NamedTuple):
     label: str
     # A name stands for all setups of that peer, of which the best counts.
     peers: tuple[str, ...]
-    is_headline: bool = False  # The README has this row too, with its first peer.
+
+
+class Headline(NamedTuple):
+    """A row of the manual that the README shows too, in words that need no explanation."""
+
+    work: str
+    label: str
+    peer: str  # This is one of the row's `peers`.
+    peer_label: str
 
 
 _DASK = ("Dask, default", "Dask, direct")
@@ -35,12 +43,7 @@ TABLES = {
     "model": (Row("http-minilm", "A request to MiniLM, in batches of 32", ("LitServe",)),),
     "savina": (
         Row("savina-counting", "Counting: a message of a flood", ("Pykka", "asyncio")),
-        Row(
-            "savina-ring",
-            "A message in a ring of 100 actors",
-            _THESPIAN_AND_ASYNCIO,
-            is_headline=True,
-        ),
+        Row("savina-ring", "A message in a ring of 100 actors", _THESPIAN_AND_ASYNCIO),
         Row("savina-ring-async", "The ring with async handlers", _THESPIAN_AND_ASYNCIO),
         Row("savina-big", "Big: a message among 120 actors", _THESPIAN_AND_ASYNCIO),
         Row("savina-banking", "Banking: a transfer with an ask", ("xoscar", "asyncio")),
@@ -49,7 +52,7 @@ TABLES = {
     ),
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",)),
-        Row("ask-actor", "Asks between async actors", ("xoscar",), is_headline=True),
+        Row("ask-actor", "Asks between async actors", ("xoscar",)),
         Row("ask-actor-3.14", "The same on Python 3.14", ("xoscar",)),
         Row("ask-actor-typed", "Asks of an async `@handler` method", ("xoscar",)),
         Row("ask-actor-waits", "Asks of an async handler that waits", ("xoscar",)),
@@ -59,9 +62,7 @@ TABLES = {
         Row("process-stream", "Items of a stream from a process actor", ("xoscar",)),
         Row("remote-ask-order", "Remote asks with an order", ("xoscar",)),
     ),
-    "keyed": (
-        Row("keyed-ask", "An ask among 10,000 keys on two hosts", ("xoscar",), is_headline=True),
-    ),
+    "keyed": (Row("keyed-ask", "An ask among 10,000 keys on two hosts", ("xoscar",)),),
     "stored": (
         Row("stored-read", "A read", ("holon, keyed", "holon, entity")),
         Row("stored-write", "A write", ("holon, entity",)),
@@ -71,8 +72,8 @@ TABLES = {
         Row("stored-write-behind-order", "The same with `save_every=1`", ("holon, keyed",)),
     ),
     "clusters": (
-        Row("cluster-jobs-order", "Cluster jobs with an order", ("Ray",), is_headline=True),
-        Row("cluster-tasks", "Empty tasks, batched on both sides", ("Ray",), is_headline=True),
+        Row("cluster-jobs-order", "Cluster jobs with an order", ("Ray",)),
+        Row("cluster-tasks", "Empty tasks, batched on both sides", ("Ray",)),
         Row("raft-commit-1000", "Raft, 1,000 commands in flight", ("PySyncObj, no sync",)),
         Row("raft-commit", "Raft, median time of one command", ("PySyncObj, no sync",)),
     ),
@@ -88,17 +89,20 @@ TABLES = {
     ),
     "jobs": (
         Row("queue-submit-many-order", "Submits of orders in batches", ("PgQueuer",)),
-        Row("queue-drain-2-order", "Two workers drain orders", ("PgQueuer",), is_headline=True),
-        Row("slots-process", "Eight processes drain empty jobs", ("Celery",), is_headline=True),
+        Row("queue-drain-2-order", "Two workers drain orders", ("PgQueuer",)),
+        Row("slots-process", "Eight processes drain empty jobs", ("Celery",)),
         Row("durable-postgres-1-order", "Durable steps with an order, one job", ("DBOS",)),
-        Row(
-            "durable-postgres-64-order",
-            "Durable steps with an order, 64 jobs",
-            ("DBOS",),
-            is_headline=True,
-        ),
+        Row("durable-postgres-64-order", "Durable steps with an order, 64 jobs", ("DBOS",)),
     ),
-    "celery": (
-        Row("celery-drain", "Unchanged, empty Celery tasks", ("Celery",), is_headline=True),
-    ),
+    "celery": (Row("celery-drain", "Unchanged, empty Celery tasks", ("Celery",)),),
 }
+
+HEADLINES = (
+    Headline("savina-ring", "CPU time of a message between actors", "Thespian", "Thespian"),
+    Headline("thread-ask", "Calls of an actor in a thread", "Pykka", "Pykka"),
+    Headline("keyed-ask", "CPU time of a call to another process", "xoscar", "xoscar"),
+    Headline(
+        "stored-write", "CPU time of a stored actor's write", "holon, entity", "Holon's entity"
+    ),
+    Headline("queue-drain-2-order", "Background jobs on two workers", "PgQueuer", "PgQueuer"),
+)

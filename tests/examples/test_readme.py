@@ -15,7 +15,7 @@ def test_its_figures_are_those_of_the_page_on_performance():
     table = README.partition("| Benchmark | Holon | Compared with | Its result | Ratio |")[2]
     rows = [row.strip("| ").split(" | ") for row in table.split("\n\n")[0].splitlines()[2:]]
     measured = (DOCS / "performance.md").read_text()
-    assert 3 <= len(rows) <= 9
+    assert len(rows) == 5
     assert any(float(row[-1].removesuffix("x")) < 1 for row in rows), "one of them is a loss"
     for _, ours, _, theirs, ratio in rows:
         assert f"{ours} |" in measured
