@@ -29,6 +29,7 @@ ASYNC_CLASSES = {
     "ActorRef": actors.ActorRef,
     "ActorSystem": actors.ActorSystem,
     "Cluster": actors.Cluster,
+    "ClusterClient": actors.ClusterClient,
     "Coordinator": distributed.Coordinator,
     "CoordinatorClient": distributed.CoordinatorClient,
     "Debugger": viz.Debugger,

@@ -21,6 +21,7 @@ from holon_actors import (
     Actor,
     ActorRef,
     ActorSystem,
+    ClusterClient,
     Coordinator,
     Directive,
     DurableEngine,
@@ -440,7 +441,29 @@ JOBS = {
     "ask of an entity": Row(store, lambda engine: engine.ref(Quota, "ann").ask(Payload())),
 }
 
-ROWS = ACTORS | ENGINES | SERVERS | JOBS
+
+class Mirror(Actor):
+    def __init__(self, key: str) -> None:
+        pass
+
+    def receive(self, message: object, sender: object) -> object:
+        return message
+
+
+@asynccontextmanager
+async def key_of_a_client() -> AsyncIterator[ActorRef[Any]]:
+    async with ActorSystem("host", bind=LOOPBACK, heartbeat=30) as host:
+        host.cluster.host(Mirror)
+        async with ClusterClient(f"tcp://{host.endpoint}", heartbeat=30, ask_timeout=60) as keys:
+            yield keys.ref(Mirror, "ada")
+
+
+CLIENTS = {
+    "ask of a client": Row(key_of_a_client, lambda mirror: mirror.ask(Payload())),
+    "send of a client": Row(key_of_a_client, lambda mirror: mirror.send(Payload())),
+}
+
+ROWS = ACTORS | ENGINES | SERVERS | JOBS | CLIENTS
 
 
 @pytest.mark.parametrize("row", ROWS.values(), ids=list(ROWS))
