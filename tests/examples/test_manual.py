@@ -13,7 +13,7 @@ from holon_actors.cli.output.reporting import report
 from holon_actors.cli.settings import Settings
 from holon_actors.durable import StoreUnavailable
 from tests.examples import reference
-from tests.examples.pages import PAGES, REPOSITORY, blocks, page_name
+from tests.examples.pages import DOCS, PAGES, REPOSITORY, blocks, page_name
 from tests.examples.shell import commands
 
 BLOCKS = blocks()
@@ -94,6 +94,15 @@ def test_the_reference_is_made_from_the_docstrings():
     files = {path.name: path.read_text() for path in reference.DIRECTORY.iterdir()}
     up_to_date = files == reference.written()
     assert up_to_date, "it is out of date: make reference"
+
+
+def test_the_core_of_the_manual_does_not_grow():
+    """A newcomer reads all of it, so move a corner case to another page to make room."""
+    first_tab = (REPOSITORY / "mkdocs.yml").read_text().partition("- Manual:")[2]
+    names = re.findall(r"\S+\.md", first_tab.partition("- Details:")[0])
+    pages = [REPOSITORY / "README.md", *(DOCS / name for name in names if name != "index.md")]
+    assert len(pages) == 16
+    assert sum(len(page.read_text().split()) for page in pages) <= 25_400
 
 
 def test_the_main_names_of_the_reference_can_be_imported_from_the_top():
