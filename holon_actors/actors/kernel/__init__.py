@@ -21,7 +21,7 @@ The modules:
 
 - What users write: start with `actor`. `handlers`, `handler_messages` and `buried_handlers` are for
   `@handler`, `message` for `@message`, and `reply` for deferred replies. `state_guard` is what
-  the kernel knows of a stored actor.
+  the kernel knows of a stored actor. `durations` reads times such as "30s".
 - Reaching an actor: a `ref` has an `address`, and `groups` names sets of references.
   `current_system` finds the system for a reference that is unpickled.
 - Running it: `mailbox` has the queues, and `dispatcher` gives the turns. `running` finds the actor

@@ -14,9 +14,11 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
+from typing import TypeVar, cast
 
+from holon_actors.actors.kernel.durations import parse_seconds
 from holon_actors.errors import ConfigError
+from holon_actors.typed_values.setting_checks import Duration
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.random_source import UniformSource
 from holon_actors.util.user_errors import add_note, safe_repr
@@ -49,19 +51,23 @@ class Directive(enum.Enum):
 @dataclass(frozen=True)
 class Backoff:
     """The delay before a restart. Before the n-th restart within the window it is `initial *
-    factor**(n-1)` seconds, at most `max`.
+    factor**(n-1)`, at most `max`. Both times are in seconds, or a duration such as "30s".
 
     `jitter` is the largest fraction of the delay that is randomly subtracted, so that actors which
     failed together do not restart together. With 0.2 the delay is between 80% and 100%.
     """
 
-    initial: float = 0.1
+    initial: Duration = 0.1
     factor: float = 2.0
-    max: float = 30.0
+    max: Duration = 30.0
     jitter: float = 0.2
 
     def __post_init__(self) -> None:
-        if not 0 <= self.initial <= self.max:
+        initial_s = parse_seconds("Backoff(initial)", self.initial)
+        max_s = parse_seconds("Backoff(max)", self.max)
+        object.__setattr__(self, "initial", initial_s)
+        object.__setattr__(self, "max", max_s)
+        if not 0 <= initial_s <= max_s:
             raise ConfigError(f"Backoff(initial={self.initial}): must be from 0 to max={self.max}")
         if self.factor < 1:
             raise ConfigError(f"Backoff(factor={self.factor}): must be at least 1")
@@ -70,7 +76,9 @@ class Backoff:
 
     def delay_s(self, restart: int, rng: UniformSource) -> float:
         """Return the seconds to wait before restart number `restart`, counted from 1."""
-        delay_s = backoff_s(restart, self.initial, self.max, factor=self.factor)
+        initial_s = cast("float", self.initial)
+        max_s = cast("float", self.max)
+        delay_s = backoff_s(restart, initial_s, max_s, factor=self.factor)
         return delay_s * (1 - self.jitter * rng.random())
 
 
@@ -84,12 +92,12 @@ class Strategy:
     """Base of the strategies `OneForOne`, `OneForAll` and `RestForOne`.
 
     `decide(error)` returns the `Directive` for a failed child. By default the child restarts, after
-    the delay of `backoff`. If there were more than `max_restarts` restarts within `window` seconds,
-    the failure escalates.
+    the delay of `backoff`. If there were more than `max_restarts` restarts within `window`, the
+    failure escalates. That time is in seconds, or a duration such as "30s".
     """
 
     max_restarts: int = 3
-    window: float = 5.0
+    window: Duration = 5.0
     backoff: Backoff | None = None
     decide: Callable[[BaseException], Directive] = _always_restart
 
@@ -98,10 +106,16 @@ class Strategy:
             raise ConfigError(
                 f"{type(self).__name__}(max_restarts={self.max_restarts}): must be at least 0"
             )
-        if not self.window > 0:
+        window_s = parse_seconds(f"{type(self).__name__}(window)", self.window)
+        object.__setattr__(self, "window", window_s)
+        if not window_s > 0:
             raise ConfigError(
                 f"{type(self).__name__}(window={self.window}): must be more than 0 seconds"
             )
+
+    @property
+    def _window_s(self) -> float:
+        return cast("float", self.window)
 
     @property
     def counts_per_child(self) -> bool:
@@ -198,7 +212,8 @@ def judge(
     if decision.is_over_limit:
         add_note(
             error,
-            f"supervision: more than {strategy.max_restarts} restarts within {strategy.window:g} s",
+            f"supervision: more than {strategy.max_restarts} restarts"
+            f" within {strategy._window_s:g} s",
         )
     return decision
 
@@ -207,7 +222,7 @@ def judge_restart(
     strategy: Strategy, past: tuple[float, ...], now: float, rng: UniformSource
 ) -> FailureDecision:
     """Return the backoff of a restart at `now`, or that it exceeds the limit."""
-    allowed, recent = allow_restart(past, now, strategy.max_restarts, strategy.window)
+    allowed, recent = allow_restart(past, now, strategy.max_restarts, strategy._window_s)
     if not allowed:
         return FailureDecision(Directive.ESCALATE, past=recent, is_over_limit=True)
     delay_s = strategy.backoff.delay_s(len(recent), rng) if strategy.backoff else 0.0
@@ -221,14 +236,17 @@ def judge_reconnect(
 
     RESUME never ends an actor, so a restart beyond the limit is slowed down and does not escalate.
     """
-    is_allowed, recent = allow_restart(past, now, strategy.max_restarts, strategy.window)
+    is_allowed, recent = allow_restart(past, now, strategy.max_restarts, strategy._window_s)
     delay_s = strategy.backoff.delay_s(len(recent), rng) if strategy.backoff else 0.0
     if not is_allowed:
         delay_s = max(delay_s, _RECONNECT_DELAY_MIN_S)
     return FailureDecision(Directive.RESTART, delay_s, recent, replaces_resume=True)
 
 
-def check_shutdown(where: str, seconds: object) -> None:
-    """Raise `ConfigError` unless this is a time that an actor may take to stop."""
-    if not isinstance(seconds, int | float) or not seconds >= 0:
+def parse_shutdown(where: str, duration: Duration) -> float:
+    """Return the seconds that an actor may take to stop. Raises `ConfigError`."""
+    seconds = parse_seconds(f"{where}(shutdown)", duration)
+    is_plain_number = isinstance(seconds, int | float)  # A `Decimal` would fail only at the stop.
+    if not is_plain_number or not seconds >= 0:
         raise ConfigError(f"{where}(shutdown={seconds!r}): must be at least 0 seconds")
+    return seconds

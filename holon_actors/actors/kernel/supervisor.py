@@ -16,14 +16,16 @@ from holon_actors.actors.errors import ActorStopped, RestartsExhausted
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.rare_fields import START_TIMEOUT_S
+from holon_actors.actors.kernel.durations import parse_seconds
 from holon_actors.actors.kernel.lifecycle import spawning, transitions
 from holon_actors.actors.kernel.lifecycle.ordering import set_position, set_start_timeout
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_shutdown
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
-from holon_actors.actors.kernel.supervision import OneForOne, Strategy, check_shutdown
+from holon_actors.actors.kernel.supervision import OneForOne, Strategy, parse_shutdown
 from holon_actors.errors import ConfigError
+from holon_actors.typed_values.setting_checks import Duration
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
@@ -41,7 +43,7 @@ class Child:
     """Tells a `Supervisor` how to create one of its children, and when to restart it.
 
     `restart` sets when the child is restarted: "permanent" whenever it terminates, "transient" only
-    after a failure, "temporary" never. `shutdown` is the time in seconds that the child has to
+    after a failure, "temporary" never. `shutdown` is the time that the child has to
     stop, also for a restart, before its code is cancelled. Without it, the child keeps the
     `shutdown` of its class, and a `Supervisor` in the same process waits for its own children. Any
     other child has 5 seconds. The other arguments are those of `ActorSystem.spawn`.
@@ -69,7 +71,7 @@ class Child:
         *args: Any,
         name: str | None = None,
         restart: RestartType = "permanent",
-        shutdown: float | None = None,
+        shutdown: Duration | None = None,
         dispatcher: str | Remote = "loop",
         mailbox: Any = None,
         supervision: Strategy | None = None,
@@ -80,7 +82,7 @@ class Child:
                 f'Child(restart={restart!r}): must be "permanent", "transient" or "temporary"'
             )
         if shutdown is not None:
-            check_shutdown("Child", shutdown)
+            shutdown = parse_shutdown("Child", shutdown)
         elif not _has_own_limit(cls, dispatcher):
             shutdown = _SHUTDOWN_S
             object.__setattr__(self, "_has_default_shutdown", True)
@@ -118,7 +120,7 @@ class Supervisor(Actor):
 
     A child is constructed when the previous one is ready: when its `started` hook has returned, and
     for a `Supervisor` when its children are ready. Messages to a child wait in its mailbox until
-    then. If a child is not ready after `start_timeout` seconds, a warning is logged, and the next
+    then. If a child is not ready after `start_timeout`, a warning is logged, and the next
     one starts.
 
     An error of a child's constructor is a failure of that child. A "permanent" child that stops or
@@ -141,8 +143,9 @@ class Supervisor(Actor):
         self,
         children: list[Child] | tuple[Child, ...] = (),
         strategy: Strategy | None = None,
-        start_timeout: float = START_TIMEOUT_S,
+        start_timeout: Duration = START_TIMEOUT_S,
     ) -> None:
+        start_timeout = parse_seconds("Supervisor(start_timeout)", start_timeout)
         if not start_timeout >= 0:
             raise ConfigError(
                 f"Supervisor(start_timeout={start_timeout}): must be at least 0 seconds"
@@ -204,7 +207,7 @@ class Supervisor(Actor):
         strategy = self._strategy
         decision = transitions.count_restart(old)
         if decision.is_over_limit:
-            raise RestartsExhausted(old.path, strategy.max_restarts, strategy.window, None)
+            raise RestartsExhausted(old.path, strategy.max_restarts, strategy._window_s, None)
         new = self._add_child(index)
         transitions.inherit_restarts(new, old)
         if strategy.restarts_only_the_failed and not was_in_first_start:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import timedelta
 
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
@@ -74,6 +75,10 @@ class LinkSettings:
     openings_max: int = 256
 
     def __post_init__(self) -> None:
+        for name in ("heartbeat_s", "busy_s", "connect_s"):
+            seconds = getattr(self, name)
+            if isinstance(seconds, str | timedelta):
+                raise ConfigError(f"LinkSettings({name}={seconds!r}): must be a number of seconds")
         if not self.heartbeat_s > 0:
             raise ConfigError(f"LinkSettings(heartbeat_s={self.heartbeat_s}): must be more than 0")
         if not 0.5 < self.silence_beats < 2:
