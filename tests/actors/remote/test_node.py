@@ -8,6 +8,8 @@ import inspect
 import logging
 import math
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -31,6 +33,7 @@ from holon_actors import (
     Terminated,
     remotable,
 )
+from holon_actors.actors.remote.sessions import packets
 from tests.actors.kit import PATIENT, Heard, virtual
 from tests.actors.remote.kit import (
     Account,
@@ -699,3 +702,32 @@ async def test_clients_that_came_and_went_leave_nothing_behind(pair: Any) -> Non
     node = other._remote
     assert not node._by_nonce
     assert not node._inbound
+
+
+@pytest.mark.parametrize("has_stalled", [False, True])
+@pytest.mark.parametrize("kind", ["HELLO", "GONE"])
+@virtual_pair
+async def test_after_a_stall_the_news_of_a_restart_waits_for_the_packets_before_it(
+    pair: Any, kind: str, has_stalled: bool
+) -> None:
+    one, two = pair
+    await one.connect("inproc://two")
+    node = one._remote
+    conversation = node.known(two.endpoint)
+    session = conversation.session
+    if kind == "HELLO":
+        successor = replace(session.peer, incarnation=session.peer.incarnation + 1)
+        packet = packets.head(packets.HELLO, 0, 7) + successor.pack()
+    else:
+        packet = packets.note(packets.GONE, session.own_nonce, session.peer_nonce)
+
+    def has_taken_effect() -> bool:
+        return conversation.over or conversation.link.candidate is not None
+
+    if has_stalled:
+        node._timer_at -= 10  # The node finds its timer overdue.
+    channel = SimpleNamespace(send=lambda frames: True, user=None, name="successor")
+    node.packet_receiver.received(channel, [packet])
+    assert has_taken_effect() != has_stalled
+    await asyncio.sleep(0.06)
+    assert has_taken_effect()
