@@ -28,6 +28,9 @@ from holon_actors.storage.notifications import MISSED, can_notify
 from holon_actors.storage.store import Range, Snapshot
 
 _BUSY_POLL_S = 0.01  # The interval of `Subscription`'s calls while notifications are frequent.
+# A shared read that has failed is retried in parts of this size. Many large states may be too much
+# for the server's `statement_timeout`.
+_PART_READS = 8
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -249,12 +252,21 @@ class SharedReads:
     async def _serve(self) -> None:
         """Make one request for each batch of queued reads, and give each read its own rows."""
         try:
+            split_count = 0  # So many reads at the start of the queue have failed together.
             while self._queue:
-                batch = self._queue[: self._reads_max]
+                batch = self._queue[: _PART_READS if split_count > 0 else self._reads_max]
                 all_ranges: list[Range] = []
                 for ranges, _ in batch:
                     all_ranges += ranges
-                snapshot = await self._connection.background.read(all_ranges)
+                snapshot: Snapshot | None
+                if len(batch) > _PART_READS:
+                    snapshot = await self._connection.try_read(all_ranges)
+                else:
+                    snapshot = await self._connection.background.read(all_ranges)
+                if snapshot is None:
+                    split_count = len(batch)
+                    continue
+                split_count -= len(batch)
                 del self._queue[: len(batch)]
                 start = 0
                 for ranges, future in batch:

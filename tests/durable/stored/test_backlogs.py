@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from holon_actors import ActorSystem, handler
+from holon_actors import ActorSystem, DurableEngine, Entity, handler
 from holon_actors.durable.stored.core.wakes import PLACES, WakePlaces
 from holon_actors.storage.store import StoreFailure
 from holon_actors.viz import metrics_registry
 from tests.durable.kit import CountingStore
-from tests.durable.stored.kit import Account, simulated
+from tests.durable.stored.kit import Account, Ledger, simulated
 
 
 def fill(places, host, first, now):
@@ -161,3 +161,22 @@ async def test_a_load_of_large_states_is_split_only_after_it_has_failed(bytes_ma
     store.bytes_max = bytes_max
     assert await ask_all(lambda path: Account.note(None)) == notes
     assert store.large_reads == reads
+
+
+class Notebook(Entity[Ledger]):
+    @handler
+    def write(self, size: int) -> int:
+        self.state.notes.append("x" * size)
+        return len(self.state.notes)
+
+
+async def test_a_load_of_large_entities_is_split_after_it_has_failed():
+    async def write_all(size):
+        async with DurableEngine(store, entities=[Notebook]) as engine:
+            refs = [engine.ref(Notebook, str(number)) for number in range(24)]
+            return await asyncio.gather(*(ref.ask(Notebook.write(size), 30) for ref in refs))
+
+    store = NarrowStore()
+    await write_all(10_000)
+    store.bytes_max = 100_000
+    assert await write_all(0) == [2] * 24
