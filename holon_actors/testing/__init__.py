@@ -1,7 +1,8 @@
 """Testing of durable applications, and of concurrent programs and whole clusters.
 
 `TestEngine` runs jobs and entities in memory and skips time, `crash_test` tries a fault at each of
-their steps, and `check_replay` checks saved jobs against new code.
+their steps, and `check_replay` checks saved jobs against new code. `get_effects` shows what a
+stored actor has done in direct calls.
 
 `Simulation` runs one scenario, `explore` runs it under many seeds, `simulated` does so in pytest,
 and `check_linearizable` checks a history of calls. The modules `strategies` and `stateful` have
@@ -15,6 +16,7 @@ from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.conditions import always, eventually
 from holon_actors.testing.crashes import crash_test
 from holon_actors.testing.delays import Constant, Delay, Exponential, Uniform
+from holon_actors.testing.direct_calls import get_effects
 from holon_actors.testing.disk import SimDisk
 from holon_actors.testing.engine import BlockingTestEngine, TestEngine
 from holon_actors.testing.errors import (
@@ -104,6 +106,7 @@ __all__ = [
     "crash_test",
     "eventually",
     "explore",
+    "get_effects",
     "lively",
     "models",
     "simulated",

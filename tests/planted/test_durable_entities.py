@@ -108,12 +108,12 @@ def test_an_ask_that_overtakes_the_send_of_an_earlier_turn_is_found(monkeypatch)
 
 
 def test_event_numbers_that_restart_after_a_delete_are_found(monkeypatch):
-    def restart_numbers(buffer):
-        delete_history(buffer)
+    def restart_numbers(buffer, last):
+        remove_events(buffer, last)
         buffer._last_deleted_event = 0
 
-    delete_history = WriteBuffer._delete_history
-    monkeypatch.setattr(WriteBuffer, "_delete_history", restart_numbers)
+    remove_events = WriteBuffer.remove_events
+    monkeypatch.setattr(WriteBuffer, "remove_events", restart_numbers)
     scenario = mutant(takeovers, calls=["erase"])
     assert_found(scenario, AssertionError, "the same number", **OPTIONS)
 

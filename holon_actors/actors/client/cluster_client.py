@@ -6,7 +6,7 @@ import asyncio
 import threading
 import weakref
 from collections.abc import Sequence
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self, overload
 
 from holon_actors.actors.client.options import (
     check_system_options,
@@ -23,6 +23,10 @@ from holon_actors.actors.system import ActorSystem
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import Duration
 from holon_actors.util.loops.asyncio_private import running_loop
+
+if TYPE_CHECKING:
+    from holon_actors.actors.keyed.stored_ref import StoredRef
+    from holon_actors.durable import StoredActor
 
 
 class ClusterClient:
@@ -74,6 +78,10 @@ class ClusterClient:
             )
         self._shared = LaneCaller(system, self._seeds)
 
+    @overload
+    def ref(self, cls: type[StoredActor[Any]] | str, key: str) -> StoredRef: ...
+    @overload
+    def ref(self, cls: type[Actor] | str, key: str) -> ActorRef[Any]: ...
     def ref(self, cls: type[Actor] | str, key: str) -> ActorRef[Any]:
         """Return the reference to the keyed actor of `key`, as `Cluster.ref` does.
 

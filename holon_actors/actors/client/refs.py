@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.actor import Actor
-from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.asks.thread_asks import ask_in_task
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.keyed import addresses
 from holon_actors.actors.keyed.core.shards import find_shard
 from holon_actors.actors.keyed.lanes.caller import LaneCaller
-from holon_actors.actors.keyed.router import KeyRef, Router, find_ref_class
+from holon_actors.actors.keyed.router import KeyRef, Router
+from holon_actors.actors.keyed.stored_ref import find_ref_class, make_bound_ref
 from holon_actors.telemetry.application_spans import innermost_span
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.typed_values.setting_checks import Duration
@@ -54,7 +54,7 @@ def _derive_class(ref_class: type) -> type[_ClientRef]:
 class _ClientRef(KeyRef):
     """A reference to a key that passes each message to a member's kind of reference."""
 
-    __slots__ = ("_actor_class", "_binding", "_find_caller", "_name")
+    __slots__ = ("_binding", "_find_caller", "_name")
 
     def __init__(
         self, find_caller: FindCaller, cls: type[Actor] | str, name: str, key: str
@@ -67,8 +67,8 @@ class _ClientRef(KeyRef):
         self._binding: tuple[LaneCaller, KeyRef] | None = None
 
     @property
-    def address(self) -> Address:
-        return addresses.make_address(self._name, self._key)
+    def _type_name(self) -> str:
+        return self._name
 
     @property
     def system(self) -> ActorSystem:  # type: ignore[override]
@@ -87,7 +87,7 @@ class _ClientRef(KeyRef):
             last_caller, bound = self._binding
             if last_caller is caller:
                 return bound
-        bound = caller.find_router(self._name).make_ref_as(self._actor_class, self._key)
+        bound = make_bound_ref(caller.find_router(self._name), self._actor_class, self._key)
         self._binding = (caller, bound)
         return bound
 

@@ -17,11 +17,24 @@ if TYPE_CHECKING:
 
 
 _systems: ContextVar[tuple[ActorSystem, ...]] = ContextVar("holon_actor_systems", default=())
+# Only the contexts of actors have this, and not the code that has entered their system.
+_system_of_actor: ContextVar[ActorSystem | None] = ContextVar("holon_system_of_actor", default=None)
 
 
 def enter_system(system: ActorSystem) -> None:
     """Make `system` the innermost system of the current context."""
     _systems.set((system, *_systems.get()))
+
+
+def enter_system_as_actor(system: ActorSystem) -> None:
+    """Like `enter_system`, for a context in which the code of the system's actors is to run."""
+    enter_system(system)
+    _system_of_actor.set(system)
+
+
+def find_system_of_actor() -> ActorSystem | None:
+    """Return the system of the actor whose code runs, also in a task that the actor has started."""
+    return _system_of_actor.get()
 
 
 def leave_system(system: ActorSystem) -> None:

@@ -25,6 +25,14 @@ class DeadLetterSuppression:
     __slots__ = ()
 
 
+class WrappedMessage:
+    """Base of a message of Holon that carries a user's. A span has the name of that one."""
+
+    __slots__ = ()
+
+    message: object
+
+
 class Request(Generic[R_co]):
     """Base of messages that expect a reply. The reply to `class Balance(Request[int])` is an
     int.

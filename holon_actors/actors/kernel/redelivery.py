@@ -9,12 +9,15 @@ from __future__ import annotations
 from typing import Any
 
 from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.cell_base import open_queue
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
+    OwnSource,
     capacity_of,
     copy_of,
     is_marker,
     is_own_message,
+    put_marker,
     put_own,
 )
 from holon_actors.actors.kernel.signals import Drained
@@ -33,6 +36,18 @@ def post_accepted(cell: Cell, envelope: Envelope) -> None:
         return
     put_own(queue, _with_current_trace(cell, envelope))
     cell._schedule()
+
+
+def post_own_behind(cell: Cell, message: Any, source: OwnSource) -> None:
+    """Queue a message as a timer does, but behind all unread messages, whatever their priority.
+
+    No limit rejects or drops it. It is skipped if the previous message of `source` is still unread.
+    """
+    queue = None if source.is_queued else open_queue(cell)
+    if queue is not None:
+        source.is_queued = True
+        put_marker(queue, (message, cell, None, source), last=False)
+        cell._schedule()
 
 
 def _with_current_trace(cell: Cell, envelope: Envelope) -> tuple[Any, ...]:

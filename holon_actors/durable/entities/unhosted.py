@@ -18,6 +18,14 @@ _CHECK_INTERVAL_S = 10.0
 _log = logging.getLogger("holon_actors.durable")
 
 
+async def has_entity_host(connection: StoreConnection, entity_type: str) -> bool:
+    """Return whether a running engine hosts a type."""
+    snapshot = await connection.read([keys.under(keys.LEASES)])
+    (leases,) = snapshot.rows
+    hosts = Hosts(Lease.of(row.value) for row in leases).of_type(entity_type)
+    return any(host.until > snapshot.now for host in hosts)
+
+
 class UnhostedTypes:
     """Warns once of each entity type, and again only after it has had a host."""
 
@@ -32,10 +40,7 @@ class UnhostedTypes:
         if now - self._checked_at.get(entity_type, -math.inf) < _CHECK_INTERVAL_S:
             return
         self._checked_at[entity_type] = now
-        snapshot = await self._connection.read([keys.under(keys.LEASES)])
-        (leases,) = snapshot.rows
-        hosts = Hosts(Lease.of(row.value) for row in leases).of_type(entity_type)
-        if any(host.until > snapshot.now for host in hosts):
+        if await has_entity_host(self._connection, entity_type):
             self._reported.discard(entity_type)
         elif entity_type not in self._reported:
             self._reported.add(entity_type)

@@ -1,4 +1,4 @@
-"""The timer of a loaded key that has reminders. It only has the key sent a wake."""
+"""The timer of a loaded key that has reminders or a retry. It only has the key sent a wake."""
 
 from __future__ import annotations
 

@@ -27,6 +27,11 @@ class Interval:
         self._due: deque[StoredKey] = deque()  # The interval of these has ended.
         self._timer: asyncio.TimerHandle | None = None
 
+    @property
+    def exists(self) -> bool:
+        """True if the class has `save_every`."""
+        return self._length_s is not None
+
     def add(self, key: StoredKey) -> None:
         """Have a key make a checkpoint at the end of the interval."""
         self._changed[key] = None

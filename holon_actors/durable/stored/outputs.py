@@ -12,10 +12,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from holon_actors.actors.errors import ActorStopped, NodeUnreachable
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reply import DeferredReply
+from holon_actors.actors.keyed.stored_messages import RAISED_BY_HANDLER
 from holon_actors.durable.stored.core.transactions import Transactions
 from holon_actors.durable.stored.core.writes import Release
 from holon_actors.util.values.item_copies import snapshot
@@ -45,9 +47,10 @@ class HeldReply(DeferredReply):
 class HeldError:
     """Stands for the future of an ask whose handler has raised, and passes the error on later."""
 
-    __slots__ = ("_has_error", "_reply", "_transactions")
+    __slots__ = ("_has_error", "_has_id", "_reply", "_transactions")
 
-    def __init__(self, reply: Any, transactions: Transactions) -> None:
+    def __init__(self, reply: Any, transactions: Transactions, *, has_id: bool) -> None:
+        self._has_id = has_id
         self._reply = reply
         self._transactions = transactions
         self._has_error = False
@@ -62,6 +65,9 @@ class HeldError:
         self._transactions.hold_error(error, partial(self._release, error))
 
     def _release(self, error: BaseException, refusal: BaseException | None) -> None:
+        if self._has_id and refusal is None and isinstance(error, ActorStopped | NodeUnreachable):
+            # The caller repeats the ask after such an error, unless it is the handler's own.
+            setattr(error, RAISED_BY_HANDLER, True)
         reject(self._reply, refusal or error)
 
 

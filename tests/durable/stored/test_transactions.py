@@ -174,7 +174,11 @@ async def test_a_failed_handler_leaves_no_change(bank, error, cls, wait_s):
     await bank.host(Teller)
     teller = bank.ref(Teller)
     messages = [Teller.add(1), Teller.count_asks(), Teller.fail(100, error, wait_s), Teller.add(2)]
-    outcomes = await asyncio.gather(*(find_outcome(teller.ask(sent)) for sent in messages))
+    asks = []
+    for sent in messages:
+        asks.append(asyncio.ensure_future(find_outcome(teller.ask(sent))))
+        await asyncio.sleep(1e-6)  # A simulation starts tasks of the same moment in any order.
+    outcomes = await asyncio.gather(*asks)
     assert [outcomes[0], type(outcomes[2]), outcomes[3]] == [1, cls, 3]
     assert await teller.ask(Teller.count_asks()) == 1
     assert await bank.read_cents(Teller) == 3

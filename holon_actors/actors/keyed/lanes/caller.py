@@ -17,6 +17,7 @@ from holon_actors.actors.keyed.core.host_search import Contact
 from holon_actors.actors.keyed.core.lanes import StallDetector
 from holon_actors.actors.keyed.core.wire import NAMES_MAX
 from holon_actors.actors.keyed.lanes.router import ClientRouter
+from holon_actors.actors.keyed.stored_ref import make_bound_ref
 from holon_actors.actors.remote.conversations.conversation import Conversation
 from holon_actors.errors import ConfigError
 
@@ -61,6 +62,8 @@ class LaneCaller:
                 f" add {name!r}; put the part that varies into the key"
             )
         router = self.routers.setdefault(name, ClientRouter(self, name))
+        if self.is_closing:
+            router.end_followers()
         if self.is_closed:
             router.stop(_CLOSED)
         return router
@@ -71,7 +74,7 @@ class LaneCaller:
         if name_and_key is not None:
             name, key = name_and_key
             with suppress(ConfigError):  # There are too many names.
-                return self.find_router(name).make_ref(key)
+                return make_bound_ref(self.find_router(name), name, key)
         return DeadRef(self.system, address)
 
     def _list_routers(self) -> list[ClientRouter]:
@@ -149,6 +152,7 @@ class LaneCaller:
             return
         self.is_closing = True
         for router in self._list_routers():
+            router.end_followers()
             router.waiting.drop_abandoned()
             router.step_within(0.0)
         self.note_progress()

@@ -1,0 +1,52 @@
+"""The requests that only the host of a stored actor understands.
+
+A host of 0.13.0 cannot decode them, and so rejects them. A host of plain keyed actors does too.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from holon_actors.actors.kernel.message import (
+    CancellableRequest,
+    DeadLetterSuppression,
+    WrappedMessage,
+    register_message,
+)
+
+# The host sets this attribute on an `ActorStopped` or a `NodeUnreachable` that is not its own, but
+# that the handler of an ask with an id has raised. The caller removes it.
+RAISED_BY_HANDLER = "is_raised_by_handler"
+
+
+@dataclass(slots=True)
+class AskWithId(WrappedMessage):
+    """A message that is to take effect once."""
+
+    id: str
+    message: Any
+
+
+@dataclass(slots=True)
+class HistoryPage:
+    """The stored events that follow the number `after`, and the number of the newest one."""
+
+    after: int
+    events: list[bytes]
+    newest: int
+
+
+@dataclass(frozen=True, slots=True)
+class ReadHistory(CancellableRequest[HistoryPage], DeadLetterSuppression):
+    """Asks for a page of a history. A *poll* waits for an event behind `after`."""
+
+    after: int
+    limit: int
+    last: int | None = None
+    is_poll: bool = False
+
+
+register_message(AskWithId, name="holon.stored.AskWithId")
+register_message(HistoryPage, name="holon.stored.HistoryPage")
+register_message(ReadHistory, name="holon.stored.ReadHistory")

@@ -1,0 +1,230 @@
+"""`StoredRef`: the one kind of reference that the key of a stored actor has.
+
+A *bound* reference has the router of one actor system, as that from `Cluster.ref` does. An
+*unbound* one is only a name and a key: `Order.ref(key)`, or one that was read from a store. It uses
+the system of the actor whose code calls it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast, overload
+
+from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.asks.thread_asks import ask_in_task
+from holon_actors.actors.kernel.current_system import find_system_of_actor
+from holon_actors.actors.kernel.message import Request
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.keyed import addresses
+from holon_actors.actors.keyed.router import KeyRef, Router
+from holon_actors.errors import ConfigError
+from holon_actors.typed_values.setting_checks import Duration
+
+if TYPE_CHECKING:
+    from holon_actors.actors.system import ActorSystem
+
+R = TypeVar("R")
+
+
+class StoredRef(KeyRef):
+    """The reference to a key of a `StoredActor`. It is an `ActorRef` that also has ids and a
+    history.
+
+    `cluster.ref(Order, key)`, `Order.ref(key)` and the `sender` of that key's messages are equal.
+    A reference can be a part of a state, a message or an event.
+
+    `Order.ref(key)` and a reference from the store belong to no actor system. In an actor's code
+    they use that actor's system. Elsewhere their calls raise `ConfigError`.
+    """
+
+    __slots__ = ()
+
+    _is_storable = True
+
+    @property
+    def key(self) -> str:
+        """The key."""
+        return self._key
+
+    if TYPE_CHECKING:  # A real override would cost each ask a call.
+
+        @overload
+        async def ask(
+            self,
+            message: Request[R],
+            timeout: Duration | None = None,
+            *,
+            sender: ActorRef[Any] | None = None,
+            id: str | None = None,
+        ) -> R: ...
+        @overload
+        async def ask(
+            self,
+            message: object,
+            timeout: Duration | None = None,
+            *,
+            sender: ActorRef[Any] | None = None,
+            id: str | None = None,
+        ) -> object: ...
+        async def ask(
+            self,
+            message: Any,
+            timeout: Duration | None = None,
+            *,
+            sender: ActorRef[Any] | None = None,
+            id: str | None = None,  # noqa: A002
+        ) -> Any:
+            """See `ActorRef.ask`. An ask with an `id` of 1 to 512 characters takes effect once.
+
+            A duplicate gets the first reply, for the `retention` of the actor's class. Another
+            message with that id raises `KeyReused`. An error of the handler leaves the id free,
+            unless it has called `save`: a duplicate then raises `OutcomeUnknown`.
+
+            If the actor stops or its host is lost, such an ask is repeated within its timeout. The
+            loss of a third host raises `NodeUnreachable`.
+
+            Raises `ConfigError` for a concurrent method or a stream, and `CodecError` if the reply
+            cannot be stored.
+            """
+
+    @overload
+    def ask_future(
+        self,
+        message: Request[R],
+        timeout: Duration | None = None,
+        *,
+        sender: ActorRef[Any] | None = None,
+        id: str | None = None,
+    ) -> Future[R]: ...
+    @overload
+    def ask_future(
+        self,
+        message: object,
+        timeout: Duration | None = None,
+        *,
+        sender: ActorRef[Any] | None = None,
+        id: str | None = None,
+    ) -> Future[object]: ...
+    def ask_future(
+        self,
+        message: Any,
+        timeout: Duration | None = None,
+        *,
+        sender: ActorRef[Any] | None = None,
+        id: str | None = None,  # noqa: A002
+    ) -> Future[Any]:
+        """See `ActorRef.ask_future`, and `ask` for `id`."""
+        return ask_in_task(self, self.ask(message, timeout, sender=sender, id=id))
+
+    def history(
+        self,
+        after: int = 0,
+        last: int | None = None,
+        follow: bool = False,
+        timeout: Duration | None = None,
+    ) -> AsyncGenerator[tuple[int, Any], None]:
+        """Yield `(number, event)` for each stored event of the key, oldest first.
+
+        Events are numbered from 1, and those up to `after` are skipped. `last` also skips all but
+        the latest so many. With `follow`, it goes on with new events, through moves and outages.
+        `timeout` is the longest wait for an event, and raises `AskTimeout`. By default a follower
+        has none.
+
+        Raises `HistoryGap` if the next event has been removed. That is no error at the start of a
+        call with `last`, or without `after`. An object whose class is unknown here is a dict.
+        """
+        # Imported here, as only a reader needs the codec of stored values.
+        from holon_actors.durable import HistoryReading  # noqa: PLC0415
+
+        return HistoryReading(self, after, last, follow, timeout).read_all()
+
+    def __copy__(self) -> Self:
+        return self
+
+    def __deepcopy__(self, memo: object) -> Self:
+        return self
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: object, handler: Callable[..., object]) -> object:
+        """Let a pydantic model have a field of this class. Its JSON is the address."""
+        from pydantic_core import core_schema  # noqa: PLC0415  # Only pydantic calls this.
+
+        to_json = core_schema.plain_serializer_function_ser_schema(
+            _format_address, when_used="json"
+        )
+        return core_schema.is_instance_schema(StoredRef, serialization=to_json)
+
+
+def _format_address(ref: StoredRef) -> str:
+    return str(ref.address)
+
+
+def find_ref_class(cls: type[Actor] | str) -> type[KeyRef]:
+    """Return the class of the references for a class of actors. A name may be a stored actor's."""
+    return StoredRef if isinstance(cls, str) or cls._holon_stored_name is not None else KeyRef
+
+
+def make_bound_ref(router: Router, cls: type[Actor] | str, key: str) -> KeyRef:
+    """Return the reference that a program gets, from `Cluster.ref` or from a client."""
+    return find_ref_class(cls)(router, key, cls)
+
+
+class UnboundRef(StoredRef):
+    """A reference that belongs to no actor system. `cls` is the class of the key, or its name."""
+
+    __slots__ = ("_name",)
+
+    def __init__(self, name: str, key: str, cls: type[Actor] | str) -> None:
+        self._name = name
+        self._key = key
+        self._actor_class = cls
+
+    @classmethod
+    def parse(cls, address: str) -> Self:
+        """Return the reference to the address of a key. Raises ValueError."""
+        name_and_key = addresses.parse_path(Address.parse(address).path)
+        if name_and_key is None:
+            raise ValueError(f"{address!r:.80} is not the address of a key")
+        name, key = name_and_key
+        return cls(name, key, name)
+
+    @property
+    def _type_name(self) -> str:
+        return self._name
+
+    @property
+    def system(self) -> ActorSystem:  # type: ignore[override]
+        system = find_system_of_actor()
+        if system is None or (system._keyed is None and "cluster" not in vars(system)):
+            raise ConfigError(
+                f"{self._name}.ref({self._key!r:.80}) is used outside of the actors of a cluster:"
+                f" get the reference with system.cluster.ref({self._name}, key), or from a"
+                " ClusterClient"
+            )
+        return system
+
+    def _bind(self) -> StoredRef:
+        return cast("StoredRef", self.system.cluster.ref(self._actor_class, self._key))
+
+    def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        self._bind().tell(message, sender)
+
+    async def ask(self, message: Any, timeout: Duration | None = None, **options: Any) -> Any:
+        return await self._bind().ask(message, timeout, **options)
+
+    def ask_future(self, message: Any, timeout: Duration | None = None, **options: Any) -> Any:
+        return self._bind().ask_future(message, timeout, **options)
+
+    async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        await self._bind().send(message, sender)
+
+    def stream(self, *args: Any, **options: Any) -> AsyncGenerator[Any, None]:
+        return self._bind().stream(*args, **options)
+
+    def history(self, *args: Any, **options: Any) -> AsyncGenerator[tuple[int, Any], None]:
+        return self._bind().history(*args, **options)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return UnboundRef, (self._name, self._key, self._name)

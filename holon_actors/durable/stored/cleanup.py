@@ -1,0 +1,65 @@
+"""Does in the background what any host of entities does too, as a store may have no such host.
+
+It creates the jobs that a crashed host has left in the outbox, and deletes expired ids and the rows
+of long histories that were removed. Each write is guarded by the row that it ends, so several hosts
+may do this at once.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from holon_actors.durable.entities import delete_expired
+from holon_actors.durable.rows import entity_layouts, keys
+
+if TYPE_CHECKING:
+    from holon_actors.durable.stored.key_states import StoredStates
+
+_INTERVAL_S = 5.0
+_LEFT_JOB_S = 1.0  # The host that has submitted a job creates it within this time.
+_JOBS_PAGE = 256
+
+
+class Cleanup:
+    """The background work of one name. The host that polls for the name does it regularly."""
+
+    def __init__(self, states: StoredStates) -> None:
+        self._states = states
+        self._due_at = -math.inf
+        self._is_running = False
+
+    def start_if_due(self) -> None:
+        """Look for work, unless that has been done recently."""
+        if self._states.store_id and self._states.clock() >= self._due_at:
+            self.start()
+
+    def start(self) -> None:
+        """Look for work, unless that is going on."""
+        if not self._is_running:
+            self._is_running = True
+            self._states.start_task(self._run())
+
+    async def _run(self) -> None:
+        states = self._states
+        connection = states.background
+        try:
+            now = connection.now()
+            left_jobs = keys.until(entity_layouts.OUTBOX, now - _LEFT_JOB_S, 1)
+            garbage = [
+                keys.until(entity_layouts.ID_EXPIRIES, now, 1),
+                keys.until(entity_layouts.MARKS, now, 1),
+                keys.under(entity_layouts.DELETED_HISTORIES, 1),
+            ]
+            has_left_jobs, *garbage_rows = (await connection.read([left_jobs, *garbage])).rows
+            if has_left_jobs:
+                async for rows in connection.scan(left_jobs, _JOBS_PAGE):
+                    await states.outbox.start_jobs(rows)
+            has_garbage = any(garbage_rows)
+            while has_garbage:
+                has_garbage = (
+                    await delete_expired(connection, states.retention_s, lambda: True) == 0
+                )
+        finally:
+            self._is_running = False
+            self._due_at = states.clock() + _INTERVAL_S

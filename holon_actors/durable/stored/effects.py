@@ -1,0 +1,102 @@
+"""Stages the *effects* of a hosted actor: its messages, jobs and events.
+
+In an outage they wait in memory, so they have a bound. It also lets the write fit into one commit.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.durable.entities import Effects
+from holon_actors.durable.errors import StoreUnavailable
+from holon_actors.telemetry.tracer import sender_span
+
+if TYPE_CHECKING:
+    from holon_actors.durable.stored.instance import Instance
+
+_OUTAGE_BYTES_MAX = 128 << 20  # for all keys of a name on one host
+_OUTAGE_EFFECTS_MAX = 50_000  # for one key
+_ROW_BYTES = 200  # An unsaved effect takes about this much beside its own bytes.
+
+
+def send(instance: Instance, ref: object, message: object) -> None:
+    """See `StoredActor.send`."""
+    key = instance.key
+    if ref is instance.cell:
+        recipient, version = key.states.outbox.check_own_key(key.name, message)
+    else:
+        recipient, version = key.states.outbox.check_recipient(ref, message)
+    tracer = instance.cell.system._tracer
+    span = None if tracer is None else sender_span(tracer)
+    effects = _open_effects(instance)
+    _check_room(instance, effects)
+    effects.send(recipient, message, version, None if span is None else span._parts())
+    _stage(instance, effects, len(effects.messages[-1].data))
+    instance.transactions.end_interval()
+
+
+def submit(instance: Instance, flow: Any, data: Any, job_id: str | None, *, notify: bool) -> str:
+    """See `StoredActor.submit`."""
+    effects = _open_effects(instance)
+    _check_room(instance, effects)
+    job_id = effects.submit(flow, data, job_id, notify=notify)
+    _stage(instance, effects, len(effects.jobs[-1].given.packed()))
+    instance.transactions.end_interval()
+    return job_id
+
+
+def emit(instance: Instance, event: object) -> None:
+    """See `StoredActor.emit`."""
+    effects = _open_effects(instance)
+    keep = instance.actor._holon_keep_events
+    # With so many unsaved events, a further one only replaces the oldest.
+    is_replacement = keep is not None and _count_events(instance, effects) >= keep
+    if not is_replacement:
+        _check_room(instance, effects)
+    effects.emit(event)
+    _stage(instance, effects, None if is_replacement else len(effects.events[-1]))
+
+
+def erase_history(instance: Instance) -> None:
+    """See `StoredActor.delete`."""
+    instance.transactions.erase_history(_open_effects(instance))
+
+
+def _open_effects(instance: Instance) -> Effects:
+    effects = instance.transactions.effects
+    if effects is not None:
+        return effects
+    key = instance.key
+    # A host has no engine, so it knows no registered names of flows and no versions of entities.
+    return Effects(key.name, key.states.connection.rng, lambda _flow: None, lambda _type: 0)
+
+
+def _count_events(instance: Instance, effects: Effects) -> int:
+    notes = instance.key.writes.rows.notes
+    return len(effects.events) + (0 if notes is None else len(notes.events))
+
+
+def _check_room(instance: Instance, effects: Effects) -> None:
+    states = instance.key.states
+    failure = states.connection.failure
+    if failure is None:
+        states.outage_bytes = 0
+        return
+    count = _count_events(instance, effects) + len(effects.messages) + len(effects.jobs)
+    notes = instance.key.writes.rows.notes
+    if notes is not None:
+        count += notes.message_count + len(notes.jobs)
+    if count >= _OUTAGE_EFFECTS_MAX or states.outage_bytes >= _OUTAGE_BYTES_MAX:
+        reason = f"too many unsaved messages, jobs and events wait for it: {failure}"
+        raise StoreUnavailable(states.connection.store.name, reason)
+
+
+def _stage(instance: Instance, effects: Effects, size: int | None) -> None:
+    states = instance.key.states
+    if size is not None and states.connection.failure is not None:
+        states.outage_bytes += size + _ROW_BYTES
+    is_starting = instance.cell.state in (State.STARTING, State.RESTARTING)
+    instance.transactions.stage_effects(effects, is_starting=is_starting)
+    if is_starting:
+        instance.post_own_wake()  # A wake makes a checkpoint, and comes only after a good start.

@@ -1,0 +1,83 @@
+"""Descriptors for the names that `StoredActor` has got after programs could use them for their own.
+
+A class that has its own `send`, `submit`, `emit` or `ref` keeps it, even in a base that comes after
+`StoredActor`. That base is searched at each call, so `super()` and mocks find what they always did.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial, update_wrapper
+from inspect import getattr_static, isdatadescriptor
+from typing import TYPE_CHECKING, Any, overload
+
+from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.handlers import HandlerMethod
+from holon_actors.actors.kernel.ref import ActorRef
+
+if TYPE_CHECKING:
+    from holon_actors.actors import StoredRef
+
+_FREE_NAMES = ("send", "submit", "emit", "ref")
+_REF_OF_ACTOR = getattr_static(Actor, "ref")
+
+
+class FallbackMethod:
+    """A method that gives way to the same name in a later base."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self._function: Any = function
+        update_wrapper(self, function)  # type: ignore[arg-type]
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._owner: Any = owner
+        self._name = name
+
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
+        later_bases = super(self._owner, owner if instance is None else instance)
+        return getattr(later_bases, self._name, self._function.__get__(instance, owner))
+
+
+class RefOfKey:
+    """On the class, `Order.ref(key)` names a key. On an actor, `self.ref` is that of any actor."""
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._owner: Any = owner
+
+    @overload
+    def __get__(self, instance: None, owner: type) -> Callable[[str], StoredRef]: ...
+    @overload
+    def __get__(self, instance: Actor, owner: type | None = None) -> ActorRef[Any]: ...
+    def __get__(self, instance: Any, owner: Any = None) -> Any:
+        later_bases: Any = super(self._owner, owner if instance is None else instance)
+        later = later_bases.ref
+        return partial(_name_key, owner) if later is _REF_OF_ACTOR else later
+
+    def __set__(self, instance: Actor, value: object) -> None:
+        _REF_OF_ACTOR.__set__(instance, value)  # This raises.
+
+
+def _name_key(cls: type[Actor], key: str) -> StoredRef:
+    # Imported here, as a program may define a stored actor and use no keys.
+    from holon_actors.actors.keyed import addresses  # noqa: PLC0415
+    from holon_actors.actors.keyed.stored_ref import UnboundRef  # noqa: PLC0415
+
+    name = addresses.check_name("ref", cls)
+    return UnboundRef(name, key if addresses.is_valid_key(key) else addresses.check_key(key), cls)
+
+
+def expose_later_members(cls: type) -> None:
+    """Copy to a new class those members of later bases that work only if Python finds them first.
+
+    The search for handlers calls no descriptor, and an assignment reaches only the first member.
+    """
+    for name in _FREE_NAMES:
+        first, *later = [vars(base)[name] for base in cls.__mro__ if name in vars(base)]
+        if not (isinstance(first, FallbackMethod | RefOfKey) and later):
+            continue
+        member = later[0]
+        needs_first_place = (
+            type(member) is HandlerMethod or isdatadescriptor(member) or name == "ref"
+        )
+        if needs_first_place and member is not _REF_OF_ACTOR:
+            setattr(cls, name, member)

@@ -1,0 +1,25 @@
+"""Checks the messages that a stored actor is to handle as one transaction."""
+
+from __future__ import annotations
+
+from inspect import isclass, isroutine
+
+from holon_actors.actors.kernel.handlers import find_route, routes_of
+from holon_actors.errors import ConfigError
+
+
+def check_is_message(call: str, message: object, example: str) -> None:
+    """Raise `ConfigError` for what a program gets if it forgets to build a handler's message."""
+    if message is None or isroutine(message) or isclass(message):
+        raise ConfigError(
+            f"{call}: {message!r} is no message; to build one, call the handler on its class, as in"
+            f" {example}, and not on self"
+        )
+
+
+def explain_no_transaction(cls: type, message: object) -> str | None:
+    """Return why no one write can hold all that a class does for a message, or None."""
+    route, _ = find_route(routes_of(cls), message)
+    if route is None or not (route.concurrent or route.is_stream):
+        return None
+    return f"{route.name} is concurrent or yields, so it is no transaction"

@@ -1,0 +1,189 @@
+"""Handles a wake: finds the key's due *work*, a reminder or stored messages, and runs it.
+
+One wake runs one reminder, or stored messages for a short time. The next wake goes behind the
+actor's unread messages, so a backlog delays no ask for long. A wake gets its reply when the changes
+are stored. The search for a handler that kills the process is that of entities: see `core.rows`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.behaviours import Handler
+from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, POISON_BLAMES
+from holon_actors.durable.rows import SendId, Work
+from holon_actors.durable.stored.inbox_reader import STORE_WAIT_S, InboxReader
+from holon_actors.durable.stored.outputs import settle
+from holon_actors.durable.stored.wake import Wake
+from holon_actors.durable.stored.work_turn import WorkTurn
+from holon_actors.errors import Rejected
+
+if TYPE_CHECKING:
+    from holon_actors.durable.stored.instance import Instance
+
+_SLICE_S = 0.05  # One wake begins stored messages for this long at most.
+# Other messages wait this long for another suspect, whose handler may be asking this key.
+_SUSPECT_WAIT_S = 1.0
+_STASH_S = 300.0  # A stashed message holds the others up for as long as one that keeps failing.
+
+
+async def handle_wake(instance: Instance, handler: Handler, wake: Wake, reply: Any) -> None:
+    """Handle a wake, which is an ask if it has a `reply`."""
+    key = instance.key
+    if reply is not None:
+        instance.cell.take_over_reply()
+        if not wake.marker:
+            key.check_if_needless()
+    try:
+        await _WakeHandling(instance, handler).run(wake)
+    except Exception as error:  # noqa: BLE001  # The store has failed, and not the actor.
+        reject(reply, error)
+    else:
+        if reply is not None:
+            key.writes.hold(partial(instance.answer, reply, wake, None))
+    finally:
+        key.reset_alarm()
+
+
+class _WakeHandling:
+    """What one wake does before and around the turns of its work."""
+
+    def __init__(self, instance: Instance, handler: Handler) -> None:
+        self._instance = instance
+        self._handler = handler
+        self._key = instance.key
+        self._connection = instance.key.states.connection
+
+    async def run(self, wake: Wake) -> None:
+        instance = self._instance
+        if instance.stashed is not None:
+            self._end_stash_if_over(wake)
+        reader = self._key.note_wake(wake)
+        if reader is None:
+            work = self._find_due()
+            if work is not None:
+                await self._run_work(work)
+            return
+        if wake.marker and instance.has_own_wake:
+            return  # Otherwise asks would wait for a slice of each poll too.
+        await reader.wait_for_read()
+        await self._run_slice(reader)
+        reader.advance()
+        reader.wake_if_due()
+
+    def _end_stash_if_over(self, wake: Wake) -> None:
+        """A stashed message may wait for a later one, which it holds up. So it gets a time limit."""
+        instance = self._instance
+        stashed = instance.stashed
+        assert stashed is not None
+        if wake is stashed.wake:
+            instance.stashed = None
+        elif stashed.work.reminder is not None:
+            return
+        elif not self._key.writes.rows.is_current(stashed.work):
+            instance.stashed = None  # An operator has dropped it.
+        elif self._key.states.clock() - stashed.since >= _STASH_S:
+            instance.stashed = None
+            text = "it was stashed for five minutes, and has held up all later stored messages"
+            WorkTurn(instance, stashed.work).give_up(Rejected(text), attempts=1)
+
+    async def _run_slice(self, reader: InboxReader) -> None:
+        """Run work until the time is over, or the kernel has something to do, as after `stop`."""
+        cell = self._instance.cell
+        states = self._key.states
+        behaviour = cell._handler
+        ends_at = states.clock() + _SLICE_S
+        work = self._find_due()
+        while work is not None:
+            await self._run_work(work)
+            now = states.clock()
+            is_interrupted = cell._flags & ~BUSY or cell._handler is not behaviour
+            is_over = work.reminder is not None or not reader.inbox.page or now >= ends_at
+            if is_over or is_interrupted or not states.lease.is_valid(now):
+                return
+            # The turn has ended with a checkpoint, so the state need not be serialized again.
+            work = self._find_due(is_clean=True)
+
+    async def _run_work(self, work: Work) -> None:
+        rows = self._key.writes.rows
+        if work.stored.id is not None:
+            await self._look_up_ids(work)
+            if not self._is_still_due(work):
+                return
+        if rows.count_crash_if_late(work):
+            await self._save_rows()
+            if not self._is_still_due(work):
+                return
+        if rows.head.crashes > CRASHES_TO_ISOLATE:
+            await self._run_as_suspect(work)
+        else:
+            await WorkTurn(self._instance, work).run(self._handler)
+
+    def _find_due(self, *, is_clean: bool = False) -> Work | None:
+        """Make a checkpoint, whose changes may replace a reminder, and return the due work."""
+        instance = self._instance
+        writes = self._key.writes
+        instance.transactions.flush(
+            even_if_clean=not is_clean and writes.rows.find_due() is not None
+        )
+        if instance.transactions.error is not None or instance.stashed is not None:
+            return None
+        return writes.rows.find_due()
+
+    def _is_still_due(self, work: Work) -> bool:
+        """Return whether some work is the due one after a wait, in which other code may have run."""
+        due = self._find_due()
+        return due is not None and due.key == work.key and self._key.writes.rows.is_current(work)
+
+    async def _look_up_ids(self, work: Work) -> None:
+        """Make the id of a message known, and with it those of the messages behind it."""
+        key = self._key
+        assert work.stored.id is not None
+        ids = key.open_ids()
+        if ids.known.is_known(key.name.id_key(SendId(*work.stored.id).id)):
+            return
+        page = key.writes.rows.open_inbox().page
+        send_ids = [SendId(*later.stored.id) for later in page if later.stored.id is not None]
+        await ids.look_up([key.name.id_key(send_id.id) for send_id in send_ids])
+
+    async def _save_rows(self) -> None:
+        """Wait until the store has the key's rows as they are now."""
+        saved = self._connection.loop.create_future()
+        self._key.write()
+        self._key.writes.hold(partial(settle, saved))
+        async with self._connection.time_limit(seconds=STORE_WAIT_S):
+            await saved
+
+    async def _run_as_suspect(self, work: Work) -> None:
+        """Run work while no other suspect does, so that a crash meanwhile is its fault."""
+        lock = self._key.states.store.suspects
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_SUSPECT_WAIT_S):
+                await lock.acquire()
+            try:
+                await self._run_with_blame(work)
+            finally:
+                lock.release()
+
+    async def _run_with_blame(self, work: Work) -> None:
+        if not self._is_still_due(work):
+            return
+        rows = self._key.writes.rows
+        blames = rows.count_blames(work.key)
+        if blames >= POISON_BLAMES:
+            WorkTurn(self._instance, work).give_up_as_poison()
+            return
+        rows.blame(work.key, blames + 1)
+        try:
+            await self._save_rows()
+            if self._is_still_due(work):
+                await WorkTurn(self._instance, work).run(self._handler)
+        finally:
+            rows.blame(work.key, 0)
+            self._key.write()
+        await self._save_rows()
