@@ -117,6 +117,7 @@ nav:
           - troubleshooting.md
   - Details:
       - Actors:
+          - stored-details.md
           - cluster-client.md
           - streams.md
           - remote-moves.md
@@ -152,6 +153,7 @@ nav:
   - How-to:
       - Actors:
           - how-to/chat-rooms.md
+          - how-to/stored-recipes.md
           - how-to/deploy-keyed-actors.md
           - how-to/save-keyed-state.md
           - how-to/hold-a-connection.md

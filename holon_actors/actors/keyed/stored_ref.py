@@ -76,18 +76,7 @@ class StoredRef(KeyRef):
             sender: ActorRef[Any] | None = None,
             id: str | None = None,  # noqa: A002
         ) -> Any:
-            """See `ActorRef.ask`. An ask with an `id` of 1 to 512 characters takes effect once.
-
-            A duplicate gets the first reply, for the `retention` of the actor's class. Another
-            message with that id raises `KeyReused`. An error of the handler leaves the id free,
-            unless it has called `save`: a duplicate then raises `OutcomeUnknown`.
-
-            If the actor stops or its host is lost, such an ask is repeated within its timeout. The
-            loss of a third host raises `NodeUnreachable`.
-
-            Raises `ConfigError` for a concurrent method or a stream, and `CodecError` if the reply
-            cannot be stored.
-            """
+            """See `KeyRef.ask`."""
 
     @overload
     def ask_future(
