@@ -43,6 +43,7 @@ from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.registry import wire_name
 from holon_transports.codec.stored import is_data, struct_of
 
+from holon_actors.actors.kernel.ref import ActorRef, WrappedRef, ordinary
 from holon_actors.durable.codec.code_names import names_in
 from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader
 from holon_actors.durable.codec.packing import (
@@ -499,6 +500,11 @@ def _other(reader: ContentReader, value: Any, depth_left: int) -> Any:
 
     if isroutine(value):
         return _read_name(reader, value, depth_left)
+    # The message of an ask with an id is not stored, so it may have any reference.
+    if isinstance(value, ActorRef | WrappedRef) and (
+        reader.has_names or ordinary(value)._is_storable
+    ):
+        return tagged("ref", str(ordinary(value).address))
     convert = stored_type(type(value))
     if convert is not None:
         return _content(reader, convert(value), depth_left)
