@@ -1,0 +1,292 @@
+"""Messages, jobs, ids and events count once, under seeded faults: see `docs/stored-details.md`.
+
+Each wallet appends unique entries to a list, and emits each of them too. A payment is an entry, a
+message and a job. So the states, the histories, the jobs and the dead letters can check each other.
+"""
+
+import asyncio
+from collections import Counter, defaultdict
+from contextlib import suppress
+from dataclasses import dataclass, field
+from unittest import mock
+
+from holon_actors import HistoryGap, StoredActor, StoredRef, handler
+from holon_actors.durable.admin import drop_messages, entity_queries, pruning
+from holon_actors.durable.admin.dead_letters import list_dead_letters
+from holon_actors.durable.admin.message_drops import MessageNotFound
+from holon_actors.durable.connection import connect
+from holon_actors.durable.rows import entity_layouts, keys
+from holon_actors.testing import Constant, StoreProfile
+from tests.durable.stored import scenarios
+from tests.durable.stored.scenarios import EXPECTED_ERRORS, pick
+
+COMMANDS = ("drop", "prune")
+FAULTS = (*scenarios.HOST_FAULTS, "outage", "unanswered commits", *COMMANDS)
+KEPT_EVENTS = 5
+# A simulated commit arrives some seconds late at most, so a row of this age is safe to prune.
+PRUNED_AGE_S = 12
+
+
+@dataclass
+class Book:
+    entries: list[str] = field(default_factory=list)
+
+
+class Wallet(StoredActor[Book], raises=PermissionError, shutdown=2):
+    """An entry that starts with "undone" is made only by code that then fails."""
+
+    def __init__(self, key, failed_entries):
+        self.failed_entries = failed_entries
+
+    def append(self, entry):
+        self.state.entries.append(entry)
+        self.emit(entry)
+        return len(self.state.entries)
+
+    def transfer(self, verb, entry, to):
+        self.send(to, Wallet.credit(entry))
+        job_id = self.submit("mail", entry)
+        return self.append(f"{verb} {entry} {to.key} {job_id}")
+
+    @handler
+    def pay(self, entry: str, to: StoredRef) -> int:
+        return self.transfer("paid", entry, to)
+
+    @handler
+    async def pay_slowly(self, entry: str, to: StoredRef) -> int:
+        position = self.transfer("paid", entry, to)
+        await asyncio.sleep(0.3)
+        return position
+
+    @handler
+    def pay_and_stop(self, entry: str, to: StoredRef) -> int:
+        self.stop()
+        return self.transfer("paid", entry, to)
+
+    @handler
+    async def pay_and_fail(self, entry: str, to: StoredRef) -> int:
+        self.transfer("undone", entry, to)
+        await asyncio.sleep(0.1)
+        raise PermissionError
+
+    @handler
+    async def credit(self, entry: str, *, sender: StoredRef | None = None) -> None:
+        number = int(entry.rpartition("-")[2])
+        self.append(f"got {entry} {sender.key}")
+        if number % 3 == 0:
+            await asyncio.sleep(0.2)
+        if number % 13 == 0 and entry not in self.failed_entries:
+            self.failed_entries.add(entry)
+            raise PermissionError
+
+
+class QuickWallet(Wallet, save_every=2, keep_events=KEPT_EVENTS):
+    pass
+
+
+class Relay(StoredActor[Book]):
+    """It has no state, so `prune` removes its row."""
+
+    @handler
+    def pay(self, entry: str, to: StoredRef) -> None:
+        self.send(to, Wallet.credit(entry))
+
+
+CLASSES = {"ada": Wallet, "bob": Wallet, "eve": QuickWallet, "max": QuickWallet}
+METHODS = ("pay", "pay", "pay_slowly", "pay_and_stop", "pay_and_fail")
+
+
+class Run(scenarios.Run):
+    def __init__(self, sim, faults):
+        super().__init__(sim, faults)
+        self.failed_entries = set()
+        self.replies = defaultdict(set)  # All replies to the id of an entry, by key and entry.
+        self.relayed = []  # Each confirmed payment of the relay, as an entry and its recipient.
+        self.followed = defaultdict(dict)  # What the follower of each key has seen, by number.
+        self.store = connect(sim.store())
+
+    def host_journals(self, system):
+        options = {"store": self.sim.store(), "idle_timeout": self._idle_timeout}
+        for cls in (Wallet, QuickWallet):
+            system.cluster.host(cls, self.failed_entries, **options)
+        system.cluster.host(Relay, **options | {"idle_timeout": 120})
+
+    def pick_wallet(self):
+        key = pick(self.sim, "key", list(CLASSES))
+        return self.caller.cluster.ref(CLASSES[key], key)
+
+    # --- callers ---
+
+    async def ask_until_answered(self, ref, message, entry):
+        while True:
+            with suppress(*EXPECTED_ERRORS):
+                return await ref.ask(message, timeout=3, id=entry)
+            await asyncio.sleep(0.5)
+
+    async def pay_until_over(self):
+        while not self.is_over:
+            payer = self.pick_wallet()
+            entry = f"payment-{next(self._numbers)}"
+            method = pick(self.sim, "method", METHODS)
+            message = getattr(Wallet, method)(entry, self.pick_wallet())
+            with suppress(PermissionError):
+                # A failed handler of `save_every` is undone only if its ask has an id.
+                if method != "pay_and_fail" and self.sim.draw("has no id", 4) == 3:
+                    with suppress(*EXPECTED_ERRORS):
+                        await payer.ask(message, timeout=3)
+                else:
+                    await self.pay_twice(payer, message, entry)
+            await asyncio.sleep(pick(self.sim, "pause", (0.1, 0.8)))
+
+    async def pay_twice(self, payer, message, entry):
+        for _ in range(2):
+            reply = await self.ask_until_answered(payer, message, entry)
+            self.replies[payer.key, entry].add(reply)
+            await asyncio.sleep(pick(self.sim, "pause before the duplicate", (0, 0.6)))
+
+    async def relay_until_over(self):
+        relay = self.caller.cluster.ref(Relay, "relay")
+        while not self.is_over:
+            entry = f"relayed-{next(self._numbers)}"
+            to = self.pick_wallet()
+            await self.ask_until_answered(relay, Relay.pay(entry, to), entry)
+            self.relayed.append((entry, to.key))
+            await asyncio.sleep(pick(self.sim, "pause of the relay", (1, PRUNED_AGE_S + 2)))
+
+    async def follow(self, key):
+        ref = self.caller.cluster.ref(CLASSES[key], key)
+        seen = self.followed[key]
+        position = 0
+        while True:
+            try:
+                async for number, entry in ref.history(after=position, follow=True):
+                    assert number > position, f"the follower of {key} gets {number} again"
+                    position = number
+                    seen[number] = entry
+            except HistoryGap as gap:
+                assert CLASSES[key] is QuickWallet, f"the follower of {key} has a gap: {gap}"
+                assert gap.first > position, f"the follower of {key} has seen too much: {gap}"
+                position = gap.first - 1
+
+    # --- commands ---
+
+    async def run_commands_until_over(self):
+        while not self.is_over:
+            await asyncio.sleep(pick(self.sim, "pause of the operator", (0.2, 0.7)))
+            key = pick(self.sim, "key of a command", list(CLASSES))
+            with suppress(MessageNotFound, *EXPECTED_ERRORS):
+                if "drop" in self.faults:
+                    await self.drop_any_message(CLASSES[key].__name__, key)
+                if "prune" in self.faults:
+                    await pruning.prune_deleted_keys(self.store, "Relay")
+
+    async def drop_any_message(self, name, key):
+        waiting = (await entity_queries.describe_entity(self.store, name, key)).messages
+        if waiting:
+            await drop_messages(self.store, name, key, [pick(self.sim, "message", waiting).id])
+
+    # --- the end ---
+
+    async def count_rows(self, prefix):
+        return (await self.store.read([], [keys.under(prefix)])).counts[0]
+
+    async def count_waiting_rows(self):
+        prefixes = (b"I", b"W", entity_layouts.OUTBOX)  # messages, their markers, and jobs
+        return sum([await self.count_rows(prefix) for prefix in prefixes])
+
+    async def check(self):
+        for _ in range(40):
+            await asyncio.sleep(12)
+            if not await self.count_waiting_rows():
+                break
+        assert not await self.count_waiting_rows(), "messages, markers or jobs still wait"
+        await asyncio.sleep(12)  # A host looks this often for events that others have written.
+        books = {}
+        for key, cls in CLASSES.items():
+            state = (await self.read_stored(cls, key)).state
+            books[key] = [] if state is None else state["entries"]
+            await self.check_history(key, books[key])
+        check_payments(books, self.replies)
+        dead_letters = await list_dead_letters(self.store, None)
+        assert "drop" in self.faults or not dead_letters, "a message has become a dead letter"
+        dropped = [letter.message.value["entry"] for letter in dead_letters]
+        check_messages(books, self.relayed, dropped)
+        await self.check_jobs(books)
+
+    async def check_history(self, key, entries):
+        numbered = list(enumerate(entries, 1))
+        keeps_all = CLASSES[key] is Wallet
+        history = [event async for event in self.caller.cluster.ref(CLASSES[key], key).history()]
+        kept = numbered if keeps_all else numbered[-KEPT_EVENTS:]
+        assert history == kept, f"the history of {key} differs from its state"
+        seen = list(self.followed[key].items())
+        is_complete = seen == numbered if keeps_all else seen[-1:] == numbered[-1:]
+        assert is_complete and set(seen) <= set(numbered), f"the follower of {key} has other events"
+
+    async def check_jobs(self, books):
+        payments = [entry.split() for entries in books.values() for entry in entries]
+        job_ids = [words[3] for words in payments if words[0] == "paid"]
+        heads = await self.store.get([keys.head(job_id) for job_id in job_ids])
+        assert all(heads), "the job of a payment is missing"
+        job_count = await self.count_rows(keys.queue("mail"))
+        assert job_count == len(job_ids), f"{len(job_ids)} payments have {job_count} jobs"
+
+
+def check_payments(books, replies):
+    for key, entries in books.items():
+        counts = Counter(tuple(entry.split()[:2]) for entry in entries)
+        for (verb, entry), count in counts.items():
+            assert verb != "undone", f"a failed handler of {key} has left {entry}"
+            assert count == 1, f"{key} has {verb} {entry} twice"
+    for (key, entry), positions in replies.items():
+        assert len(positions) == 1, f"{key} has answered {entry} twice, with {positions}"
+        (position,) = positions
+        stored = books[key][position - 1 : position]
+        assert [line.split()[:2] for line in stored] == [["paid", entry]], f"{entry} is lost"
+
+
+def check_messages(books, relayed, dropped):
+    sent = defaultdict(list)  # by sender and recipient
+    received = defaultdict(list)
+    for entry, recipient in relayed:
+        sent["relay", recipient].append(entry)
+    for key, entries in books.items():
+        for verb, entry, other_key, *_ in map(str.split, entries):
+            if verb == "paid":
+                sent[key, other_key].append(entry)
+            else:
+                received[other_key, key].append(entry)
+    for pair in [*sent, *received]:
+        for entry in received[pair]:
+            assert entry in sent[pair], f"{entry} has arrived, although its change is not stored"
+            assert entry not in dropped, f"{entry} counts, and is a dead letter too"
+        expected = [entry for entry in sent[pair] if entry not in dropped]
+        assert sorted(received[pair]) == sorted(expected), f"a message of {pair} has not arrived"
+        assert received[pair] == expected, f"the messages of {pair} are out of order"
+
+
+async def each_effect_counts_once(sim, faults=None):
+    """Pay and follow during some faults, which the seed chooses by default."""
+    if faults is None:
+        faults = [fault for fault in FAULTS if sim.draw("has fault", 3) == 0] or FAULTS
+    run = Run(sim, set(faults))
+    injected = [fault for fault in faults if fault not in COMMANDS]
+    sim.store().profile = StoreProfile(delay=Constant(pick(sim, "delay", (0.002, 0.05))))
+    for _ in range(2):
+        run.add_host()
+    await asyncio.sleep(2)
+    with mock.patch.object(pruning, "_AGE_MIN_S", PRUNED_AGE_S):
+        async with asyncio.TaskGroup() as tasks:
+            followers = [tasks.create_task(run.follow(key)) for key in CLASSES]
+            payers = [run.pay_until_over() for _ in range(4)]
+            calling = asyncio.gather(*payers, run.relay_until_over(), run.run_commands_until_over())
+            for _ in range(3):
+                await asyncio.sleep(pick(sim, "calm", (1, 3, 9)))
+                if injected:
+                    await run.inject_some([pick(sim, "fault", injected) for _ in range(2)])
+            await asyncio.sleep(4)
+            run.is_over = True
+            await calling
+            await run.check()
+            for follower in followers:
+                follower.cancel()
