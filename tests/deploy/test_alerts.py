@@ -135,6 +135,18 @@ DAYS = {
         {"name": "Room"},
         "Reminders of Room have become dead letters",
     ),
+    "HolonStoredMessagesWait": (
+        {ROOM % "stored_message_age_seconds": "0x17 300 200 100"},
+        {ROOM % "stored_message_age_seconds": "0+60x20"},
+        {"name": "Room"},
+        "A message to Room has waited for 20m 0s",
+    ),
+    "HolonStoredMessageDeadLetters": (
+        {'holon_stored_messages_total{name="Room",outcome="failed"}': "0+1x20"},
+        {'holon_stored_messages_total{name="Room",outcome="dead-letter"}': "0x15 1x5"},
+        {"name": "Room"},
+        "Messages to Room have become dead letters",
+    ),
     "HolonRaftHasNoLeader": (
         {
             'holon_raft_leads{group="kv",instance="a"}': "1x10 0x10",

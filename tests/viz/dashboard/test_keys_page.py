@@ -121,6 +121,11 @@ async def test_each_problem_of_a_name_has_its_alert_and_a_good_day_has_none(dash
             describe(stored={"reminder_delay_s": 90}),
             "warn Room: reminders are overdue by up to 1m 30s",
         ),
+        (describe(stored={"message_age_s": 9}), None),
+        (
+            describe(stored={"message_age_s": 90}),
+            "warn Room: a stored message has waited for 1m 30s",
+        ),
     ]
     many_names = [describe(f"Name{number}", has_lease=False) for number in range(50)]
     async with opened() as page:

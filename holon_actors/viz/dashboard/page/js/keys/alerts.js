@@ -15,7 +15,17 @@ const RECENT_S = 300; // An older fence or conflict causes no alert.
 const SHOWN_MAX = 3; // Further names with the same problem are summarized in one alert.
 
 // Each function returns the alert of one name, or null.
-const CHECKS = [fenced, withoutLease, withoutStore, stuck, waiting, unsaved, conflicting, overdue];
+const CHECKS = [
+  fenced,
+  withoutLease,
+  withoutStore,
+  stuck,
+  waiting,
+  unsaved,
+  conflicting,
+  overdue,
+  unhandled,
+];
 
 export function keyedAlerts({ keyed }) {
   return CHECKS.flatMap((check) => alertsOfNames(keyed?.names ?? [], check));
@@ -117,6 +127,16 @@ function overdue({ name, hosts }) {
     level: "warn",
     title: `${name}: reminders are overdue by up to ${duration(delaySeconds)}`,
     text: "The hosts have a backlog, or a key is stuck or cannot start.",
+  };
+}
+
+function unhandled({ name, hosts }) {
+  const ageSeconds = Math.max(0, ...hosts.map(({ stored }) => stored?.message_age_s ?? 0));
+  if (ageSeconds <= OVERDUE_S) return null;
+  return {
+    level: "warn",
+    title: `${name}: a stored message has waited for ${duration(ageSeconds)}`,
+    text: "A handler fails and is retried, a key is stuck, or the hosts have a backlog.",
   };
 }
 

@@ -1,7 +1,7 @@
 // Creates the tables of the Keys view from a survey. actors/keyed/reports.py defines its rows.
 //
 // A host that has not replied has null for its counts. One of release 0.12 has counts, and lacks
-// the other fields. One of 0.13 lacks only `clients`.
+// the other fields. One of 0.13 lacks only `clients`, `message_age_s` and `followers`.
 
 import { h } from "../dom.js";
 import { count, duration, escapeControls, plural, rate } from "../format.js";
@@ -11,7 +11,13 @@ import { numeric } from "../tables.js";
 import { badge, link, quiet } from "../widgets.js";
 
 const HOST_COLUMNS = ["Host", "Lease", ...["Actors", "Shards", "Moving", "Clients"].map(numeric)];
-const STORED_COLUMNS = [numeric("Unsaved keys"), numeric("Conflicts"), numeric("Reminder delay")];
+const STORED_COLUMNS = [
+  "Unsaved keys",
+  "Conflicts",
+  "Reminder delay",
+  "Oldest stored message",
+  "Followers",
+].map(numeric);
 
 export function keyText(key) {
   return h("code", { class: "key-text" }, escapeControls(key));
@@ -67,8 +73,18 @@ function leaseBadge(host) {
 
 function storedCells(stored) {
   if (!stored) return STORED_COLUMNS.map(() => null);
-  const delay = stored.reminder_delay_s >= 1 ? duration(stored.reminder_delay_s) : "none";
-  return [count(stored.unsaved), count(stored.conflicts), delay];
+  return [
+    count(stored.unsaved),
+    count(stored.conflicts),
+    delayOrBlank(stored.reminder_delay_s),
+    delayOrBlank(stored.message_age_s ?? null),
+    countOrBlank(stored.followers ?? null),
+  ];
+}
+
+function delayOrBlank(seconds) {
+  if (seconds === null) return null;
+  return seconds >= 1 ? duration(seconds) : "none";
 }
 
 function fenceNotes({ hosts }) {
