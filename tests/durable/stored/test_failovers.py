@@ -110,7 +110,8 @@ async def test_a_failover_to_a_lagging_replica_is_logged_and_the_key_goes_on(ser
         with suppress(ActorError):  # The key finds that the store lacks its last write.
             await account.ask(Account.add(100))
         assert await account.ask(Account.add(1_000)) == 1_001
-    assert "drops its unsaved changes" in caplog.text
+    assert "may have gone back in time" in caplog.text
+    assert "another writer" not in caplog.text
 
 
 async def test_a_silent_first_server_is_tried_only_while_no_other_works(postgres, monkeypatch):
