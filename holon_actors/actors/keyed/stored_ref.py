@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
+_AS_ADDRESS = "address"
+
 
 class StoredRef(KeyRef):
     """The reference to a key of a `StoredActor`. It is an `ActorRef` that also has ids and a
@@ -140,14 +142,12 @@ class StoredRef(KeyRef):
         """Let a pydantic model have a field of this class. Its JSON is the address."""
         from pydantic_core import core_schema  # noqa: PLC0415  # Only pydantic calls this.
 
-        to_json = core_schema.plain_serializer_function_ser_schema(
-            _format_address, when_used="json"
-        )
+        # A function as the serializer would count as one that may hide the field.
+        to_json = core_schema.format_ser_schema(_AS_ADDRESS)
         return core_schema.is_instance_schema(StoredRef, serialization=to_json)
 
-
-def _format_address(ref: StoredRef) -> str:
-    return str(ref.address)
+    def __format__(self, spec: str) -> str:
+        return str(self.address) if spec == _AS_ADDRESS else super().__format__(spec)
 
 
 def find_ref_class(cls: type[Actor] | str) -> type[KeyRef]:

@@ -1,7 +1,7 @@
 """Reads the stored messages of one key, as `core.inbox` decides.
 
-The reads belong to the key and not to its actor, and no notice enters a mailbox. The actor gets
-one wake of its own, which stands for all notices and all due messages. A key without an actor reads
+The reads belong to the key and not to its actor, and no nudge enters a mailbox. The actor gets one
+wake of its own, which stands for all nudges and all due messages. A key without an actor reads
 first, and starts one only for a message. Otherwise `started` could store a deleted key again.
 """
 
