@@ -4,8 +4,9 @@ import asyncio
 import functools
 import inspect
 from dataclasses import dataclass, field
+from typing import Any
 
-from holon_actors import StoredActor, handler
+from holon_actors import Rejected, StoredActor, handler
 from holon_actors.durable.admin import entity_queries
 from holon_actors.durable.admin.dead_letters import list_dead_letters
 from holon_actors.durable.connection import connect
@@ -51,6 +52,42 @@ class Meter(Account, save_every=10):
     pass
 
 
+class Payer(Account):
+    """It passes any message on, also one of `Account`'s handlers to another class."""
+
+    @handler
+    def pass_on(self, to: Any, messages: list[Any], fails: bool = False) -> None:
+        for message in messages:
+            self.send(to, message)
+        if fails:
+            raise PermissionError
+
+    @handler
+    async def note_slowly(self, text: str, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+        self.state.notes.append(text)
+
+    @handler
+    def refuse(self, is_final: bool) -> None:
+        self.state.notes.append("refused")
+        raise Rejected("no") if is_final else PermissionError()
+
+    @handler(concurrent=2)
+    async def read_beside(self) -> int:
+        return self.state.cents
+
+    @handler
+    def say(self, events: list[Any], fails: bool = False) -> None:
+        for event in events:
+            self.emit(event)
+        if fails:
+            raise PermissionError
+
+
+class QuickPayer(Payer, save_every=600):
+    pass
+
+
 class Bank:
     """A cluster of one voter, which is also the caller, and of hosts that share one store."""
 
@@ -67,6 +104,21 @@ class Bank:
 
         system = self.sim.node(node, start=start)
         await asyncio.sleep(3)
+        return system
+
+    async def host_all(self, *classes, node="a", **options):
+        """Like `host`, for several classes on one node."""
+
+        async def start(system):
+            await system.cluster.join("sim://caller", voter=False, timeout=60)
+            for cls in classes:
+                system.cluster.host(cls, **{"store": self.sim.store()} | options)
+
+        system = self.sim.node(node, start=start)
+        await asyncio.sleep(3)
+        for cls in classes:
+            self.ref(cls)
+        await asyncio.sleep(5)
         return system
 
     def ref(self, cls, key="ada"):
@@ -88,6 +140,9 @@ class Bank:
     async def read_cents(self, cls, key="ada"):
         state = (await self.read_stored(cls, key)).state
         return None if state is None else state["cents"]
+
+    def count_rows(self, prefix):
+        return sum(key.startswith(prefix) for key in self.sim.store().table.rows)
 
     async def list_dead_letters(self):
         return await list_dead_letters(self.connect(), None)

@@ -164,9 +164,10 @@ class Run(scenarios.Run):
                     position = number
                     seen[number] = entry
             except HistoryGap as gap:
-                assert CLASSES[key] is QuickWallet, f"the follower of {key} has a gap: {gap}"
-                assert gap.first > position, f"the follower of {key} has seen too much: {gap}"
-                position = gap.first - 1
+                first = gap.first
+            assert CLASSES[key] is QuickWallet, f"the follower of {key} has a gap before {first}"
+            assert first > position, f"the follower of {key} has seen more than is stored"
+            position = first - 1
 
     # --- commands ---
 
@@ -221,7 +222,8 @@ class Run(scenarios.Run):
         assert history == kept, f"the history of {key} differs from its state"
         seen = list(self.followed[key].items())
         is_complete = seen == numbered if keeps_all else seen[-1:] == numbered[-1:]
-        assert is_complete and set(seen) <= set(numbered), f"the follower of {key} has other events"
+        assert set(seen) <= set(numbered), f"the follower of {key} has other events"
+        assert is_complete, f"the follower of {key} lacks events"
 
     async def check_jobs(self, books):
         payments = [entry.split() for entries in books.values() for entry in entries]
