@@ -98,10 +98,10 @@ DAYS = {
     ),
     "HolonNameHasNoHost": (
         {
-            'holon_keyed_shards{name="Room",instance="a"}': "4096x10 stale",
-            'holon_keyed_shards{name="Room",instance="b"}': "_x11 0 4096x8",
+            'holon_keyed_lease_missing{name="Room",instance="a"}': "0x10 stale",
+            'holon_keyed_lease_missing{name="Room",instance="b"}': "_x11 1 0x8",
         },
-        {f'holon_keyed_shards{{name="Room",instance="{i}"}}': "2048x10 stale" for i in "ab"},
+        {f'holon_keyed_lease_missing{{name="Room",instance="{i}"}}': "0x10 stale" for i in "ab"},
         {"name": "Room"},
         "No host serves the keys of Room",
     ),
