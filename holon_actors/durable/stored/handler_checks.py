@@ -10,7 +10,7 @@ from holon_actors.errors import ConfigError
 
 def check_is_message(call: str, message: object, example: str) -> None:
     """Raise `ConfigError` for what a program gets if it forgets to build a handler's message."""
-    if message is None or isroutine(message) or isclass(message):
+    if message is None or (callable(message) and (isroutine(message) or isclass(message))):
         raise ConfigError(
             f"{call}: {message!r} is no message; to build one, call the handler on its class, as in"
             f" {example}, and not on self"

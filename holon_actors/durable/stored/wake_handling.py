@@ -77,8 +77,7 @@ class _WakeHandling:
         reader.wake_if_due()
 
     def _end_stash_if_over(self, wake: Wake) -> None:
-        """A stashed message may wait for a later one, which it holds up. So it gets a time limit.
-        """
+        """A stashed message may wait for a later one, which it holds up. So it gets a time limit."""
         instance = self._instance
         stashed = instance.stashed
         assert stashed is not None
@@ -107,8 +106,7 @@ class _WakeHandling:
             is_over = work.reminder is not None or not reader.inbox.page or now >= ends_at
             if is_over or is_interrupted or not states.lease.is_valid(now):
                 return
-            # The turn has ended with a checkpoint, so the state need not be serialized again.
-            work = self._find_due(is_clean=True)
+            work = self._find_due()
 
     async def _run_work(self, work: Work) -> None:
         rows = self._key.writes.rows
@@ -125,20 +123,21 @@ class _WakeHandling:
         else:
             await WorkTurn(self._instance, work).run(self._handler)
 
-    def _find_due(self, *, is_clean: bool = False) -> Work | None:
+    def _find_due(self) -> Work | None:
         """Make a checkpoint, whose changes may replace a reminder, and return the due work."""
         instance = self._instance
+        transactions = instance.transactions
         writes = self._key.writes
-        instance.transactions.flush(
-            even_if_clean=not is_clean and writes.rows.find_due() is not None
-        )
-        if instance.transactions.error is not None or instance.stashed is not None:
+        work = writes.rows.find_due()
+        # With `save_every`, a failure of the work must not undo what a task has changed unnoticed.
+        is_thorough = work is not None and (work.reminder is not None or transactions.saves_behind)
+        transactions.flush(even_if_clean=is_thorough)
+        if transactions.error is not None or instance.stashed is not None:
             return None
         return writes.rows.find_due()
 
     def _is_still_due(self, work: Work) -> bool:
-        """Return whether some work is the due one after a wait, in which other code may have run.
-        """
+        """Return whether some work is the due one after a wait, in which other code may have run."""
         due = self._find_due()
         return due is not None and due.key == work.key and self._key.writes.rows.is_current(work)
 

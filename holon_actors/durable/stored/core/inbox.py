@@ -23,6 +23,7 @@ from holon_actors.storage.store import Range, Row
 _FIRST_PAGE = 16  # The size of the messages is not known yet.
 _PAGE = 256
 _PAGE_BYTES = 8 << 20
+_NO_KEYS: frozenset[bytes] = frozenset()
 _SKIPPED_MAX = 8  # With more ended messages, a read waits for their write and skips none.
 
 
@@ -42,9 +43,10 @@ class Inbox:
         "_ended_keys",
         "_has_notice",
         "_loose_markers",
-        "_name",
+        "_markers",
         "_own_markers",
         "_page_size",
+        "_range",
         "_read_markers",
         "is_paused",
         "page",
@@ -55,32 +57,35 @@ class Inbox:
         self.page: deque[Work] = deque()
         self.read: InboxRead | None = None  # Invariant: the page is empty while this is in flight.
         self.is_paused = False
-        self._name = name
+        self._range = keys.under(name.inbox)
+        self._markers = entity_layouts.inbox_markers(name.type)
         self._own_markers = entity_layouts.markers_of(name)
         self._has_notice = False
         self._page_size = _FIRST_PAGE
         self._ended_keys: set[bytes] = set()
         self._loose_markers: set[bytes] = set()
-        self._read_markers: frozenset[bytes] = frozenset()  # The page has all messages of these.
+        self._read_markers: frozenset[bytes] = _NO_KEYS  # The page has all messages of these.
 
-    def note_notice(self, marker: bytes = b"") -> None:
+    def note_notice(self, marker: bytes) -> None:
         """Note that the store may have further messages."""
         self._has_notice = True
-        if marker and not marker.startswith(self._own_markers):
+        if marker.startswith(self._markers) and not marker.startswith(self._own_markers):
             self._loose_markers.add(marker)
 
     def end_first(self) -> None:
         """Note that the first message of the page is handled, or has become a dead letter."""
         self._ended_keys.add(self.page.popleft().key)
 
-    def take_served_markers(self, *, is_held_up: bool) -> set[bytes]:
+    def take_served_markers(self, *, is_held_up: bool) -> Collection[bytes]:
         """Return the loose markers to delete now.
 
         While a failure holds the messages up, all of them can go, as its end puts a new one.
         """
+        if not self._loose_markers:
+            return _NO_KEYS
         served = set(self._loose_markers)
         if not is_held_up:
-            served &= frozenset() if self.page else self._read_markers
+            served &= _NO_KEYS if self.page else self._read_markers
         self._loose_markers -= served
         return served
 
@@ -102,12 +107,14 @@ class Inbox:
 
     def begin_read(self, failed_key: bytes) -> InboxRead:
         """Return the read that `needs_read` has asked for."""
-        ranges = [keys.under(self._name.inbox, self._page_size + len(self._ended_keys))]
+        ranges = [
+            Range(self._range.start, self._range.end, self._page_size + len(self._ended_keys))
+        ]
         if failed_key:
             ranges.append(keys.only(failed_key))
         self._has_notice = False
-        skipped_keys = frozenset(self._ended_keys)
-        self.read = InboxRead(ranges, failed_key, skipped_keys, frozenset(self._loose_markers))
+        loose_markers = frozenset(self._loose_markers) if self._loose_markers else _NO_KEYS
+        self.read = InboxRead(ranges, failed_key, frozenset(self._ended_keys), loose_markers)
         return self.read
 
     def end_read(self, rows: Sequence[Row], failed_rows: Sequence[Row] = ()) -> None:
@@ -116,12 +123,16 @@ class Inbox:
         assert read is not None
         self.read = None
         # A message that has failed comes first, even if an earlier one has arrived since.
-        others = [row for row in rows if row.key != read.failed_key]
-        unread = [row for row in (*failed_rows, *others) if row.key not in read.skipped_keys]
-        self.page = deque([Work(row.key, Stored.of(row.value)) for row in unread])
+        ordered = rows
+        if failed_rows:
+            ordered = [*failed_rows, *[row for row in rows if row.key != read.failed_key]]
+        skipped_keys = read.skipped_keys
+        self.page += [
+            Work(row.key, Stored.of(row.value)) for row in ordered if row.key not in skipped_keys
+        ]
         if len(rows) == read.ranges[0].limit:
             self._has_notice = True
-            self._read_markers = frozenset()
+            self._read_markers = _NO_KEYS
             fitting_count = _PAGE_BYTES // max(len(row.value) for row in rows)
             self._page_size = max(1, min(_PAGE, fitting_count))
         else:
