@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.keyed.router import KeyRef
 
 # A handler may be what kills its host. It must not go on to kill all the others.
-_LOST_HOSTS_MAX = 2
+LOST_HOSTS_MAX = 2
 _FIRST_BACKOFF_S = 0.02
 _BACKOFF_MAX_S = 1.0
 
@@ -85,7 +85,7 @@ class _Repeats:
         backoff_s = self._backoff_s
         self._backoff_s = min(2 * backoff_s, _BACKOFF_MAX_S)
         is_late = self._deadline - now <= 2 * backoff_s
-        return None if is_late or self._lost_host_count > _LOST_HOSTS_MAX else backoff_s
+        return None if is_late or self._lost_host_count > LOST_HOSTS_MAX else backoff_s
 
     def find_timeout(self, now: float) -> float | None:
         """Return the timeout of an attempt that begins now."""

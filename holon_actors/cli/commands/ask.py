@@ -14,11 +14,19 @@ from holon_actors.cli.output.writing import terminal_width, value_text
 
 @click.command(name="ask", cls=DetailedCommand, epilog="JSON of `ask`: the reply itself.")
 @words_argument("[ENDPOINT] PATH MESSAGE")
+@click.option(
+    "--id",
+    "ask_id",
+    metavar="ID",
+    help="Apply the message only once for this ID, and repeat the first reply for a duplicate."
+    " PATH must be the key of a stored actor.",
+)
 @message_options
 @access_options
 def command(
     words: tuple[str, ...],
     access: Access,
+    ask_id: str | None,
     input_format: Format | None,
     max_input: int,
     as_json: bool,
@@ -33,5 +41,6 @@ def command(
     its spaces and slashes. A key that is escaped as in its address (a=2Fb for a/b) works too.
     If a path can be read both ways (year=2027), give the whole address, holon://cluster/keyed/...
     """
-    answer = deliver(read_message(words, input_format, max_input), access, ask=True)
+    message = read_message(words, input_format, max_input)
+    answer = deliver(message, access, ask=True, ask_id=ask_id)
     click.echo(value_text(answer, as_json, terminal_width()))
