@@ -33,6 +33,12 @@ class WrappedMessage:
     message: object
 
 
+class UntracedMessage:
+    """Base of a message of Holon that gets no span, because the work that it starts has its own."""
+
+    __slots__ = ()
+
+
 class Request(Generic[R_co]):
     """Base of messages that expect a reply. The reply to `class Balance(Request[int])` is an
     int.
