@@ -88,7 +88,7 @@ def details_text(entity: admin.EntityDetails, width: int | None) -> str:
         "version": entity.version or None,
         "state": json_line(entity.state) if entity.version else "(none is stored)",
         "owner": "(not active)" if entity.owner is None else _host_text(entity.owner),
-        "events": entity.events,
+        "events": f"up to number {entity.events}" if entity.events else 0,
         "waiting": entity.waiting or None,
         "failure": failure_text,
     }

@@ -1,6 +1,7 @@
 """An operator looks at keyed and stored actors, in a real browser."""
 
 import asyncio
+from urllib.parse import quote
 
 import pytest
 
@@ -9,8 +10,10 @@ from holon_actors.cli.attach.following import followed
 from holon_actors.cli.attach.targets import Access
 from holon_actors.viz import Dashboard
 from tests.actors.keyed.room_host import Room, list_host_arguments
+from tests.cli.attach import till_host
 from tests.deploy.probing import running
 from tests.durable.stored.kit import Account
+from tests.support import guestbook
 from tests.viz.dashboard.browser import AXE, opened, violations
 from tests.viz.dashboard.conftest import TOKEN
 from tests.viz.dashboard.test_page import HOSTILE, pytestmark, sees
@@ -87,6 +90,68 @@ async def test_a_store_alone_does_not_call_a_stored_actor_inactive(shop, tmp_pat
         await page.goto(f"{dashboard.address}/#/store/entities/Account/ada")
         await sees(page, "on no engine", "#view")
         await sees(page, "Nothing needs attention")
+
+
+async def test_events_and_messages_stay_text_and_hide_their_hidden_fields(shop, tmp_path):
+    store = tmp_path / "guests.db"
+    await guestbook.sign_guestbook(shop, store)
+    key = quote(guestbook.TEXT, safe="")
+    async with Dashboard(shop, store=store, tokens=[TOKEN]) as dashboard, opened() as page:
+        await page.goto(dashboard.address)
+        await page.get_by_role("button", name="Unlock control").click()
+        await page.get_by_label("Token").fill(TOKEN)
+        await page.keyboard.press("Enter")
+        texts_by_route = {
+            f"store/entities/Guestbook/{key}": "History (up to number 3)",
+            "store/entities/Archive/all": "Waiting messages (1)",
+            f"keys/Guestbook/{key}": "Stored state",
+            "store/dead-letters": "Rejected",
+        }
+        for route, text in texts_by_route.items():
+            await page.goto(f"{dashboard.address}/#/{route}")
+            await sees(page, text, "#view")
+            await sees(page, f'"text": "{guestbook.MARKUP}', "#view")
+            shown = await page.locator("#view").text_content()
+            assert not set(guestbook.CONTROLS) & set(shown), shown
+            assert guestbook.SECRET not in await page.content()
+            await check_page(page)
+
+
+async def check_last_cells(page, node, texts):
+    """Wait until the row of a host of tills has some texts for its messages and its followers."""
+    from playwright.async_api import expect
+
+    row = page.locator("#view tr", has=page.locator("td[data-label=Lease]"), has_text=node)
+    await expect(row.locator("td:nth-last-child(-n+2)")).to_have_text(texts, timeout=60_000)
+
+
+async def test_a_host_shows_its_followers_and_one_of_release_0_13_leaves_them_blank(
+    release_0_13_0, tmp_path
+):
+    store = tmp_path / "tills.db"
+    async with ActorSystem("fresh", bind="tcp://127.0.0.1:0") as fresh, opened() as page:
+        fresh.cluster.host(till_host.Till, store=store)
+        following = asyncio.create_task(anext(fresh.cluster.ref("Till", "a").history(follow=True)))
+        async with Dashboard(fresh) as dashboard:
+            await page.goto(f"{dashboard.address}/#/keys/Till")
+            await check_last_cells(page, "fresh", ["none", "1"])
+            await check_page(page)
+            await page.goto("about:blank")
+        following.cancel()
+
+        (member,) = fresh.cluster.members
+        options = f"--join={member.address}", f"--store={store}", "--non-voter"
+        arguments = *till_host.list_host_arguments("old"), *options
+        with running(*arguments, version=release_0_13_0) as old:
+            async with followed(old.said["address"], Access(timeout_s=60)) as old_system:
+                for system in (fresh, old_system):
+                    async with Dashboard(system) as dashboard:
+                        await page.goto(f"{dashboard.address}/#/keys/Till")
+                        await check_last_cells(page, "fresh", ["none", "0"])
+                        await check_last_cells(page, "old", ["", ""])
+                        await page.goto("about:blank")
+            old.process.terminate()
+            await asyncio.to_thread(old.process.wait)
 
 
 def describe(name="Room", waits=(), stored=None, **host):

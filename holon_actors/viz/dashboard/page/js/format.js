@@ -96,6 +96,11 @@ export function escapeControls(text) {
   return text.replace(/[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, escape);
 }
 
+// Like `escapeControls`, for text whose line breaks stay.
+export function escapeControlsInLines(text) {
+  return text.split("\n").map(escapeControls).join("\n");
+}
+
 // Returns the exception's line of a Python traceback, or the last line of any other text.
 export function errorIn(text) {
   const groupMargin = /^ +\| /; // Python prints this before the lines of an exception group.

@@ -2,6 +2,7 @@
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
+import { escapeControlsInLines } from "../format.js";
 import { href } from "../router.js";
 import { numeric } from "../tables.js";
 import { block, pager, panel, relativeTime } from "../widgets.js";
@@ -47,8 +48,8 @@ function rowOf(deadLetter, commands) {
     h(
       "details",
       { "data-key": id },
-      h("summary", { class: "bad" }, deadLetter.error),
-      block(`Traceback ${id}`, deadLetter.traceback),
+      h("summary", { class: "bad" }, escapeControlsInLines(deadLetter.error)),
+      block(`Traceback ${id}`, escapeControlsInLines(deadLetter.traceback)),
     ),
   ];
   if (control.allowed) cells.push(commands.replayButton(deadLetter));

@@ -4,7 +4,7 @@
 // rights (see ../control.js).
 
 import { h } from "../dom.js";
-import { count, dateTimeToMinute, escapeControls } from "../format.js";
+import { count, dateTimeToMinute, escapeControls, escapeControlsInLines } from "../format.js";
 import { href } from "../router.js";
 import { columnName, showTable } from "../tables.js";
 import { badge, block, link, quiet } from "../widgets.js";
@@ -17,7 +17,7 @@ export const jobHref = (id, query) => href(["store", "jobs", id], query);
 export const jobLink = (id) => link(jobHref(id), h("code", {}, id));
 
 export function entityLink(type, key, text = `${type} ${key}`) {
-  return link(href(["store", "entities", type, key]), h("code", {}, text || '""'));
+  return link(href(["store", "entities", type, key]), h("code", {}, escapeControls(text) || '""'));
 }
 
 export function jobBadge({ status, stopping, retry_at: retryAt }) {
@@ -69,8 +69,9 @@ export function storeTable(caption, columns, rows, emptyText) {
 }
 
 // Shows JSON text, on one line if it is short. Without control rights there is no text.
-export function jsonValue(label, text) {
-  if (text === null || text === undefined) return null;
+export function jsonValue(label, json) {
+  if (json === null || json === undefined) return null;
+  const text = escapeControlsInLines(json);
   const line = text.replace(/\n\s*/g, " ");
   if (line.length <= INLINE_MAX) return h("code", {}, line);
   const summary = h("summary", {}, h("code", {}, `${line.slice(0, INLINE_MAX)}…`));

@@ -8,7 +8,7 @@
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
-import { count, duration, plural } from "../format.js";
+import { count, duration, escapeControls, escapeControlsInLines, plural } from "../format.js";
 import { href, replaceUrl } from "../router.js";
 import { numeric } from "../tables.js";
 import { badge, block, link, pager, panel, properties, quiet, relativeTime } from "../widgets.js";
@@ -70,7 +70,7 @@ function renderKeys(element, { type, prefix, after }) {
       entity.owner ? h("code", {}, entity.owner) : null,
       count(entity.events),
       relativeTime(entity.wake_at),
-      entity.error ? h("span", { class: "bad" }, entity.error) : null,
+      entity.error ? h("span", { class: "bad" }, escapeControlsInLines(entity.error)) : null,
     ]);
     const firstPage = after ? entitiesHref([type], { prefix }) : null;
     const nextPage = next === null ? null : entitiesHref([type], { prefix, after: next });
@@ -95,7 +95,7 @@ function renderEntity(element, { type, key, after }, facts) {
   const heading = () => [
     link(entitiesHref([type]), type),
     " ",
-    h("code", { class: "store-id" }, key),
+    h("code", { class: "store-id" }, escapeControls(key)),
   ];
   function content(entity) {
     if (!entity.exists) return panel(heading(), null, quiet("The store has no such entity."));
@@ -108,7 +108,7 @@ function renderEntity(element, { type, key, after }, facts) {
       panel(heading(), tools, ...stateOf(entity)),
       panel("Reminders", null, remindersOf(entity)),
       panel(`Waiting messages (${count(entity.waiting)})`, null, messagesOf(entity)),
-      panel(`History (${count(entity.events)})`, null, historyOf(entity), pages),
+      panel(historyTitle(entity), null, historyOf(entity), pages),
     ];
   }
   const region = new PolledRegion(element, "entity", content);
@@ -137,12 +137,12 @@ export function failureNote(failure) {
     "p",
     { class: "store-note is-warn" },
     `A ${failure.kind} has failed ${plural(failure.attempts, "time")}, and holds back later ones. `,
-    ["Next attempt: ", relativeTime(failure.retry_at), `. ${failure.error}`],
+    ["Next attempt: ", relativeTime(failure.retry_at), ". ", escapeControlsInLines(failure.error)],
   );
 }
 
 export function stateBlock(state, version) {
-  if (state !== null) return block("State", state);
+  if (state !== null) return block("State", escapeControlsInLines(state));
   if (!version) return quiet("None is stored.");
   if (control.allowed) return quiet("");
   return quiet("The state and all values are shown only with control rights.");
@@ -150,7 +150,7 @@ export function stateBlock(state, version) {
 
 export function remindersOf({ reminders }) {
   const rows = reminders.map((reminder) => [
-    reminder.name,
+    escapeControls(reminder.name),
     relativeTime(reminder.due),
     reminder.every === null ? "once" : `every ${duration(reminder.every)}`,
     messageElement(`Message of reminder ${reminder.name}`, reminder),
@@ -165,6 +165,11 @@ function messagesOf({ messages }) {
     messageElement(`Message of ${message.sent_at}`, message),
   ]);
   return storeTable("Waiting messages", ["Sent", "Sender", "Message"], rows, "None.");
+}
+
+// Older events may have been removed, so the newest number is no count.
+function historyTitle({ events }) {
+  return events ? `History (up to number ${count(events)})` : "History";
 }
 
 function historyOf({ history }) {

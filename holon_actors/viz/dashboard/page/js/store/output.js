@@ -3,7 +3,7 @@
 // The panel follows the latest values as they arrive, until the user goes to an earlier page.
 
 import { h } from "../dom.js";
-import { count, escapeControls } from "../format.js";
+import { count } from "../format.js";
 import { badge, panel } from "../widgets.js";
 import { jsonValue } from "./elements.js";
 import { PolledRegion } from "./polled_region.js";
@@ -77,7 +77,7 @@ function outputItem({ id, value: text, step, attempt }) {
     "li",
     { title: step ? `Step ${step}` : null },
     h("span", { class: "quiet" }, String(id)),
-    jsonValue(`Value ${id}`, text.split("\n").map(escapeControls).join("\n")),
+    jsonValue(`Value ${id}`, text),
     attempt > 1 ? badge(`attempt ${attempt}`, "warn") : null,
   );
 }
