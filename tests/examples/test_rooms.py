@@ -41,6 +41,10 @@ class Deployment:
         assert await asyncio.to_thread(self.hosts[seed].wait) == 0
         await self.start_host(seed)
 
+    async def kill_host(self, seed):
+        self.hosts[seed].kill()
+        await asyncio.to_thread(self.hosts[seed].wait)
+
     def start_gateway(self):
         with socket.create_server(("127.0.0.1", 0)) as listener:
             descriptor = listener.fileno()
@@ -97,7 +101,7 @@ async def wait_for_more_lines(clients):
 
 
 @pytest.mark.full
-async def test_no_client_misses_a_line_while_every_host_is_deployed(deployment):
+async def test_no_client_misses_a_line_while_every_host_is_deployed_and_one_is_killed(deployment):
     await asyncio.gather(*map(deployment.start_host, deployment.seeds))
     gateways = {name: deployment.start_gateway() for name in NAMES}
     async with aiohttp.ClientSession() as session, AsyncExitStack() as connections:
@@ -116,6 +120,8 @@ async def test_no_client_misses_a_line_while_every_host_is_deployed(deployment):
             for seed in deployment.seeds:
                 await deployment.deploy_host(seed)
                 await wait_for_more_lines(clients)
+            await deployment.kill_host(deployment.seeds[0])
+            await wait_for_more_lines(clients)
             is_over.set()
 
         for key, (ada, bob) in rooms.items():
