@@ -200,7 +200,7 @@ def show_durable_job(directory: Path) -> None:
 
 
 def show(directory: Path) -> None:
-    print("Counters by key outlive their hosts")
+    print("Transfers between accounts survive a kill")
     if os.name == "posix":
         show_keyed_actors(directory)
     else:

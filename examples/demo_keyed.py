@@ -1,23 +1,25 @@
-"""The first part of `make demo`: counters keep their totals while hosts change and die."""
+"""The first part of `make demo`: money moves between accounts while hosts change and die."""
 
 import collections
 import logging
+import random
 import subprocess
 import time
-from contextlib import ExitStack, suppress
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
-import counters
-from counters import Counter
+import accounts
+from accounts import OPENING_CENTS, Account
 from demo_cluster import HOLON, TIMEOUT_S, DemoFailed, Process, variables_for
 
-from holon_actors import NodeUnreachable, blocking
+from holon_actors import blocking
 
 KEYS = [f"user-{number}" for number in range(60)]
 
 
 class Hosts:
-    """The `holon node` processes that host the counters. They are killed when `stack` closes."""
+    """The `holon node` processes that host the accounts. They are killed when `stack` closes."""
 
     def __init__(self, stack: ExitStack, directory: Path, seed: str) -> None:
         self._stack = stack
@@ -26,7 +28,7 @@ class Hosts:
         self.processes: dict[str, Process] = {}
 
     def start(self, name: str) -> None:
-        command = [*HOLON, "node", counters.__file__, f"--setup={counters.__file__}:setup"]
+        command = [*HOLON, "node", accounts.__file__, f"--setup={accounts.__file__}:setup"]
         command += [f"--name={name}", f"--join={self._seed}", "--non-voter", "--json"]
         variables = variables_for(self._directory)
         with (self._directory / "server.log").open("a") as log:
@@ -44,43 +46,63 @@ class Hosts:
 
 
 class Caller:
-    """Adds to every counter without a pause, and knows how much it has added."""
+    """Orders transfers without a pause, and knows what each account should have.
+
+    It repeats no call and catches no error, so a call that fails ends the demo.
+    """
 
     def __init__(self, system: blocking.ActorSystem, hosts: Hosts) -> None:
-        self._refs = [system.cluster.ref(Counter, key) for key in KEYS]
+        self._refs = {key: system.cluster.ref(Account, key) for key in KEYS}
         self._hosts = hosts
-        self.sent_count = 0
+        self._random = random.Random()  # noqa: S311
+        self._expected_cents = dict.fromkeys(KEYS, OPENING_CENTS)
+        self._transfer_count = 0
 
-    def add_to_all(self) -> collections.Counter[str]:
-        """Add 1 to each counter, and return the number of counters on each host."""
-        for ref in self._refs:
-            ref.tell(Counter.add(1))
-        self.sent_count += len(self._refs)
-        return collections.Counter(ref.ask(Counter.locate()) for ref in self._refs)
+    def pay_from_all(self, meanwhile: Callable[[], None] = lambda: None) -> None:
+        """Have each account pay another one. Call `meanwhile` while those asks are in flight."""
+        replies = []
+        for payer, ref in self._refs.items():
+            payee = self._random.choice([key for key in KEYS if key != payer])
+            cents = self._random.randint(1, 99)
+            self._expected_cents[payer] -= cents
+            self._expected_cents[payee] += cents
+            self._transfer_count += 1
+            transfer_id = f"transfer-{self._transfer_count}"
+            replies.append(ref.ask_future(Account.pay(payee, cents), id=transfer_id))
+        meanwhile()
+        for reply in replies:
+            reply.result()
 
-    def add_until_spread(self) -> None:
-        """Keep adding until every host has counters, and the moves have ended."""
+    def pay_until_spread(self) -> None:
+        """Keep paying until every host has accounts, and the moves have ended."""
         deadline = time.monotonic() + TIMEOUT_S
         earlier_shares, steady_since = None, time.monotonic()
         while (now := time.monotonic()) < deadline:
             self._hosts.check()
-            shares = self.add_to_all()
+            self.pay_from_all()
+            shares = collections.Counter(ref.ask(Account.locate()) for ref in self._refs.values())
             if shares != earlier_shares:
                 earlier_shares, steady_since = shares, time.monotonic()
             elif len(shares) == len(self._hosts.processes) and now > steady_since + 0.5:
                 listed = ", ".join(f"{name} {shares[name]}" for name in self._hosts.processes)
-                print(f"   Counters by host: {listed}")
+                print(f"   Accounts by host: {listed}")
                 return
-        raise DemoFailed("a host got no counters")
+        raise DemoFailed("a host got no accounts")
 
-    def wait_for_takeover(self) -> None:
-        """Wait until all counters answer. An ask that was sent to a dead host raises."""
-        for ref in self._refs:
-            with suppress(NodeUnreachable):
-                ref.ask(Counter.locate())
+    def check_balances(self) -> None:
+        """Compare each balance, because a transfer that counts twice would keep the sum."""
+        deadline = time.monotonic() + TIMEOUT_S
+        # The last credits may still be in the store, since a payer does not wait for them.
+        while (balances := self._read_balances()) != self._expected_cents:
+            if time.monotonic() > deadline:
+                raise DemoFailed("the balances differ from what was paid")
+            time.sleep(0.1)
+        print(f"   Transfers: {self._transfer_count}. No call has failed, and each counts once.")
+        opening_sum = OPENING_CENTS * len(KEYS)
+        print(f"   Cents in all accounts: {opening_sum} before, {sum(balances.values())} after.")
 
-    def read_sum(self) -> int:
-        return sum(ref.ask(Counter.add(0)) for ref in self._refs)
+    def _read_balances(self) -> dict[str, int]:
+        return {key: ref.ask(Account.read()) for key, ref in self._refs.items()}
 
 
 def show_keyed_actors(directory: Path) -> None:
@@ -96,28 +118,17 @@ def show_keyed_actors(directory: Path) -> None:
         caller = Caller(system, hosts)
         for name in ("east", "west", "south"):
             hosts.start(name)
-        print(f"1. Start three hosts, and keep adding to {len(KEYS)} counters, one actor for each")
-        caller.add_until_spread()
+        print(f"1. Start three hosts, and keep moving money between {len(KEYS)} accounts")
+        caller.pay_until_spread()
 
-        hosts.start("north")
-        print("2. Add the host north: some counters move there")
-        caller.add_until_spread()
-
-        print("3. Deploy the host east, with SIGTERM: its counters move away, and others come back")
+        print("2. Deploy the host east, with SIGTERM: its accounts move away, and others come back")
         hosts.processes["east"].terminate()
         while hosts.processes["east"].poll() is None:
-            caller.add_to_all()
+            caller.pay_from_all()
         hosts.start("east")
-        caller.add_until_spread()
+        caller.pay_until_spread()
 
-        print("4. Kill the host west, with SIGKILL: the other hosts load its counters")
-        killed = hosts.processes.pop("west")
-        killed.kill()
-        killed.wait()
-        caller.wait_for_takeover()
-        caller.add_until_spread()
-
-        counted = caller.read_sum()
-    print(f"   Sent: {caller.sent_count}. Counted: {counted}.")
-    if counted != caller.sent_count:
-        raise DemoFailed("the counters differ from what was sent")
+        print("3. Kill the host west amid transfers, with SIGKILL: the others load its accounts")
+        caller.pay_from_all(meanwhile=hosts.processes.pop("west").kill)
+        caller.pay_until_spread()
+        caller.check_balances()

@@ -117,7 +117,7 @@ def test_the_command_for_the_tests_runs_them():
 # A KeyboardInterrupt may come between the opening of a socket and its `with` block.
 @pytest.mark.parametrize("demo", [["-W", "ignore::ResourceWarning"]], indirect=True)
 @pytest.mark.full
-@pytest.mark.parametrize("step", ["2. Add", "2. Count", "2. Ingest"])
+@pytest.mark.parametrize("step", ["2. Deploy", "2. Count", "2. Ingest"])
 async def test_ctrl_c_leaves_no_process_and_no_file(demo, temporary, step):
     read_until(demo, step)
     assert processes_in(temporary)
