@@ -93,7 +93,7 @@ async def test_a_host_counts_its_followers_until_they_leave(bank):
 @pytest.mark.system
 @pytest.mark.parametrize("ask_id", [None, "order-17"])
 async def test_a_trace_continues_from_the_senders_handler_to_the_recipients(tmp_path, ask_id):
-    options = {"bind": "tcp://127.0.0.1:0", **PATIENT}
+    options = PATIENT | {"bind": "tcp://127.0.0.1:0", "heartbeat": 2}  # A first ask may wait one.
     async with ActorSystem("a", **options) as payers, ActorSystem("b", **options) as payees:
         await payees.cluster.join(f"tcp://{payers.endpoint}", 30, voter=False)
         payers.cluster.host(Payer, store=tmp_path / "bank.db")
