@@ -207,7 +207,7 @@ def test_coordinators_and_workers_know_the_addresses_of_all_pods() -> None:
     assert joined == [f"{address}?peer=coordinator" for address in advertised]
 
 
-def test_all_members_have_the_addresses_of_the_voters_as_seeds() -> None:
+def test_all_pods_have_the_addresses_of_the_voters_as_seeds() -> None:
     voters, hosts, gateways = workloads(KEYED)
     service = documents(KEYED)[0]
     name, spec = voters["metadata"]["name"], voters["spec"]
@@ -222,10 +222,9 @@ def test_all_members_have_the_addresses_of_the_voters_as_seeds() -> None:
     assert environment_of(gateways, "pod")["GATEWAY_SEEDS"] == seeds
 
 
-def test_hosts_and_gateways_advertise_their_ip_addresses() -> None:
-    _, hosts, gateways = workloads(KEYED)
+def test_hosts_advertise_their_ip_addresses() -> None:
+    _, hosts, _ = workloads(KEYED)
     assert environment_of(hosts, "pod")["HOLON_ADVERTISE"] == "tcp://pod.ip:7400"
-    assert environment_of(gateways, "pod")["GATEWAY_ADVERTISE"] == "tcp://pod.ip:7400"
 
 
 def test_the_patch_for_existing_groups_has_the_addresses_without_the_namespace() -> None:

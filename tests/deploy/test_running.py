@@ -6,10 +6,13 @@ import asyncio
 import json
 import os
 import re
+import shutil
 import signal
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
@@ -24,7 +27,6 @@ from holon_actors.integrations.http import HttpClient
 from tests.deploy.deployed import (
     KEYED,
     KUBERNETES,
-    REPOSITORY,
     Document,
     container_of,
     directory_of,
@@ -35,10 +37,13 @@ from tests.deploy.deployed import (
 from tests.deploy.probing import wait_for_readiness
 from tests.mesh.processes import START
 from tests.support import web
+from tests.support.last_release import THIS_VERSION, Release
 from tests.support.ports import free_ports
 from tests.support.services.redis import RedisServer
 
 COORDINATORS, WORKERS = workloads(KUBERNETES)
+VOTERS, HOSTS, GATEWAYS = workloads(KEYED)
+VOTER_PODS = [f"holon-voter-{number}" for number in range(3)]
 LOG_FIELDS = {"time", "level", "logger", "message"}
 
 
@@ -101,9 +106,19 @@ class Deployed:
                 return f"{folder}{text.removeprefix(mounted)}"
         return text
 
-    async def start(self, workload: Document, pod: str) -> tuple[Process, dict[str, Any]]:
-        """Start the container of a pod. Returns it with what it has printed when it was up."""
-        sources = {"flows": directory_of(workload), "data": self.folder / pod, "tmp": self.folder}
+    async def start(
+        self,
+        workload: Document,
+        pod: str,
+        flows: Path | None = None,
+        release: Release = THIS_VERSION,
+    ) -> tuple[Process, dict[str, Any]]:
+        """Start the container of a pod. Returns it with what it has printed when it was up.
+
+        `flows` replaces the directory of the user's code.
+        """
+        flows = flows or directory_of(workload)
+        sources = {"flows": flows, "data": self.folder / pod, "tmp": self.folder}
         for volume in workload["spec"]["template"]["spec"]["volumes"]:
             if "secret" in volume:
                 sources[volume["name"]] = self.folder / volume["secret"]["secretName"]
@@ -111,13 +126,12 @@ class Deployed:
         folders = {each["mountPath"]: sources[each["name"]] for each in container["volumeMounts"]}
         values = environment_of(workload, pod)
         kept = {name: value for name, value in os.environ.items() if not name.startswith("HOLON")}
-        paths = f"{REPOSITORY}:{REPOSITORY / 'transports'}"
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-c", START),
+            *(sys.executable, "-P", "-c", START),
             *(self.here(each, pod, folders) for each in container["args"]),
             env=kept
             | {name: self.here(value, pod, folders) for name, value in values.items()}
-            | {"PYTHONPATH": paths},
+            | {"PYTHONPATH": release.environment["PYTHONPATH"]},
             stdin=DEVNULL,
             stdout=PIPE,
             stderr=PIPE,
@@ -128,7 +142,8 @@ class Deployed:
         if not line:
             raise AssertionError((await process.communicate())[1].decode())
         announcement = json.loads(line)
-        assert announcement.keys() >= LOG_FIELDS
+        if release is THIS_VERSION:
+            assert announcement.keys() >= LOG_FIELDS
         return process, announcement
 
 
@@ -201,41 +216,106 @@ async def test_the_consumer_writes_the_result_of_an_entry(tmp_path: Path) -> Non
         assert_only_records(log)
 
 
-async def test_a_count_outlasts_a_deploy_of_a_voter_and_of_the_host(tmp_path: Path) -> None:
-    voters, hosts, gateways = workloads(KEYED)
-    voter_pods = [f"holon-voter-{number}" for number in range(3)]
-    pods = [*voter_pods, "host-old", "host-new", "gateway-x"]
-    (tmp_path / "secrets").mkdir()
-    (tmp_path / "secrets/store-url").write_text(f"{tmp_path / 'counts.db'}\n")
-    (tmp_path / "secrets/tokens").write_text("a-token\n")
+class KeyedCluster(Deployed):
+    """The pods of the directory `keyed`, with a SQLite file as their store."""
 
-    async def start_ready(workload: Document, pod: str) -> tuple[Process, dict[str, Any]]:
-        process, said = await deployed.start(workload, pod)
-        await wait_for_readiness(said["health"], "ok")
-        return process, said
+    def __init__(self, folder: Path, running: AsyncExitStack) -> None:
+        super().__init__(folder, running)
+        (folder / "secrets").mkdir()
+        (folder / "secrets/store-url").write_text(f"{folder / 'counts.db'}\n")
+        (folder / "secrets/tokens").write_text("a-token\n")
+        self.add_keys(KEYED, "voter", "host", "gateway", "ops")
+        pods = [*VOTER_PODS, "host-old", "host-new", "gateway-member"]
+        self.ports = dict(zip(pods, free_ports(len(pods)), strict=True))
+        self.processes: dict[str, Process] = {}
 
-    async def stop(process: Process) -> None:
-        code, log = await ended(process)
+    async def start_ready(self, workload: Document, pod: str, **options: Any) -> dict[str, Any]:
+        self.processes[pod], announcement = await self.start(workload, pod, **options)
+        await wait_for_readiness(announcement["health"], "ok")
+        return announcement
+
+    async def start_gateway(self, workload: Document, pod: str, **options: Any) -> HttpClient:
+        announcement = await self.start_ready(workload, pod, **options)
+        self.running.callback(self.processes[pod].kill)  # A drain would wait for its delay.
+        client = HttpClient(announcement["http"], headers={"authorization": "Bearer a-token"})
+        return await self.running.enter_async_context(client)
+
+    async def stop(self, pod: str) -> None:
+        code, log = await ended(self.processes[pod])
         assert code == 0, log
         assert_only_records(log)
 
+
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[KeyedCluster]:
+    """Three voters and the pod "host-old"."""
     async with AsyncExitStack() as running:
-        deployed = Deployed(tmp_path, running)
-        deployed.add_keys(KEYED, "voter", "host", "gateway", "ops")
-        deployed.ports = dict(zip(pods, free_ports(len(pods)), strict=True))
-        (voter, _), *_ = await asyncio.gather(*(start_ready(voters, pod) for pod in voter_pods))
-        (old_host, _), (gateway, said) = await asyncio.gather(
-            start_ready(hosts, "host-old"), start_ready(gateways, "gateway-x")
-        )
-        running.callback(gateway.kill)  # A drain would wait for its delay.
-        async with HttpClient(said["http"], headers={"authorization": "Bearer a-token"}) as client:
-            assert await client.call("/count", "ada") == 1
-            await stop(voter)
-            await start_ready(voters, voter_pods[0])
-            new_host, _ = await start_ready(hosts, "host-new")
-            await stop(old_host)
-            assert await client.call("/count", "ada") == 2
-        await stop(new_host)
+        cluster = KeyedCluster(tmp_path, running)
+        await asyncio.gather(*(cluster.start_ready(VOTERS, pod) for pod in VOTER_PODS))
+        await cluster.start_ready(HOSTS, "host-old")
+        yield cluster
+
+
+async def test_a_count_outlasts_a_deploy_of_a_voter_and_of_the_host(cluster: KeyedCluster) -> None:
+    gateway = await cluster.start_gateway(GATEWAYS, "gateway-x")
+    assert await gateway.call("/count", "ada") == 1
+    await cluster.stop(VOTER_PODS[0])
+    await cluster.start_ready(VOTERS, VOTER_PODS[0])
+    await cluster.start_ready(HOSTS, "host-new")
+    await cluster.stop("host-old")
+    assert await gateway.call("/count", "ada") == 2
+    await cluster.stop("host-new")
+
+
+@pytest.mark.full
+async def test_a_request_counts_once_after_a_crash_of_its_host_and_at_another_gateway(
+    cluster: KeyedCluster,
+) -> None:
+    first = await cluster.start_gateway(GATEWAYS, "gateway-x")
+    assert await first.call("/count", "ada", idempotency_key="order-17") == 1
+    await cluster.start_ready(HOSTS, "host-new")
+    second = await cluster.start_gateway(GATEWAYS, "gateway-y")
+    keys = [f"key-{number}" for number in range(30)]  # Each host has some of so many keys.
+
+    async def count_all() -> set[int]:
+        return set(await asyncio.gather(*(first.call("/count", key) for key in keys)))
+
+    assert await count_all() == {1}
+    # The frozen host keeps its links, so that asks are open on them when it is killed.
+    cluster.processes["host-old"].send_signal(signal.SIGSTOP)
+    calls = [asyncio.create_task(first.call("/count", key)) for key in keys]
+    await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
+    cluster.processes["host-old"].kill()
+    assert set(await asyncio.gather(*calls)) == {2}
+    assert await count_all() == {3}
+    assert await second.call("/count", "ada", idempotency_key="order-17") == 1
+    assert await second.call("/count", "ada") == 2
+
+
+@pytest.mark.matrix
+@pytest.mark.parametrize("has_new_image", [False, True], ids=["old image", "new image"])
+async def test_a_gateway_of_0_13_0_keeps_working_beside_a_new_one(
+    cluster: KeyedCluster, release_0_13_0: Release, tmp_path: Path, has_new_image: bool
+) -> None:
+    flows = tmp_path / "flows"
+    flows.mkdir()
+    shutil.copy(KEYED / "counters.py", flows)
+    shutil.copy(Path(__file__).with_name("member_gateway.py"), flows / "gateway.py")
+    workload = deepcopy(GATEWAYS)
+    container_of(workload)["env"].extend(
+        [
+            {"name": "GATEWAY_BIND", "value": "tcp://0.0.0.0:7400"},
+            {"name": "GATEWAY_ADVERTISE", "value": "tcp://gateway-member.ip:7400"},
+        ]
+    )
+    release = THIS_VERSION if has_new_image else release_0_13_0
+    member = await cluster.start_gateway(workload, "gateway-member", flows=flows, release=release)
+    client = await cluster.start_gateway(GATEWAYS, "gateway-x")
+    assert await member.call("/count", "ada") == 1
+    assert await client.call("/count", "ada") == 2
+    await cluster.start_ready(HOSTS, "host-new")
+    await cluster.stop("host-old")
+    assert await member.call("/count", "ada") == 3
 
 
 def metric_of_the_autoscaler() -> str:

@@ -79,9 +79,11 @@ async def test_the_coordinator_and_the_worker_run_a_flow(start_unit, tmp_path):
         assert await client.execute("count_words", "a few words") == 3
 
 
-async def test_the_voter_and_the_host_serve_a_key(start_unit, tmp_path):
-    known = create_keys(tmp_path, "voter", "host", "ops")
-    shutil.copy(KEYED / "counters.py", tmp_path)
+async def test_the_voter_the_host_and_the_gateway_serve_a_key(start_unit, tmp_path):
+    known = create_keys(tmp_path, "voter", "host", "gateway", "ops")
+    for name in ("counters.py", "gateway.py"):
+        shutil.copy(KEYED / name, tmp_path)
+    (tmp_path / "tokens").write_text("a-token\n")
     (tmp_path / "store-url").write_text(f"{tmp_path / 'counts.db'}\n")
     voter, host = (f"tcp://127.0.0.1:{port}" for port in free_ports(2))
     seed = f"{voter}?peer=voter"
@@ -93,6 +95,9 @@ async def test_the_voter_and_the_host_serve_a_key(start_unit, tmp_path):
     command = [sys.executable, "-m", "holon_actors", *ask, *keys]
     asked = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
     assert asked.stdout.strip() == "3", asked.stderr
+    address = start_unit("gateway", GATEWAY_SEEDS=seed)["http"]
+    async with HttpClient(address, headers={"Authorization": "Bearer a-token"}) as client:
+        assert await client.call("/count", "ada") == 4
 
 
 async def test_the_server_responds(start_unit, tmp_path):

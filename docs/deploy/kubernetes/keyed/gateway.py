@@ -2,27 +2,25 @@
 
 import os
 from collections.abc import AsyncIterator
+from uuid import uuid4
 
 from counters import Counter
 
-from holon_actors import ActorSystem, Curve, flow, needs, resource
+from holon_actors import ClusterClient, Curve, current_call, flow, needs, resource
 
 
 @resource
-async def member() -> AsyncIterator[ActorSystem]:
-    seeds = [seed.strip() for seed in os.environ["GATEWAY_SEEDS"].split(",")]
-    async with ActorSystem(
-        "gateway",
-        bind=os.environ["GATEWAY_BIND"],
-        advertise=os.environ["GATEWAY_ADVERTISE"],
-        security=Curve(os.environ["GATEWAY_KEY"], authorized=os.environ["GATEWAY_AUTHORIZED"]),
-    ) as system:
-        await system.cluster.join(seeds, timeout=60, voter=False)
-        yield system
+async def client() -> AsyncIterator[ClusterClient]:
+    security = Curve(os.environ["GATEWAY_KEY"], authorized=os.environ["GATEWAY_AUTHORIZED"])
+    async with ClusterClient(os.environ["GATEWAY_SEEDS"], security=security) as keys:
+        # A new gateway must not become ready unless it can reach a host. This ask changes nothing.
+        await keys.ref(Counter, "probe").ask(Counter.add(0), timeout=60)
+        yield keys
 
 
 @flow
-async def count(key: str, *, system: ActorSystem = needs(member)) -> int:
+async def count(key: str, *, keys: ClusterClient = needs(client)) -> int:
     """Add one to the counter of a key, and return its total."""
-    total: int = await system.cluster.ref(Counter, key).ask(Counter.add(1))
+    write_id = current_call().headers.get("idempotency-key") or uuid4().hex
+    total: int = await keys.ref(Counter, key).ask(Counter.add(1), id=write_id)
     return total

@@ -1,4 +1,4 @@
-# The gateways take HTTP requests, and ask the keys. They are members without a vote.
+# The gateways take HTTP requests, and ask the keys. They are clients of the cluster, and no members.
 apiVersion: v1
 kind: Service
 metadata:
@@ -40,13 +40,9 @@ spec:
           image: holon
           args: [serve, /flows/gateway.py, --http, "0.0.0.0:8000", --json]
           env:
-            - name: POD_IP
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
-            # gateway.py reads these five.
-            - { name: GATEWAY_BIND, value: "tcp://0.0.0.0:7400" }
-            - { name: GATEWAY_ADVERTISE, value: "tcp://$(POD_IP):7400" }
+            # gateway.py reads these three.
             - name: GATEWAY_SEEDS
               value: >-
                 tcp://holon-voter-0.holon-voter.$(POD_NAMESPACE):7400?peer=voter,
