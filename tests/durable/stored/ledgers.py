@@ -1,47 +1,73 @@
-"""The program of real hosts: stored actors that keep the numbers which they are sent."""
+"""The program of real hosts: stored actors that write down all that happens to them.
+
+A *ledger* has one caller, which *enters* the numbers 1, 2, 3 and so on. The ledger sends each one
+to its *partner*, which *receives* it, and sets a reminder for each tenth, which *fires*. All three
+add an event to the history, such as "entered 17", and count that event in the state.
+"""
 
 import os
-from dataclasses import dataclass, field
+import zlib
+from dataclasses import dataclass
 
 from holon_actors import StoredActor, handler
 
+KEYS = [f"ledger-{number}" for number in range(32)]
+
+
+def find_partner(key):
+    """Return the key that receives the numbers of a key. All keys form one ring."""
+    return KEYS[(KEYS.index(key) + 1) % len(KEYS)]
+
+
+def has_reminder(number):
+    return number % 10 == 0
+
 
 @dataclass
-class Numbers:
-    """A ledger has the calls `range(1, count + 1)` of its one caller, apart from `skipped`."""
+class Summary:
+    """The length and the checksum of a history, by which a state can be compared with it."""
 
     count: int = 0
-    skipped: list[int] = field(default_factory=list)
-    repeated: list[int] = field(default_factory=list)
-    planned: int = 0
-    fired: int = 0
+    checksum: int = 0
+
+    def add(self, event):
+        self.count += 1
+        self.checksum = zlib.crc32(event.encode(), self.checksum)
 
 
-class Ledger(StoredActor[Numbers]):
+@dataclass
+class Receipt:
+    """`position` is the number of the entry's event in the history."""
+
+    position: int
+    host: str
+
+
+class Ledger(StoredActor[Summary]):
     @handler
-    def enter(self, number: int) -> str:
-        state = self.state
-        if number > state.count:
-            state.skipped += range(state.count + 1, number)
-            state.count = number
-        elif number in state.skipped:
-            state.skipped.remove(number)
-        else:
-            state.repeated.append(number)
-        if number % 10 == 0:
-            state.planned += 1
-            self.remind(str(number), Ledger.fire(), after=2)
-        return self.system.name
-
-    @handler
-    def fire(self) -> None:
-        self.state.fired += 1
+    def enter(self, number: int) -> Receipt:
+        self.note(f"entered {number}")
+        self.send(Ledger.ref(find_partner(self.key)), Ledger.take(number))
+        if has_reminder(number):
+            self.remind(str(number), Ledger.fire(number), after=2)
+        return Receipt(self.state.count, self.system.name)
 
     @handler
-    def read(self) -> Numbers:
+    def take(self, number: int) -> None:
+        self.note(f"received {number}")
+
+    @handler
+    def fire(self, number: int) -> None:
+        self.note(f"fired {number}")
+
+    @handler
+    def read(self) -> Summary:
         return self.state
+
+    def note(self, event):
+        self.state.add(event)
+        self.emit(event)
 
 
 def setup(system):
-    if system.name.startswith("host"):
-        system.cluster.host(Ledger, store=os.environ["LEDGERS_STORE"])
+    system.cluster.host(Ledger, store=os.environ["LEDGERS_STORE"])

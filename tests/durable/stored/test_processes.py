@@ -1,163 +1,135 @@
-"""Three voters, three hosts and a gateway on PostgreSQL, under load, with every kind of failure.
+"""Stored actors on several hosts, under load, with every kind of failure.
 
-With `HOLON_SOAK=1`, the failures repeat for ten minutes.
+`ledger_fleet` starts the processes in their network namespaces, and `ledger_record` has the checks.
+A partition drops packets, and resets no connection. Each failure lasts until the callers show its
+effect. With `HOLON_SOAK=1`, the failures repeat for ten minutes, in changing orders.
 """
 
 import asyncio
-import os
+import random
 import signal
-import sys
 import time
-from collections import defaultdict
-from contextlib import suppress
 from itertools import count
 
 import pytest
 
-from holon_actors import ActorError, ActorSystem, NodeUnreachable
-from holon_actors.durable import StoreUnavailable
-from tests.durable.stored import ledgers
-from tests.durable.stored.ledgers import Ledger
-from tests.examples.pages import REPOSITORY
-from tests.support.ports import free_ports
-from tests.support.services.postgres import running_postgres
-from tests.support.short_paths import socket_directory
+from tests.durable.stored.ledger_fleet import CALLERS, DATABASE, HOSTS, VOTERS, running_fleet
 from tests.support.soak import SOAK
-from tests.support.waiting import until
 
-pytestmark = [pytest.mark.services("postgres"), pytest.mark.full, pytest.mark.timeout(1_200)]
+pytestmark = [pytest.mark.services("hosts"), pytest.mark.full]
 
-KEYS = [f"ledger-{number}" for number in range(60)]
-VOTERS = ("voter0", "voter1", "voter2")
-HOSTS = ("host0", "host1", "host2")
 LOAD_S = 600 if SOAK else 0
 
 
-class Fleet:
-    """The `holon node` processes, and the gateway in this one, which keeps the outside record."""
-
-    def __init__(self, directory, store):
-        self.ports = dict(zip((*VOTERS, *HOSTS), free_ports(6), strict=True))
-        self.seeds = [f"tcp://127.0.0.1:{self.ports[name]}" for name in VOTERS]
-        self.variables = os.environ | {
-            "LEDGERS_STORE": store,
-            "PYTHONPATH": str(REPOSITORY),
-            "XDG_RUNTIME_DIR": directory,
-        }
-        self.processes = {}
-        self.gateway = ActorSystem("gateway", bind="tcp://127.0.0.1:0", attach=False)
-        self.confirmed = defaultdict(set)
-        self.failed_count = 0
-        self.hosts_by_key = {}
-
-    async def start(self, name):
-        # The module is given by its name, so that the hosts and the gateway have the same classes.
-        arguments = ["node", ledgers.__name__, f"--setup={ledgers.__name__}:setup", "--json"]
-        arguments += [f"--name={name}", f"--bind=tcp://127.0.0.1:{self.ports[name]}"]
-        arguments += [f"--join={','.join(self.seeds)}", *["--non-voter"] * (name in HOSTS)]
-        process = self.processes[name] = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "holon_actors", *arguments),
-            env=self.variables,
-            stdout=asyncio.subprocess.PIPE,
-        )
-        assert await process.stdout.readline(), f"{name} has ended"
-
-    async def stop(self, name, signal_number):
-        process = self.processes.pop(name)
-        with suppress(ProcessLookupError):
-            process.send_signal(signal_number)
-        return await process.wait()
-
-    async def close(self):
-        await self.gateway.shutdown(1)
-        for name in list(self.processes):
-            await self.stop(name, signal.SIGKILL)
-
-    async def keep_entering(self, key):
-        ledger = self.gateway.cluster.ref(Ledger, key)
-        for number in count(1):
-            try:
-                self.hosts_by_key[key] = await ledger.ask(Ledger.enter(number))
-            except (ActorError, StoreUnavailable):
-                self.failed_count += 1
-            else:
-                self.confirmed[key].add(number)
-            await asyncio.sleep(0.1)  # A pace like this leaves the cores to the servers.
-
-    async def wait_for_hosts(self, *names):
-        """Wait until all keys have had a further reply, and exactly these hosts give them."""
-        self.hosts_by_key.clear()
-
-        def is_served():
-            return len(self.hosts_by_key) == len(KEYS) and {*self.hosts_by_key.values()} == {*names}
-
-        await until(is_served, 180)
+def list_other_hosts(host):
+    return [name for name in HOSTS if name != host]
 
 
-async def fail_in_every_way(fleet, postgres, round_number):
-    host = HOSTS[round_number % len(HOSTS)]
-    others = [name for name in HOSTS if name != host]
-    for name in (VOTERS[round_number % len(VOTERS)], host):
+def get_voter_beside(host):
+    return VOTERS[HOSTS.index(host)]
+
+
+async def deploy(fleet, host):
+    for name in (get_voter_beside(host), host):
         assert await fleet.stop(name, signal.SIGTERM) == 0
         await fleet.start(name)
         await fleet.wait_for_hosts(*HOSTS)
 
+
+async def kill_host(fleet, host):
     await fleet.stop(host, signal.SIGKILL)
-    await fleet.wait_for_hosts(*others)
+    await fleet.wait_for_hosts(*list_other_hosts(host))
     await fleet.start(host)
-    await fleet.wait_for_hosts(*HOSTS)
 
+
+async def freeze_host(fleet, host):
     fleet.processes[host].send_signal(signal.SIGSTOP)
-    await fleet.wait_for_hosts(*others)
+    await fleet.wait_for_hosts(*list_other_hosts(host))
     fleet.processes[host].send_signal(signal.SIGCONT)
-    await fleet.wait_for_hosts(*HOSTS)
-
-    await asyncio.to_thread(postgres.kill)
-    await asyncio.to_thread(postgres.ensure_running)
-    await fleet.wait_for_hosts(*HOSTS)
 
 
-async def read_when_fired(ledger):
-    """Return the state of a ledger, once its host has taken over and its reminders have fired."""
-    async with asyncio.timeout(120):
-        while True:
-            with suppress(NodeUnreachable):
-                numbers = await ledger.ask(Ledger.read(), timeout=60)
-                if numbers.fired >= numbers.planned:
-                    return numbers
-            await asyncio.sleep(0.2)
+async def kill_database(fleet, _host):
+    await asyncio.to_thread(fleet.postgres.kill)
+    await asyncio.to_thread(fleet.postgres.ensure_running)
 
 
-async def test_no_confirmed_change_is_lost_or_doubled(record_property):
-    with running_postgres() as postgres, socket_directory() as directory:
-        fleet = Fleet(directory, postgres.new_database())
-        try:
-            await asyncio.gather(*map(fleet.start, VOTERS))
-            await asyncio.gather(*map(fleet.start, HOSTS))
-            await fleet.gateway.cluster.join(fleet.seeds, timeout=60, voter=False)
-            ends_at = time.monotonic() + LOAD_S
-            async with asyncio.TaskGroup() as tasks:
-                callers = [tasks.create_task(fleet.keep_entering(key)) for key in KEYS]
+async def cut_off_host_and_voter(fleet, host):
+    names = (host, get_voter_beside(host))
+    for name in names:
+        fleet.network.cut(name)
+    await fleet.wait_for_hosts(*list_other_hosts(host))
+    for name in names:
+        fleet.network.heal(name)
+
+
+async def drop_packets_of_members_to_host(fleet, host):
+    """The host still reaches the database, and the client still reaches the host."""
+    for name in (*VOTERS, *list_other_hosts(host), "member"):
+        fleet.network.deafen(host, name)
+    await fleet.wait_for_hosts(*list_other_hosts(host))
+    fleet.network.heal(host)
+
+
+async def drop_replies_to_callers(fleet, host):
+    """Asks take effect, and their callers do not learn of it."""
+    for caller in CALLERS:
+        fleet.network.deafen(caller, host)
+    await fleet.wait_for_outcomes("AskTimeout")
+    for caller in CALLERS:
+        fleet.network.heal(caller)
+
+
+async def cut_off_callers(fleet, _host):
+    for caller in CALLERS:
+        fleet.network.cut(caller)
+    for caller in CALLERS:
+        await fleet.wait_for_outcomes("AskTimeout", callers=[caller])
+    for caller in CALLERS:
+        fleet.network.heal(caller)
+
+
+async def drop_replies_of_database(fleet, host):
+    """A commit may succeed, and its host does not learn of it."""
+    fleet.network.deafen(host, DATABASE)
+    await fleet.wait_for_outcomes("StoreUnavailable")
+    fleet.network.heal(host)
+
+
+async def kill_host_without_database(fleet, host):
+    """The host dies with unsaved changes. Its kernel may deliver its last write after the heal."""
+    fleet.network.deafen(DATABASE, host)
+    await fleet.wait_for_outcomes("replies", 150)
+    await kill_host(fleet, host)
+    fleet.network.heal(DATABASE)
+
+
+FAILURES = (
+    deploy,
+    kill_host,
+    freeze_host,
+    kill_database,
+    cut_off_host_and_voter,
+    drop_packets_of_members_to_host,
+    drop_replies_to_callers,
+    cut_off_callers,
+    drop_replies_of_database,
+    kill_host_without_database,
+)
+
+
+@pytest.mark.timeout(LOAD_S + 1_200)
+async def test_each_ask_message_and_event_takes_effect_once_and_in_order(record_property):
+    async with running_fleet() as fleet:
+        ends_at = time.monotonic() + LOAD_S
+        for round_number in count(1):
+            rng = random.Random(round_number)
+            for fail in rng.sample(FAILURES, len(FAILURES)):
+                host = rng.choice(HOSTS)
+                print(time.strftime("%X"), fail.__name__, host)  # noqa: T201  # for a failed run
+                await fail(fleet, host)
                 await fleet.wait_for_hosts(*HOSTS)
-                for round_number in count():
-                    await fail_in_every_way(fleet, postgres, round_number)
-                    if time.monotonic() > ends_at:
-                        break
-                for caller in callers:
-                    caller.cancel()
-
-            # New hosts have nothing but what the store has.
-            for name in HOSTS:
-                await fleet.stop(name, signal.SIGKILL)
-            await fleet.start(HOSTS[0])
-            for key in KEYS:
-                numbers = await read_when_fired(fleet.gateway.cluster.ref(Ledger, key))
-                stored = set(range(1, numbers.count + 1)) - set(numbers.skipped)
-                assert fleet.confirmed[key] <= stored
-                assert numbers.repeated == []
-                assert numbers.fired == numbers.planned == sum(n % 10 == 0 for n in stored)
-        finally:
-            await fleet.close()
-    record_property("rounds", round_number + 1)
-    record_property("confirmed", sum(map(len, fleet.confirmed.values())))
-    record_property("failed", fleet.failed_count)
+            if time.monotonic() > ends_at:
+                break
+        assert await fleet.finish() == []
+        record_property("rounds", round_number)
+        record_property("outcomes", dict(await fleet.count_outcomes()))

@@ -1,0 +1,130 @@
+"""A process that calls half of the `ledgers`, and follows their histories.
+
+The caller "member" joins the cluster, and "client" is a `ClusterClient`. It reads the names of the
+methods of `Caller` from its input, one on each line, and prints each result as a line of JSON.
+"""
+
+import asyncio
+import json
+import sys
+from collections import Counter
+from contextlib import AsyncExitStack, suppress
+from dataclasses import asdict
+from itertools import count
+from pathlib import Path
+
+from holon_actors import ActorError, ActorSystem, ClusterClient, Curve
+from holon_actors.durable import StoreUnavailable
+from tests.durable.stored.ledger_record import Seen, Stored
+from tests.durable.stored.ledgers import KEYS, Ledger
+
+KEYS_OF_CALLER = {"member": KEYS[::2], "client": KEYS[1::2]}
+PAUSE_S = 0.25  # A pace like this leaves the cores to the servers.
+FAILURES = (ActorError, StoreUnavailable)
+
+
+class Caller:
+    def __init__(self, ledgers):
+        self.ledgers = ledgers
+        self.seen = {key: Seen() for key in ledgers}
+        self.hosts_by_key = {}
+        self.outcomes = Counter()
+        self.is_entering = True
+        self.writers = []
+
+    def start(self, tasks):
+        self.writers = [tasks.create_task(self.keep_entering(key)) for key in self.ledgers]
+        for key in self.ledgers:
+            tasks.create_task(self.follow(key))
+
+    async def keep_entering(self, key):
+        """Enter the numbers of a key. Each third one has no id, and so gets only one attempt."""
+        for number in count(1):
+            if not self.is_entering:
+                return
+            self.seen[key].last_number = number
+            if number % 3 == 0:
+                await self.try_to_enter(key, number, has_id=False)
+            else:
+                await self.enter_with_id(key, number)
+            if number % 9 == 0:
+                # This duplicate comes some asks after its original, and so may reach a new host.
+                await self.enter_with_id(key, number - 8)
+            await asyncio.sleep(PAUSE_S)
+
+    async def enter_with_id(self, key, number):
+        while not await self.try_to_enter(key, number, has_id=True):  # noqa: ASYNC110
+            await asyncio.sleep(PAUSE_S)
+
+    async def try_to_enter(self, key, number, *, has_id):
+        """Ask once, and return whether a reply has come."""
+        ask_id = f"entry-{number}" if has_id else None
+        try:
+            receipt = await self.ledgers[key].ask(Ledger.enter(number), id=ask_id)
+        except FAILURES as error:
+            self.outcomes[type(error).__name__] += 1
+            return False
+        self.outcomes["replies"] += 1
+        self.seen[key].receipts.append((number, receipt.position))
+        if number == self.seen[key].last_number:  # A duplicate names the host of its original.
+            self.hosts_by_key[key] = receipt.host
+        return True
+
+    async def follow(self, key):
+        async for position, event in self.ledgers[key].history(follow=True):
+            self.seen[key].followed.append((position, event))
+
+    async def forget_hosts(self):
+        self.hosts_by_key.clear()
+
+    async def get_hosts(self):
+        return self.hosts_by_key
+
+    async def get_outcomes(self):
+        return self.outcomes
+
+    async def rest(self):
+        """Stop entering, once each ask with an id has its reply."""
+        self.is_entering = False
+        await asyncio.wait(self.writers)
+
+    async def get_seen(self):
+        return {key: asdict(seen) for key, seen in self.seen.items()}
+
+    async def read_stored(self):
+        stored = await asyncio.gather(*map(read_ledger, self.ledgers.values()))
+        return dict(zip(self.ledgers, map(asdict, stored), strict=True))
+
+
+async def read_ledger(ledger):
+    while True:
+        with suppress(*FAILURES):
+            state = await ledger.ask(Ledger.read())
+            return Stored(state, [tuple(entry) async for entry in ledger.history()])
+        await asyncio.sleep(PAUSE_S)
+
+
+async def serve(name, bind, seeds, key_directory):
+    security = Curve(Path(key_directory, f"{name}.key_secret"), authorized=key_directory)
+    orders = asyncio.StreamReader()
+    loop = asyncio.get_running_loop()
+    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(orders), sys.stdin)
+    async with AsyncExitStack() as stack:
+        if name == "client":
+            cluster = await stack.enter_async_context(ClusterClient(seeds, security=security))
+        else:
+            system = ActorSystem(name, bind=bind, security=security, attach=False)
+            cluster = (await stack.enter_async_context(system)).cluster
+            await cluster.join(seeds.split(","), timeout=60, voter=False)
+        caller = Caller({key: cluster.ref(Ledger, key) for key in KEYS_OF_CALLER[name]})
+        # An unexpected error of a writer or a follower ends the process, and so fails the test.
+        async with asyncio.TaskGroup() as tasks:
+            caller.start(tasks)
+            print("null", flush=True)  # noqa: T201
+            async for order in orders:
+                result = await getattr(caller, order.decode().strip())()
+                print(json.dumps(result), flush=True)  # noqa: T201
+
+
+def main():
+    asyncio.run(serve(*sys.argv[1:]))
