@@ -121,6 +121,7 @@ class ClusterClient:
             return self._find_run(loop).caller
         for run in list(self._runs.values()):  # Any thread may tell through a loop that runs.
             if run.loop.is_running() and not run.caller.is_closing:
+                run.follow_loop_soon()
                 return run.caller
         raise SystemNotRunning(
             "ClusterClient needs a running event loop; without one use blocking.ClusterClient"
@@ -131,14 +132,14 @@ class ClusterClient:
         if run is None or run.is_abandoned or run.is_inherited:
             return self._start_run(loop)
         if run.caller.thread_id != threading.get_ident():
-            run.abandon()  # The loop has moved to this thread, and a system cannot follow it.
-            return self._start_run(loop)
+            run.follow_loop()
         return run
 
     def _start_run(self, loop: asyncio.AbstractEventLoop) -> ClientRun:
         run = self._runs[loop] = ClientRun(self._seeds, self._system_options)
         for old_run in list(self._runs.values()):
-            if old_run.is_abandoned or old_run.loop.is_closed():
+            # Even a run that has been closed would keep the files of a dropped loop open.
+            if old_run.is_abandoned or old_run.is_left_over():
                 self._runs.pop(old_run.loop, None)
         return run
 

@@ -27,10 +27,12 @@ from holon_actors.actors.keyed.lanes.caller import LaneCaller
 from holon_actors.actors.system import ActorSystem
 from holon_actors.trace_context import current_trace
 from holon_actors.util.forks import register_at_fork
+from holon_actors.util.loops.asyncio_private import silence_destruction
 
 CLOSE_S = 10.0  # The default time in which a client that closes has to deliver its tells.
 # The exit also waits for the steps of a shutdown that follow the delivery.
 _EXIT_WAIT_S = CLOSE_S + 2.0
+_NO_THREAD = 0  # No thread has this id.
 
 _logger = logging.getLogger("holon_actors.remote")
 
@@ -50,6 +52,7 @@ class ClientRun:
         self.loop = asyncio.get_running_loop()
         self.is_abandoned = False  # If so, the client gets a new run when it uses the loop again.
         self.is_inherited = False  # If so, this is the copy in a forked process.
+        self.is_closed_by_exit = False
         self._closing: asyncio.Task[None] | None = None
         self._thread = threading.current_thread()
         self._ended = threading.Event()
@@ -65,8 +68,21 @@ class ClientRun:
             if self in _open_runs:  # A forked process must leave the runs of its parent alone.
                 await self.close(CLOSE_S)
 
+    def follow_loop(self) -> None:
+        """Go on in this thread, which runs the event loop. A program may pass a loop on."""
+        self._thread = threading.current_thread()
+        self.caller.set_thread(threading.get_ident())
+
+    def follow_loop_soon(self) -> None:
+        """Like `follow_loop`, for a thread that is about to give the running loop a message."""
+        if self.caller.thread_id == threading.get_ident():
+            self.caller.set_thread(_NO_THREAD)  # This thread must no longer touch the sockets.
+        with suppress(RuntimeError):  # The loop has just closed.
+            self.loop.call_soon_threadsafe(self.follow_loop)
+
     async def close(self, timeout_s: float) -> None:
         """Deliver the tells within a time, and close the links."""
+        self.follow_loop()
         system = self.caller.system
         self.caller.is_closing = True
         try:
@@ -107,7 +123,7 @@ class ClientRun:
             return True
         # A thread that gets here runs another loop.
         has_thread_left = self._thread is threading.current_thread() or not self._thread.is_alive()
-        return has_thread_left and not self.loop.is_running() and self.caller.is_idle
+        return has_thread_left and not (self.loop.is_running() or self.caller.has_open_message)
 
     def abandon(self) -> None:
         """Close the sockets at once. The event loop must not be running in another thread."""
@@ -130,6 +146,8 @@ class ClientRun:
                 undelivered_count,
             )
         self.caller.stop()
+        for task in list(system._tasks):  # A dial, for example, may never take another step.
+            silence_destruction(task)
         if system._node is not None:
             system._node.abandon()
         system._dispatcher.close()
@@ -156,6 +174,7 @@ def _close_all() -> None:
     running = []
     for run in list(_open_runs):
         if run.loop.is_running():
+            run.is_closed_by_exit = not run.caller.is_closing
             run.close_soon()
             running.append(run)
         else:

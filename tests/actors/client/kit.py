@@ -1,14 +1,17 @@
-"""A simulated cluster that hosts `Log`, with a client."""
+"""A simulated cluster that hosts `Log`, with a client, and a way to run a program with one."""
 
 import asyncio
 import contextlib
 import inspect
 import logging
+import subprocess
+import sys
 from functools import wraps
 
 from holon_actors import ClusterClient, DeadLetter
 from holon_actors.testing import Simulation
 from tests.actors.client.log import Log
+from tests.support.last_release import THIS_VERSION
 
 KEYS = [f"log-{number}" for number in range(12)]
 
@@ -83,3 +86,15 @@ def in_cluster(test):
     _, *fixture_parameters = inspect.signature(test).parameters.values()
     run_test.__signature__ = inspect.Signature(fixture_parameters)
     return run_test
+
+
+def run_python(seed, *arguments):
+    environment = THIS_VERSION.environment | {"SEED": seed}
+    return subprocess.run(
+        [sys.executable, *arguments],
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )

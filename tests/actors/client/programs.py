@@ -10,12 +10,12 @@ import os
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from contextlib import suppress
 
 import psutil
 from asgiref.sync import async_to_sync
 
-from holon_actors import ClusterClient, blocking
+from holon_actors import AskTimeout, ClusterClient, blocking
 from tests.actors.client.log import Log
 from tests.actors.kit import PATIENT
 from tests.support.waiting import until
@@ -53,6 +53,10 @@ def check_no_growth(add):
 def in_thread(function, *args):
     with ThreadPoolExecutor(1) as pool:
         pool.submit(function, *args).result()
+
+
+def run_on_dropped_loop(coroutine):
+    asyncio.new_event_loop().run_until_complete(coroutine)
 
 
 def in_fork(function, *args):
@@ -98,10 +102,26 @@ def loops_are_closed_by_hand():
 
 
 def loops_are_dropped():
-    def ask_on_new_loop(number):
-        asyncio.new_event_loop().run_until_complete(ask(number))
+    check_no_growth(lambda number: in_thread(run_on_dropped_loop, ask(number)))
 
-    check_no_growth(partial(in_thread, ask_on_new_loop))
+
+def loops_are_dropped_after_a_block():
+    async def ask_within_block(number):
+        async with keys:
+            await ask(number)
+
+    check_no_growth(lambda number: run_on_dropped_loop(ask_within_block(number)))
+
+
+def loops_are_dropped_after_a_timeout():
+    unreachable_log = ClusterClient("tcp://127.0.0.1:1", **PATIENT).ref(Log, "ada")
+
+    async def time_out_and_ask(number):
+        with suppress(AskTimeout):
+            await unreachable_log.ask(Log.add(number), 0.01)
+        await ask(number)
+
+    check_no_growth(lambda number: run_on_dropped_loop(time_out_and_ask(number)))
 
 
 def two_loops_take_turns():
@@ -114,6 +134,25 @@ def a_loop_moves_to_a_thread_that_outlasts_main():
     loop.run_until_complete(ask(0))
     threading.Thread(target=loop.run_forever, daemon=True).start()
     asyncio.run_coroutine_threadsafe(tell(*NUMBERS[1:]), loop).result()
+
+
+def threads_take_turns_with_one_loop():
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(tell(0))  # This message is still waiting for its link.
+    for number in NUMBERS[1:9]:
+        in_thread(loop.run_until_complete, tell(number))
+    loop.run_until_complete(ask(9))
+    loop.run_until_complete(keys.close())
+
+
+def threads_tell_through_a_loop_that_has_moved():
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(ask(0))
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    asyncio.run_coroutine_threadsafe(asyncio.sleep(0), loop).result()
+    in_thread(log.tell, Log.add(1))
+    for number in NUMBERS[2:]:
+        log.tell(Log.add(number))
 
 
 def async_to_sync_makes_a_loop_for_each_call():

@@ -20,6 +20,7 @@ from holon_actors import (
     blocking,
 )
 from tests.actors.client import programs
+from tests.actors.client.kit import run_python
 from tests.actors.client.log import Log
 from tests.actors.kit import PATIENT
 from tests.support.last_release import THIS_VERSION
@@ -36,8 +37,12 @@ PROGRAMS = [
     programs.clients_that_are_dropped_close_themselves,
     programs.loops_are_closed_by_hand,
     programs.loops_are_dropped,
+    programs.loops_are_dropped_after_a_block,
+    programs.loops_are_dropped_after_a_timeout,
     programs.two_loops_take_turns,
     programs.a_loop_moves_to_a_thread_that_outlasts_main,
+    programs.threads_take_turns_with_one_loop,
+    programs.threads_tell_through_a_loop_that_has_moved,
     programs.async_to_sync_makes_a_loop_for_each_call,
     programs.a_thread_tells_within_a_block,
     programs.a_fork_uses_its_own_loop,
@@ -47,18 +52,6 @@ PROGRAMS = [
     programs.blocking_clients_that_are_dropped_end_their_threads,
     programs.threads_and_forks_share_a_reference,
 ]
-
-
-def run_python(seed, *arguments):
-    environment = THIS_VERSION.environment | {"SEED": seed}
-    return subprocess.run(
-        [sys.executable, *arguments],
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
 
 
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda program: program.__name__)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from holon_actors import ActorStopped, StoredActor, StoredRef, blocking, handler
-from tests.actors.client.kit import in_cluster
+from tests.actors.client.kit import in_cluster, run_python
 from tests.actors.kit import PATIENT
 
 
@@ -61,3 +61,36 @@ def test_a_blocking_client_has_ids_and_histories(host, seed, tmp_path):
         with closing(tally.history(after=2, follow=True)) as events:
             tally.tell(Tally.add())
             assert next(events) == (3, "host")
+
+
+@pytest.mark.slow
+@in_cluster
+async def test_a_read_that_has_waited_for_its_link_does_not_keep_that_open(cluster):
+    cluster.sim.node("east").cluster.host(Tally, store=cluster.sim.store())
+    await asyncio.sleep(3)
+    assert [event async for event in cluster.keys.ref(Tally, "ada").history()] == []
+    await asyncio.sleep(70)
+    assert cluster.list_peers("web") == []
+
+
+@pytest.mark.system
+def test_the_exit_ends_a_follower_in_a_daemon_thread_without_a_traceback(host, seed):
+    host.cluster.host(Tally, store=":memory:")
+    host.cluster.ref(Tally, "ada").ask(Tally.add())
+    code = """
+import atexit, os, threading
+atexit.register(lambda: follower.join())  # This runs after the client has closed.
+from holon_actors import blocking
+
+def follow():
+    keys = blocking.ClusterClient(os.environ["SEED"], heartbeat=20)
+    for _ in keys.ref("Tally", "ada").history(follow=True):
+        has_event.set()
+
+has_event = threading.Event()
+follower = threading.Thread(target=follow, daemon=True)
+follower.start()
+has_event.wait()
+"""
+    ended = run_python(seed, "-c", code)
+    assert (ended.returncode, ended.stderr) == (0, "")

@@ -77,13 +77,18 @@ class LaneCaller:
                 return make_bound_ref(self.find_router(name), name, key)
         return DeadRef(self.system, address)
 
+    def set_thread(self, thread_id: int) -> None:
+        """Note which thread runs the event loop now. Only a system without actors can follow it."""
+        self.system._dispatcher._thread = thread_id
+        self.thread_id = thread_id
+
     def _list_routers(self) -> list[ClientRouter]:
         return list(self.routers.values())  # Another thread may add one.
 
     @property
-    def is_idle(self) -> bool:
-        """True if the fate of each message is known."""
-        return all(router.is_idle for router in self._list_routers())
+    def has_open_message(self) -> bool:
+        """See `ClientRouter.has_open_message`."""
+        return any(router.has_open_message for router in self._list_routers())
 
     def count_undelivered(self) -> int:
         """See `ClientRouter.count_undelivered`."""

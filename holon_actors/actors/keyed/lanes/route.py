@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 from holon_transports import CodecError
 
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.asks.leaving import WatchedAsk
 from holon_actors.actors.kernel.reasons import LINK_FULL, NODE_LOST
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.keyed.core import wire
@@ -230,6 +231,17 @@ class LaneRoute(RemoteRoute):
         if number in self.conversation.asks:
             super().end_ask(number, message, reply)
 
+    def _watch(self, reply: Any, end_ask: Callable[[Any], None]) -> None:
+        super()._watch(reply, end_ask)
+        if isinstance(reply, WatchedAsk):
+            reply.add_done_callback(end_ask)  # Its watchers miss a reply, and a lane keeps the ask.
+
+    @property
+    def has_open_message(self) -> bool:
+        """True if a caller waits for a reply, or a tell is not confirmed."""
+        calls = starmap(Pending, self.sender.calls.values())
+        return bool(self.sender.tells) or not all(call.has_caller_left for call in calls)
+
     def _hold_for_check(self, sent: _Sent) -> bool:
         """Note a use of this lane. If its link is in doubt, make the message wait: return True."""
         router = self._router
@@ -253,7 +265,4 @@ class LaneRoute(RemoteRoute):
         """Return whether no message could overtake another if one for a key went back to wait."""
         # While the route of a shard is being opened, later messages of it are still waiting.
         is_routed = self._router.routes[find_shard(key)] is self
-        has_open_call = not all(
-            Pending(*call).has_caller_left for call in self.sender.calls.values()
-        )
-        return is_routed and not has_open_call and not self.sender.tells
+        return is_routed and not self.has_open_message

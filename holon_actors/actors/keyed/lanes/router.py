@@ -45,7 +45,14 @@ class ClientRouter(Router):
 
     def count_undelivered(self) -> int:
         """Return how many messages wait for a route, or are tells that no host has confirmed."""
-        return self.waiting.count + sum(len(lane.sender.tells) for lane in self.lanes.values())
+        unconfirmed_count = sum(len(lane.sender.tells) for lane in self.lanes.values())
+        return self.waiting.count_open() + unconfirmed_count
+
+    @property
+    def has_open_message(self) -> bool:
+        """True if a caller waits for a reply, or a tell may not have reached its host."""
+        has_sent = any(lane.has_open_message for lane in self.lanes.values())
+        return has_sent or self.waiting.count_open() > 0
 
     @property
     def is_idle(self) -> bool:
