@@ -31,6 +31,7 @@ class InboxReader:
         "_is_saving",
         "_key",
         "_reading",
+        "_stash",
         "_wait_ends_at",
         "_waiter",
         "inbox",
@@ -44,6 +45,7 @@ class InboxReader:
         self._wait_ends_at = 0.0  # Nothing waits for that read after this time.
         self._waiter: asyncio.Future[None] | None = None
         self._held_wakes: list[Wake] = []  # These were noted while the key had no actor.
+        self._stash = (b"", 0.0)  # The message that was stashed last, and when that first happened.
 
     # --- notices ---
 
@@ -158,17 +160,23 @@ class InboxReader:
         if waiter is not None and not waiter.done():
             waiter.set_result(None)
 
-    def wake_if_due(self) -> None:
-        """Have the messages of the page handled, after those that wait in the mailbox.
+    def note_stash(self, message_key: bytes) -> float:
+        """Return since when a message is stashed. `unstash_all` and a restart do not reset that."""
+        if self._stash[0] != message_key:
+            self._stash = (message_key, self._key.states.clock())
+        return self._stash[1]
 
-        A key that moves leaves them to its next host.
+    def wake_if_due(self) -> None:
+        """Have the due work handled, after the messages that wait in the mailbox.
+
+        A key that moves leaves it to its next host.
         """
         key = self._key
         instance = key.instance
-        if not self.inbox.page or instance is None or instance.stashed is not None:
+        if instance is None or instance.stashed is not None or key.error is not None:
             return
         host = key.states.host
-        if not (key.error is None and key.has_due_work and host.ownership.accepts(key.name.key)):
+        if key.writes.rows.find_runnable() is None or not host.ownership.accepts(key.name.key):
             return
         if instance.cell.stop_reason is None:
             instance.post_own_wake()

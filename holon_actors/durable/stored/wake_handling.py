@@ -17,7 +17,7 @@ from holon_actors.actors.kernel.cells.behaviours import Handler
 from holon_actors.actors.kernel.cells.flags import BUSY
 from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, POISON_BLAMES
 from holon_actors.durable.rows import SendId, Work
-from holon_actors.durable.stored.inbox_reader import STORE_WAIT_S, InboxReader
+from holon_actors.durable.stored.inbox_reader import STORE_WAIT_S
 from holon_actors.durable.stored.outputs import settle
 from holon_actors.durable.stored.wake import Wake
 from holon_actors.durable.stored.work_turn import WorkTurn
@@ -69,10 +69,8 @@ class _WakeHandling:
             if work is not None:
                 await self._run_work(work)
             return
-        if wake.marker and instance.has_own_wake:
-            return  # Otherwise asks would wait for a slice of each poll too.
         await reader.wait_for_read()
-        await self._run_slice(reader)
+        await self._run_slice()
         reader.advance()
         reader.wake_if_due()
 
@@ -92,7 +90,7 @@ class _WakeHandling:
             text = "it was stashed for five minutes, and has held up all later stored messages"
             WorkTurn(instance, stashed.work).give_up(Rejected(text), attempts=1)
 
-    async def _run_slice(self, reader: InboxReader) -> None:
+    async def _run_slice(self) -> None:
         """Run work until the time is over, or the kernel has something to do, as after `stop`."""
         cell = self._instance.cell
         states = self._key.states
@@ -103,17 +101,13 @@ class _WakeHandling:
             await self._run_work(work)
             now = states.clock()
             is_interrupted = cell._flags & ~BUSY or cell._handler is not behaviour
-            is_over = work.reminder is not None or not reader.inbox.page or now >= ends_at
+            is_over = work.reminder is not None or now >= ends_at or not self._key.has_due_work
             if is_over or is_interrupted or not states.lease.is_valid(now):
                 return
             work = self._find_due()
 
     async def _run_work(self, work: Work) -> None:
         rows = self._key.writes.rows
-        if work.stored.id is not None:
-            await self._look_up_ids(work)
-            if not self._is_still_due(work):
-                return
         if rows.count_crash_if_late(work):
             await self._save_rows()
             if not self._is_still_due(work):
@@ -121,7 +115,15 @@ class _WakeHandling:
         if rows.head.crashes > CRASHES_TO_ISOLATE:
             await self._run_as_suspect(work)
         else:
-            await WorkTurn(self._instance, work).run(self._handler)
+            await self._run_turn(work)
+
+    async def _run_turn(self, work: Work) -> None:
+        # No wait may follow the lookup, as an id that is known as unsaved may be saved meanwhile.
+        if work.stored.id is not None and not self._knows_id(work):
+            await self._look_up_ids()
+            if not self._is_still_due(work):
+                return
+        await WorkTurn(self._instance, work).run(self._handler)
 
     def _find_due(self) -> Work | None:
         """Make a checkpoint, whose changes may replace a reminder, and return the due work."""
@@ -134,23 +136,25 @@ class _WakeHandling:
         transactions.flush(even_if_clean=is_thorough)
         if transactions.error is not None or instance.stashed is not None:
             return None
-        return writes.rows.find_due()
+        return writes.rows.find_runnable()
 
     def _is_still_due(self, work: Work) -> bool:
         """Return whether some work is the due one after a wait, in which other code may have run."""
         due = self._find_due()
         return due is not None and due.key == work.key and self._key.writes.rows.is_current(work)
 
-    async def _look_up_ids(self, work: Work) -> None:
-        """Make the id of a message known, and with it those of the messages behind it."""
-        key = self._key
+    def _knows_id(self, work: Work) -> bool:
         assert work.stored.id is not None
-        ids = key.open_ids()
-        if ids.known.is_known(key.name.id_key(SendId(*work.stored.id).id)):
-            return
+        return self._key.open_ids().known.is_known(
+            self._key.name.id_key(SendId(*work.stored.id).id)
+        )
+
+    async def _look_up_ids(self) -> None:
+        """Make the ids of the page's messages known."""
+        key = self._key
         page = key.writes.rows.open_inbox().page
         send_ids = [SendId(*later.stored.id) for later in page if later.stored.id is not None]
-        await ids.look_up([key.name.id_key(send_id.id) for send_id in send_ids])
+        await key.open_ids().look_up([key.name.id_key(send_id.id) for send_id in send_ids])
 
     async def _save_rows(self) -> None:
         """Wait until the store has the key's rows as they are now."""
@@ -183,7 +187,7 @@ class _WakeHandling:
         try:
             await self._save_rows()
             if self._is_still_due(work):
-                await WorkTurn(self._instance, work).run(self._handler)
+                await self._run_turn(work)
         finally:
             rows.blame(work.key, 0)
             self._key.write()

@@ -67,8 +67,7 @@ class WorkTurn:
         self._counts = counts.messages if work.reminder is None else counts.reminders
 
     async def run(self, handler: Handler) -> None:
-        """Run the handler, and end the work or plan its retry. The id of a message must be known.
-        """
+        """Run the handler, and end the work or plan its retry. The id of a message must be known."""
         instance = self._instance
         if self.work.stored.id is not None and self._skip_if_applied():
             return
@@ -125,7 +124,9 @@ class WorkTurn:
             transactions.on_checkpoint = self._end_as_handled
         transactions.end_strict_turn()
         if self.is_stashed:
-            instance.stashed = StashedWork(self.work, Wake(), self._key.states.clock())
+            reader = self._key.reader
+            since = self._key.states.clock() if reader is None else reader.note_stash(self.work.key)
+            instance.stashed = StashedWork(self.work, Wake(), since)
             instance.cell.replace_current(instance.stashed.wake)
             Actor.stash(instance.actor)
 

@@ -240,3 +240,18 @@ async def test_an_id_that_cannot_count_is_rejected_before_any_handler(bank):
         with pytest.raises(ConfigError, match=text):
             await ref.ask(message, id=ask_id)
     assert (runs, await bank.read_cents(Till)) == ([], None)
+
+
+@simulated
+async def test_a_late_stored_message_finds_the_id_that_an_ask_has_just_used(bank):
+    await bank.host_all(Payer)
+    payer = bank.ref(Payer)
+    await payer.ask(Account.add(0), id="0")
+    payer.tell(Payer.note_slowly("busy", 8))
+    asking = asyncio.ensure_future(payer.ask(Account.add(1), 60, id="1"))
+    await asyncio.sleep(0.2)
+    async with DurableEngine(bank.sim.store()) as engine:
+        await engine.ref("Payer", "ada").send(Account.add(1), id="1")
+    await asking
+    await asyncio.sleep(10)
+    assert await bank.read_cents(Payer) == 1

@@ -146,6 +146,10 @@ class Session(Payer):
         self.state.cents += cents
 
     @handler
+    def look_again(self) -> None:
+        self.unstash_all()
+
+    @handler
     def open(self) -> None:
         self.state.notes.append("open")
         self.unstash_all()
@@ -176,6 +180,34 @@ async def test_a_stashed_message_waits_for_five_minutes(bank, opens_after_s, cen
     await bank.ref(Session, "1").ask(Session.open())
     assert await bank.ref(Session, "1").ask(Account.add(0)) == cents
     assert len(await bank.list_dead_letters()) == letters
+
+
+@simulated
+async def test_a_message_that_is_stashed_again_and_again_waits_no_longer(bank):
+    await bank.host_all(Payer)
+    await bank.host(Session, node="b", starts=[])
+    session = bank.ref(Session, "1")
+    await bank.ref(Payer).ask(Payer.pass_on(session, [Session.add_when_open(7), Account.add(1)]))
+    for _ in range(6):
+        await asyncio.sleep(60)
+        await session.ask(Session.look_again())
+    assert await session.ask(Account.add(0)) == 1
+    assert len(await bank.list_dead_letters()) == 1
+
+
+@pytest.mark.parametrize("mailbox", [Bounded(4), Bounded(4, "drop-old")], ids=repr)
+@simulated
+async def test_a_poll_neither_waits_for_a_full_mailbox_nor_displaces_a_message(bank, mailbox):
+    await bank.host_all(Payer, mailbox=mailbox)
+    bob = bank.ref(Payer, "bob")
+    bob.tell(Payer.note_slowly("slow", 70))
+    await asyncio.sleep(1)
+    for message in list_notes(*"abcd"):
+        bob.tell(message)
+    async with DurableEngine(bank.sim.store()) as engine:
+        await engine.ref("Payer", "bob").send(Account.note("stored"))
+    await asyncio.sleep(71)
+    assert await read_bob(bank) == ["slow", *"abcd", "stored"]
 
 
 class Plain(Actor):

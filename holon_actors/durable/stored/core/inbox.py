@@ -72,6 +72,11 @@ class Inbox:
         if marker.startswith(self._markers) and not marker.startswith(self._own_markers):
             self._loose_markers.add(marker)
 
+    @property
+    def may_have_unread(self) -> bool:
+        """True if the store may have messages beyond the page, which may even be empty."""
+        return self._has_notice or self.read is not None
+
     def end_first(self) -> None:
         """Note that the first message of the page is handled, or has become a dead letter."""
         self._ended_keys.add(self.page.popleft().key)
