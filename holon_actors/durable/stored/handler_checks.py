@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from inspect import isclass, isroutine
+from types import BuiltinFunctionType, FunctionType, MethodType
 
 from holon_actors.actors.kernel.handlers import find_route, routes_of
 from holon_actors.errors import ConfigError
 
+_CODE_TYPES = (type, FunctionType, MethodType, BuiltinFunctionType)
+
 
 def check_is_message(call: str, message: object, example: str) -> None:
     """Raise `ConfigError` for what a program gets if it forgets to build a handler's message."""
-    if message is None or (callable(message) and (isroutine(message) or isclass(message))):
+    if message is None or isinstance(message, _CODE_TYPES):
         raise ConfigError(
             f"{call}: {message!r} is no message; to build one, call the handler on its class, as in"
             f" {example}, and not on self"

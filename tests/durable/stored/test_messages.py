@@ -11,6 +11,7 @@ from holon_actors import (
     DurableEngine,
     Entity,
     Priority,
+    Rejected,
     flow,
     handler,
 )
@@ -146,6 +147,10 @@ class Session(Payer):
         self.state.cents += cents
 
     @handler
+    def decline(self) -> None:
+        raise Rejected("no")
+
+    @handler
     def look_again(self) -> None:
         self.unstash_all()
 
@@ -180,6 +185,17 @@ async def test_a_stashed_message_waits_for_five_minutes(bank, opens_after_s, cen
     await bank.ref(Session, "1").ask(Session.open())
     assert await bank.ref(Session, "1").ask(Account.add(0)) == cents
     assert len(await bank.list_dead_letters()) == letters
+
+
+@simulated
+async def test_a_rejected_message_that_has_changed_nothing_restarts_no_actor(bank):
+    starts = []
+    await bank.host_all(Payer)
+    await bank.host(Session, node="b", starts=starts)
+    await bank.ref(Payer).ask(Payer.pass_on(Session.ref("1"), [Session.decline(), Account.add(1)]))
+    await asyncio.sleep(10)
+    assert (starts, await bank.read_cents(Session, "1")) == (["1"], 1)
+    assert len(await bank.list_dead_letters()) == 1
 
 
 @simulated
