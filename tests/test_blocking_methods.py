@@ -14,6 +14,7 @@ import pytest
 from holon_actors import (
     Actor,
     DeadLetter,
+    StoredRef,
     actors,
     blocking,
     distributed,
@@ -42,6 +43,7 @@ ASYNC_CLASSES = {
     "Job": distributed.Job,
     "PoolRef": actors.PoolRef,
     "Router": mesh.Router,
+    "StoredRef": StoredRef,
 }
 
 STARTED_BY_THE_CONSTRUCTOR = {"start"}

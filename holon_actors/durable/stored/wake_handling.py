@@ -75,8 +75,7 @@ class _WakeHandling:
         reader.wake_if_due()
 
     def _end_stash_if_over(self, wake: Wake) -> None:
-        """A stashed message may wait for a later one, which it holds up. So it gets a time limit.
-        """
+        """A stashed message may wait for a later one, which it holds up. So it has a limit."""
         instance = self._instance
         stashed = instance.stashed
         assert stashed is not None
@@ -140,8 +139,7 @@ class _WakeHandling:
         return writes.rows.find_runnable()
 
     def _is_still_due(self, work: Work) -> bool:
-        """Return whether some work is the due one after a wait, in which other code may have run.
-        """
+        """Return whether some work is still the next after a wait, in which other code may run."""
         due = self._find_due()
         return due is not None and due.key == work.key and self._key.writes.rows.is_current(work)
 

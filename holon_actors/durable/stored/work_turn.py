@@ -67,7 +67,7 @@ class WorkTurn:
         self._counts = counts.messages if work.reminder is None else counts.reminders
 
     async def run(self, handler: Handler) -> None:
-        """Run the handler, and end the work or plan its retry. The id of a message must be known."""
+        """Run the handler, and end the work or plan its retry. A message's id must be known."""
         instance = self._instance
         if self.work.stored.id is not None and self._skip_if_applied():
             return
