@@ -6,8 +6,6 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Any
 
-from holon_transports import CodecError
-
 from holon_actors.actors.errors import ActorStopped, AskTimeout, NodeUnreachable
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, ExtensibleLimit, parse_timeout
 from holon_actors.actors.kernel.ref import ActorRef
@@ -43,9 +41,6 @@ async def ask_with_id(
             waited_s = error.timeout_s if repeats is None else round(loop.time() - began_at, 2)
             details = (type(message).__name__, waited_s, error.depth, error.doing)
             raise AskTimeout(ref.address, *details, is_remote=ref._has_remote_mailbox()) from None
-        except CodecError:
-            ref._check_host_release("ask(id=...)")
-            raise
         except (NodeUnreachable, ActorStopped) as error:
             if vars(error).pop(RAISED_BY_HANDLER, False) or ref._router.is_closed:
                 raise

@@ -1,6 +1,6 @@
 """The requests that only the host of a stored actor understands.
 
-A host of 0.13.0 cannot decode them, and so rejects them. A host of plain keyed actors does too.
+A host of plain keyed actors rejects them. A host of 0.13.0 could not decode them, and gets none.
 """
 
 from __future__ import annotations

@@ -10,6 +10,7 @@ import os
 import signal
 import sys
 import time
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -61,7 +62,14 @@ class Counter(Actor):
         return self.identity, self.total
 
 
-async def run_node(name, port, seeds, directory, heartbeat):
+@asynccontextmanager
+async def hosting_counters(system, directory):
+    if system.name.startswith("host"):
+        system.cluster.host(Counter, directory)
+    yield
+
+
+async def run_node(name, port, seeds, directory, heartbeat, hosting=hosting_counters):
     stopping = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     security = Curve(key=f"{directory}/keys/{name}.key_secret", authorized=f"{directory}/keys")
@@ -69,10 +77,9 @@ async def run_node(name, port, seeds, directory, heartbeat):
     system = ActorSystem(name, bind=bind, security=security, heartbeat=heartbeat, attach=False)
     async with system:
         await system.cluster.join(seeds, timeout=60, voter=name.startswith("voter"))
-        if name.startswith("host"):
-            system.cluster.host(Counter, directory)
-        print("ready", flush=True)  # noqa: T201
-        await stopping.wait()
+        async with hosting(system, directory):
+            print("ready", flush=True)  # noqa: T201
+            await stopping.wait()
         await system.shutdown(60)
 
 
