@@ -7,8 +7,9 @@ A class that has its own `send`, `submit`, `emit` or `ref` keeps it, even in a b
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial, update_wrapper
+from functools import update_wrapper
 from inspect import getattr_static, isdatadescriptor
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, overload
 
 from holon_actors.actors.kernel.actor import Actor
@@ -37,6 +38,14 @@ class FallbackMethod:
         later_bases = super(self._owner, owner if instance is None else instance)
         return getattr(later_bases, self._name, self._function.__get__(instance, owner))
 
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        """`mock.create_autospec` leaves `self` out of a signature only for a function."""
+        return FunctionType
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._function, name)
+
 
 class RefOfKey:
     """On the class, `Order.ref(key)` names a key. On an actor, `self.ref` is that of any actor."""
@@ -51,19 +60,32 @@ class RefOfKey:
     def __get__(self, instance: Any, owner: Any = None) -> Any:
         later_bases: Any = super(self._owner, owner if instance is None else instance)
         later = later_bases.ref
-        return partial(_name_key, owner) if later is _REF_OF_ACTOR else later
+        return _KeyNamer(owner) if later is _REF_OF_ACTOR else later
 
     def __set__(self, instance: Actor, value: object) -> None:
         _REF_OF_ACTOR.__set__(instance, value)  # This raises.
 
 
-def _name_key(cls: type[Actor], key: str) -> StoredRef:
-    # Imported here, as a program may define a stored actor and use no keys.
-    from holon_actors.actors.keyed import addresses  # noqa: PLC0415
-    from holon_actors.actors.keyed.stored_ref import UnboundRef  # noqa: PLC0415
+class _KeyNamer:
+    """The value of `Order.ref`."""
 
-    name = addresses.check_name("ref", cls)
-    return UnboundRef(name, key if addresses.is_valid_key(key) else addresses.check_key(key), cls)
+    def __init__(self, actor_class: type[Actor]) -> None:
+        self._actor_class = actor_class
+
+    def __call__(self, key: str) -> StoredRef:
+        # Imported here, as a program may define a stored actor and use no keys.
+        from holon_actors.actors.keyed import addresses  # noqa: PLC0415
+        from holon_actors.actors.keyed.stored_ref import UnboundRef  # noqa: PLC0415
+
+        name = addresses.check_name("ref", self._actor_class)
+        valid_key = key if addresses.is_valid_key(key) else addresses.check_key(key)
+        return UnboundRef(name, valid_key, self._actor_class)
+
+    def __delete__(self, instance: object) -> None:
+        """With this method, `mock.create_autospec` takes `ref` for a property. So a test can use
+        any attribute of a mock's `self.ref`.
+        """
+        raise AttributeError("ref")
 
 
 def expose_later_members(cls: type) -> None:

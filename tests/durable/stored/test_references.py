@@ -188,6 +188,24 @@ def test_a_later_base_keeps_its_method_also_through_super_and_under_a_mock(name)
 
 
 @NAMES
+def test_an_autospec_has_the_signature_of_a_later_base(name):
+    class Old(StoredActor[Ledger], type("Mixin", (), {name: lambda self, to, text: None})):
+        pass
+
+    method = getattr(mock.create_autospec(Old, instance=True), name)
+    method("ada", "hello")
+    method.assert_called_once_with(to="ada", text="hello")
+
+
+def test_an_autospec_has_holons_methods_and_any_attribute_of_ref():
+    actor = mock.create_autospec(Account, instance=True)
+    actor.emit("opened")
+    actor.emit.assert_called_once_with(event="opened")
+    actor.ref.tell("hello")
+    actor.ref.tell.assert_called_once_with("hello")
+
+
+@NAMES
 def test_an_attribute_and_a_property_of_a_later_base_keep_working(name):
     values = []
     setting = property(lambda self: values, lambda self, value: values.append(value))
