@@ -416,3 +416,24 @@ async def test_a_stream_that_never_waits_lets_the_event_loop_run(monkeypatch):
         message = Chatterer.count_until_the_loop_runs()
         items = system.cluster.ref(Chatterer, "one").stream(message, timeout=60)
         assert sum([item async for item in items]) <= 2 * 5
+
+
+async def test_a_slow_stream_that_pays_for_each_item_keeps_the_last_before_its_error(monkeypatch):
+    class Meter(Account, raises=ValueError):
+        @handler(concurrent=4)
+        async def sell(self, limit: int) -> AsyncIterator[int]:
+            for _ in range(limit):
+                await asyncio.sleep(0.001)
+                yield self.add(1)
+            raise ValueError("sold out")
+
+    monkeypatch.setattr(writing, "_SLICE_S", -1.0)  # Each item finds its time slice used up.
+    async with ActorSystem("host") as system:
+        system.cluster.host(Meter, store=":memory:")
+        for limit in (1, 2, 3):
+            meter = system.cluster.ref(Meter, str(limit))
+            items = meter.stream(Meter.sell(limit), timeout=60)
+            assert [await anext(items) for _ in range(limit)] == [*range(1, limit + 1)]
+            with pytest.raises(ValueError, match="sold out"):
+                await anext(items)
+            assert await meter.ask(Meter.add(0)) == limit
