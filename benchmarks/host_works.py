@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from benchmarks.units import MICROSECONDS, SECONDS, THOUSANDS_PER_S
+from benchmarks.units import MICROSECONDS, SECONDS, THOUSANDS_PER_S, Unit
 from benchmarks.work import OURS, Entrant, Relative, Work
 
 __all__ = ["HOST_WORKS"]
@@ -43,6 +43,26 @@ def _stored(name: str, title: str, kind: str, factors: dict[str, float]) -> tupl
         targets=tuple(Relative(factor=factor, peers=(peer,)) for peer, factor in factors.items()),
     )
     return work, replace(work, name=f"{name}-order", title=f"{work.title}, 2 kB", targets=())
+
+
+def _objects(
+    name: str, title: str, unit: Unit, factor: float | None, sizes: tuple[int, int] = (1, 1)
+) -> Work:
+    return Work(
+        name=f"objects-{name}",
+        title=f"beside Restate: {title}",
+        unit=unit,
+        entrants=(
+            Entrant(system=OURS, worker="virtual_objects", size=sizes[0], options=("postgres",)),
+            Entrant(
+                system="Restate",
+                worker="virtual_objects",
+                size=sizes[1],
+                options=("restate", "uvloop"),
+            ),
+        ),
+        targets=() if factor is None else (Relative(factor=factor, peers=("Restate",)),),
+    )
 
 
 def _pool(name: str, title: str, size: int, factor: float) -> Work:
@@ -90,4 +110,11 @@ HOST_WORKS = (
     *_stored("stored-read", "read", "stored", {_KEYED: 0.85, _ENTITY: 4.5}),
     *_stored("stored-write", "write", "stored", {_ENTITY: 3}),
     *_stored("stored-write-behind", "save_every", "save-every", {_KEYED: 0.6}),
+    _objects("write", "write", MICROSECONDS, 12, (20_000, 4_000)),
+    _objects("write-order", "write, 2 kB", MICROSECONDS, 5, (10_000, 4_000)),
+    _objects("id", "write with an id", MICROSECONDS, 6, (10_000, 4_000)),
+    _objects("transfer", "transfer", MICROSECONDS, 6, (6_000, 2_000)),
+    _objects("write-1", "write, one caller", MICROSECONDS, 4, (1_000, 500)),
+    _objects("start", "first reply", SECONDS, None),
+    _objects("kill", "gap after a crash", SECONDS, None),
 )

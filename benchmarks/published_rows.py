@@ -22,6 +22,7 @@ class Headline(NamedTuple):
 
 
 _DASK = ("Dask, default", "Dask, direct")
+_RESTATE = ("Restate",)
 _THESPIAN_AND_ASYNCIO = ("Thespian", "asyncio")
 
 TABLES = {
@@ -63,6 +64,15 @@ TABLES = {
         Row("remote-ask-order", "Remote asks with an order", ("xoscar",)),
     ),
     "keyed": (Row("keyed-ask", "An ask among 10,000 keys on two hosts", ("xoscar",)),),
+    "objects": (
+        Row("objects-write", "A write of a stored actor", _RESTATE),
+        Row("objects-write-order", "The same with a state of 2 kB", _RESTATE),
+        Row("objects-id", "A write with an id", _RESTATE),
+        Row("objects-transfer", "A transfer, until its message is handled", _RESTATE),
+        Row("objects-write-1", "A write, with one caller", _RESTATE),
+        Row("objects-start", "Time to the first reply of a new cluster", _RESTATE),
+        Row("objects-kill", "Time without a reply after a host's crash", _RESTATE),
+    ),
     "stored": (
         Row("stored-read", "A read", ("holon, keyed", "holon, entity")),
         Row("stored-write", "A write", ("holon, entity",)),
@@ -101,8 +111,6 @@ HEADLINES = (
     Headline("savina-ring", "CPU time of a message between actors", "Thespian", "Thespian"),
     Headline("thread-ask", "Calls of an actor in a thread", "Pykka", "Pykka"),
     Headline("keyed-ask", "CPU time of a call to another process", "xoscar", "xoscar"),
-    Headline(
-        "stored-write", "CPU time of a stored actor's write", "holon, entity", "Holon's entity"
-    ),
+    Headline("objects-write", "CPU time of a stored actor's write", "Restate", "Restate"),
     Headline("queue-drain-2-order", "Background jobs on two workers", "PgQueuer", "PgQueuer"),
 )

@@ -1,0 +1,158 @@
+"""Restate's side of the `objects-*` works. Granian serves `make_app`."""
+
+import asyncio
+import os
+import sys
+import tempfile
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import restate
+from pydantic import BaseModel, Field
+
+from benchmarks.workers._objects import Side, report_receipt
+from benchmarks.workers._orders import Order, new_order
+from benchmarks.workers._ports import free_ports
+from benchmarks.workers._server_process import POLL_S, running
+
+_IS_ISOLATED = "BENCHMARK_HAS_ONLY_LOOPBACK"
+# The name of the server that Restate asks for its newest release leads to a closed port.
+_ISOLATE = """
+ip link set lo up
+hosts=$(mktemp)
+echo '127.0.0.1 localhost api.github.com' > "$hosts"
+mount --bind "$hosts" /etc/hosts
+rm "$hosts"
+exec "$@"
+"""
+_CONFIG = """
+base-dir = "{directory}"
+default-num-partitions = 1
+disable-telemetry = true
+log-filter = "error"
+node-name = "benchmark"
+listen-mode = "tcp"
+advertised-host = "127.0.0.1"
+bind-ip = "127.0.0.1"
+bind-port = {node_port}
+admin.bind-address = "127.0.0.1:{admin_port}"
+ingress.bind-address = "127.0.0.1:{ingress_port}"
+"""
+_GRANIAN = "--interface asginl --http 2 --loop uvloop --no-log --no-ws --host 127.0.0.1 --factory"
+_NO_JOURNAL: dict[str, Any] = {"journal_retention": timedelta(0)}
+_NO_RETENTION: dict[str, Any] = _NO_JOURNAL | {"idempotency_retention": timedelta(0)}
+
+small = restate.VirtualObject("Small")
+large = restate.VirtualObject("Large")
+
+
+class CountWithOrder(BaseModel):
+    """The state of 2 kB."""
+
+    total: int = 0
+    order: Order = Field(default_factory=lambda: new_order(0))
+
+
+async def _change_total(context: restate.ObjectContext, amount: int) -> int:
+    total: int = (await context.get("total") or 0) + amount
+    context.set("total", total)
+    return total
+
+
+@small.handler("add", **_NO_RETENTION)
+async def _add(context: restate.ObjectContext, amount: int) -> int:
+    return await _change_total(context, amount)
+
+
+@small.handler("add_once", **_NO_JOURNAL)
+async def _add_once(context: restate.ObjectContext, amount: int) -> int:
+    return await _change_total(context, amount)
+
+
+@small.handler("transfer", **_NO_RETENTION)
+async def _transfer(context: restate.ObjectContext, target_and_port: list[Any]) -> int:
+    target, port = target_and_port
+    context.object_send(_take, key=target, arg=port)
+    return await _change_total(context, -1)
+
+
+@small.handler("take", **_NO_RETENTION)
+async def _take(context: restate.ObjectContext, port: int) -> None:
+    await _change_total(context, 1)
+    report_receipt(context.key(), port)
+
+
+@large.handler("add", **_NO_RETENTION)
+async def _add_beside_order(context: restate.ObjectContext, amount: int) -> int:
+    state = await context.get("state", type_hint=CountWithOrder) or CountWithOrder()
+    state.total += amount
+    context.set("state", state)
+    return int(state.total)
+
+
+def make_app() -> Any:
+    """Return the ASGI application of the Python host."""
+    return restate.app([small, large])
+
+
+def isolate() -> None:
+    """Start this program again in a network namespace that has only loopback, if need be."""
+    if _IS_ISOLATED not in os.environ:
+        namespaces = ["--net", "--mount", *([] if os.geteuid() == 0 else ["--map-root-user"])]
+        command = ["unshare", *namespaces, "sh", "-ec", _ISOLATE, "-", *sys.orig_argv]
+        os.execvpe("unshare", command, os.environ | {_IS_ISOLATED: "1", "DO_NOT_TRACK": "1"})
+
+
+@asynccontextmanager
+async def start_side(*, has_orders: bool) -> AsyncIterator[Side]:
+    """Start Restate's server and a host, and register that. Call `isolate` first."""
+    assert _IS_ISOLATED in os.environ
+    node_port, admin_port, ingress_port, host_port = free_ports(4)
+    granian = [sys.executable, "-m", "granian", "--port", str(host_port), *_GRANIAN.split()]
+    async with AsyncExitStack() as stack:
+        directory = stack.enter_context(tempfile.TemporaryDirectory())
+        config = Path(directory, "config.toml")
+        ports = {"node_port": node_port, "admin_port": admin_port, "ingress_port": ingress_port}
+        await asyncio.to_thread(config.write_text, _CONFIG.format(directory=directory, **ports))
+        stack.enter_context(running(["restate-server", "--no-logo", "--config-file", str(config)]))
+        host = stack.enter_context(ExitStack())
+        connector = aiohttp.TCPConnector(limit=0)
+        session = aiohttp.ClientSession(connector=connector, raise_for_status=True)
+        await stack.enter_async_context(session)
+
+        def restart_host() -> None:
+            host.close()
+            host.enter_context(running([*granian, f"{__name__}:make_app"]))
+
+        async def call(path: str, value: object, headers: dict[str, str] | None = None) -> int:
+            url = f"http://127.0.0.1:{ingress_port}/restate/call/{path}"
+            async with session.post(url, json=value, headers=headers) as response:
+                return int(await response.read())
+
+        async def add(key: str, amount: int, request_id: str | None = None) -> int:
+            if request_id is not None:
+                return await call(f"Small/{key}/add_once", amount, {"idempotency-key": request_id})
+            return await call(f"{'Large' if has_orders else 'Small'}/{key}/add", amount)
+
+        async def transfer(key: str, target: str, port: int) -> int:
+            return await call(f"Small/{key}/transfer", [target, port])
+
+        restart_host()
+        await _register(session, admin_port, host_port)
+        yield Side(add, transfer, restart_host)
+
+
+async def _register(session: aiohttp.ClientSession, admin_port: int, host_port: int) -> None:
+    deployment = {"uri": f"http://127.0.0.1:{host_port}"}
+    while True:
+        with suppress(aiohttp.ClientError, OSError):
+            # The server would repeat its own attempt to connect only after a long delay.
+            _, writer = await asyncio.open_connection("127.0.0.1", host_port)
+            writer.close()
+            async with session.post(f"http://127.0.0.1:{admin_port}/deployments", json=deployment):
+                return
+        await asyncio.sleep(POLL_S)
