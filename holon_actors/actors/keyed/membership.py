@@ -49,6 +49,13 @@ class MemberReader:
         """Return the member at an address, as of the last `read`."""
         return self._states.get(address)
 
+    def is_voter(self, address: str) -> bool:
+        """Return whether a voter is listed at an address, in whatever state."""
+        self.read()
+        if address not in self._states:
+            return False
+        return endpoint_url(address) not in self._system.cluster._find_non_voters()
+
     def format_node(self, node: NodeId) -> str:
         """Return a node as messages name it."""
         state = self._states.get(node.address)

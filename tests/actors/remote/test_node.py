@@ -704,14 +704,20 @@ async def test_clients_that_came_and_went_leave_nothing_behind(pair: Any) -> Non
     assert not node._inbound
 
 
-@pytest.mark.parametrize("has_stalled", [False, True])
+@pytest.mark.parametrize(
+    ("has_stalled", "has_keys", "is_voter"),
+    [(True, True, True), (False, True, True), (True, False, True), (True, True, False)],
+)
 @pytest.mark.parametrize("kind", ["HELLO", "GONE"])
 @virtual_pair
-async def test_after_a_stall_the_news_of_a_restart_waits_for_the_packets_before_it(
-    pair: Any, kind: str, has_stalled: bool
+async def test_after_a_stall_only_the_restart_of_a_voter_of_keys_waits_for_earlier_packets(
+    pair: Any, kind: str, has_stalled: bool, has_keys: bool, is_voter: bool
 ) -> None:
     one, two = pair
-    await one.connect("inproc://two")
+    await two.cluster.join("inproc://one", voter=is_voter)
+    if has_keys:
+        one.cluster.ref("Counter", "ada")
+    await asyncio.sleep(1)
     node = one._remote
     conversation = node.known(two.endpoint)
     session = conversation.session
@@ -728,6 +734,6 @@ async def test_after_a_stall_the_news_of_a_restart_waits_for_the_packets_before_
         node._timer_at -= 10  # The node finds its timer overdue.
     channel = SimpleNamespace(send=lambda frames: True, user=None, name="successor")
     node.packet_receiver.received(channel, [packet])
-    assert has_taken_effect() != has_stalled
+    assert has_taken_effect() != (has_stalled and has_keys and is_voter)
     await asyncio.sleep(0.06)
     assert has_taken_effect()

@@ -47,6 +47,10 @@ class Lane(Protocol):
 class SessionObserver(Protocol):
     """Follows the sessions of a node. Unlike a subscriber to events, it misses none."""
 
+    def is_voter(self, endpoint: str) -> bool:
+        """Return whether this node lists a voter at an endpoint, in whatever state."""
+        ...
+
     def note_session_up(self) -> None:
         """Note that a session has come up."""
 
