@@ -21,7 +21,7 @@ from holon_actors.cli.servers.cluster_process import ClusterProcess
 from holon_actors.cli.servers.cluster_state import ClusterState
 from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.local_cluster import LocalCluster
-from holon_actors.cli.servers.serving import ExitLimit, announce
+from holon_actors.cli.servers.serving import ExitLimit, ServingOptions, announce
 from holon_actors.cli.servers.worker_supervisor import _find_or_restore
 from holon_actors.cli.settings import Settings
 from tests.mesh.processes import holon
@@ -62,9 +62,9 @@ def test_a_renewed_certificate_is_loaded_once_a_descriptor_is_free(tmp_path, cap
 
 def test_an_announcement_that_cannot_be_printed_is_an_error_only_as_json(caplog):
     with patch.object(click, "echo", side_effect=NO_SPACE):
-        announce(Announcement("serving", {}), None, as_json=False)
+        announce(Announcement("serving", {}), None, ServingOptions())
         with pytest.raises(OSError, match="No space"):
-            announce(Announcement("serving", {}), None, as_json=True)
+            announce(Announcement("serving", {}), None, ServingOptions(as_json=True))
     assert "No space" in caplog.text
 
 

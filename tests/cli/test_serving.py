@@ -19,11 +19,11 @@ def double(x: int) -> int:
 def test_the_announcement_has_the_health_url_if_there_is_one(capsys) -> None:
     started, url = Announcement("serving double", {"flows": ["double"]}), "http://127.0.0.1:1"
     for health in (None, url):
-        announce(started, health, as_json=True)
+        announce(started, health, ServingOptions(as_json=True))
     printed = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert printed == [{"flows": ["double"]}, {"flows": ["double"], "health": url}]
 
-    announce(started, url, as_json=False)
+    announce(started, url, ServingOptions())
     first, second = capsys.readouterr().out.splitlines()
     assert (first, second.split()[-1]) == ("serving double", url)
 

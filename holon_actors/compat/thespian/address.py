@@ -28,6 +28,7 @@ class ActorAddress(ActorRef[Any], metaclass=_AnyReference):
     """
 
     __slots__ = ("ref", "system")
+    _is_storable = False  # A reader would get a reference of Holon, and no such address.
 
     def __init__(self, ref: ActorRef[Any]) -> None:
         self.ref = ref
