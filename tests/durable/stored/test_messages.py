@@ -105,7 +105,9 @@ async def test_rejected_skips_the_retries_and_a_replay_keeps_the_sender(bank):
 
 
 @pytest.mark.parametrize(
-    "mailbox", [None, Bounded(3), Bounded(3, "drop-old"), Priority(lambda message: 0)], ids=repr
+    "mailbox",
+    [None, Bounded(3), Bounded(3, "drop-old"), Priority(lambda message: 0)],
+    ids=["default", "bounded", "drop-old", "priority"],
 )
 @simulated
 async def test_a_backlog_neither_delays_nor_displaces_an_ask(bank, mailbox):
