@@ -31,6 +31,10 @@ if TYPE_CHECKING:
 # During a deploy, an old host cannot read the message of a new handler. Such work is retried until
 # it is this late.
 _DEPLOY_S = 3_600.0
+_UNREADABLE = (
+    "%s cannot be read by the code of this host, which may be older than its sender's; it is"
+    " retried for an hour, and later messages wait: %s"
+)
 
 _logger = logging.getLogger("holon_actors.durable")
 
@@ -102,9 +106,7 @@ class WorkTurn:
         try:
             self.message = message_of(stored, actor_class)
         except Exception as error:  # noqa: BLE001  # Decoding runs the user's constructors.
-            if self._key.states.connection.now() < stored.sent_at + _DEPLOY_S:
-                self._key.writes.rows.allow_further_retry()
-            self._note_failure(error)
+            self._note_unreadable(error)
             return False
         problem = explain_no_transaction(actor_class, self.message)
         if problem is not None and self.work.reminder is None:
@@ -181,6 +183,25 @@ class WorkTurn:
         is_refusal = isinstance(error, Rejected) and self.work.reminder is None
         if not (is_expected or is_refusal or isinstance(error, MessageUnhandled)):
             self._instance.restart(self.message, error)
+
+    def _note_unreadable(self, error: Exception) -> None:
+        """Plan the next attempt of work that a host with newer code may be able to read."""
+        key = self._key
+        rows = key.writes.rows
+        connection = key.states.connection
+        may_be_deploy = connection.now() < self.work.stored.sent_at + _DEPLOY_S
+        if not may_be_deploy or self.work.reminder is not None:
+            if may_be_deploy:
+                rows.allow_further_retry()
+            self._note_failure(error)
+            return
+        # Later messages wait, so a backoff must not outlast the deploy.
+        text = error_text(dump_error(error))
+        if not rows.count_failures():
+            _logger.warning(_UNREADABLE, self._describe(), text)
+        rows.plan_early_retry(self.work, text, connection.in_seconds(0))
+        self._counts["failed"] += 1
+        key.write()
 
     def _note_failure(self, error: BaseException) -> None:
         """Plan the next attempt, or make a dead letter after the last one."""

@@ -7,6 +7,7 @@ import pytest
 from holon_actors import (
     Actor,
     Bounded,
+    CodecError,
     ConfigError,
     DurableEngine,
     Entity,
@@ -17,7 +18,7 @@ from holon_actors import (
 )
 from holon_actors.durable import EntityRef, JobUpdate, StoreUnavailable
 from holon_actors.durable.admin import replay_dead_letters
-from holon_actors.durable.stored import effects
+from holon_actors.durable.stored import effects, work_turn
 from holon_actors.testing import StoreProfile
 from tests.durable.stored.kit import Account, Ledger, Payer, QuickPayer, find_outcome, simulated
 
@@ -377,3 +378,20 @@ async def test_the_effects_of_an_outage_have_one_bound(bank, monkeypatch, messag
     bank.sim.store().profile = StoreProfile()
     await asyncio.sleep(10)
     assert not isinstance(await find_outcome(investor.ask(message)), Exception)
+
+
+@simulated
+async def test_a_message_that_old_code_cannot_read_runs_soon_after_the_deploy(
+    bank, monkeypatch, stored_log
+):
+    def fail_to_read(*_):
+        raise CodecError("the class is not known here")
+
+    await bank.host_all(Payer)
+    with monkeypatch.context() as old_code:
+        old_code.setattr(work_turn, "message_of", fail_to_read)
+        await send_to_bob(bank, list_notes("new", "later"))
+        await asyncio.sleep(1_000)
+    await asyncio.sleep(6)
+    assert await read_bob(bank) == ["new", "later"]
+    assert stored_log.text.count("may be older than its sender's") == 1
