@@ -6,6 +6,7 @@ behind the earlier messages, such as that of a drain.
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Any
 
 from holon_actors.actors.kernel.cells.cell import Cell
@@ -15,6 +16,7 @@ from holon_actors.actors.kernel.mailbox import (
     OwnSource,
     capacity_of,
     copy_of,
+    enveloped,
     is_marker,
     is_own_message,
     put_marker,
@@ -54,6 +56,11 @@ def _with_current_trace(cell: Cell, envelope: Envelope) -> tuple[Any, ...]:
     """Return an envelope as an item of a cell's mailbox. Only a traced cell adds a trace."""
     _message, _sender, _reply, *trace = cell._envelope(None, None)
     return (*envelope, *trace)
+
+
+def peek_unread_messages(cell: Cell, count_max: int) -> list[Any]:
+    """Return the first messages of a mailbox, and leave them there."""
+    return [enveloped(item)[0] for item in islice(cell._queue or (), count_max)]
 
 
 def take_unread_messages(cell: Cell, *, only_before_drain: bool) -> list[Any]:

@@ -51,7 +51,7 @@ async def find_delays(host: Host) -> Delays:
             times = [time for time in (activity.started_at, activity.oldest_at) if time is not None]
             if times:
                 delays.working_since[slot] = min(times)
-            if activity.started_at is not None and slot.cell._current is not None:
+            if activity.started_at is not None and slot.cell.current_item is not None:
                 delays.handling_since[slot] = activity.started_at
     return delays
 

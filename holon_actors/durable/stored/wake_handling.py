@@ -13,8 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.asks.reject import reject
-from holon_actors.actors.kernel.cells.behaviours import Handler
-from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.actors.kernel.cells.behaviours import Handler, get_handler, is_interrupted
 from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, POISON_BLAMES
 from holon_actors.durable.rows import SendId, Work
 from holon_actors.durable.stored.inbox_reader import STORE_WAIT_S
@@ -94,15 +93,14 @@ class _WakeHandling:
         """Run work until the time is over, or the kernel has something to do, as after `stop`."""
         cell = self._instance.cell
         states = self._key.states
-        behaviour = cell._handler
+        behaviour = get_handler(cell)
         ends_at = states.clock() + _SLICE_S
         work = self._find_due()
         while work is not None:
             await self._run_work(work)
             now = states.clock()
-            is_interrupted = cell._flags & ~BUSY or cell._handler is not behaviour
             is_over = work.reminder is not None or now >= ends_at or not self._key.has_due_work
-            if is_over or is_interrupted or not states.lease.is_valid(now):
+            if is_over or is_interrupted(cell, behaviour) or not states.lease.is_valid(now):
                 return
             work = self._find_due()
 

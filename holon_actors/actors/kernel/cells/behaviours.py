@@ -16,6 +16,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
+from holon_actors.actors.kernel.cells.flags import BUSY
+
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.ref import ActorRef
@@ -66,6 +68,16 @@ def note_sent(cell: Cell, recipient: ActorRef[Any], verb: str, message: Any) -> 
 def replace_receive(cell: Cell, handler: Handler) -> None:
     """Give a new instance its first handler, to which `unbecome` returns at last."""
     cell._handler = handler
+
+
+def get_handler(cell: Cell) -> Handler | None:
+    """Return what the dispatcher calls for the next message, for `is_interrupted`."""
+    return cell._handler
+
+
+def is_interrupted(cell: Cell, handler: Handler | None) -> bool:
+    """Return whether the kernel must act before a further message, or `handler` is replaced."""
+    return bool(cell._flags & ~BUSY) or cell._handler is not handler
 
 
 def become(cell: Cell, handler: Handler) -> None:
