@@ -46,7 +46,7 @@ NEEDS = {
     "raft": (RAFT, 330),
     "bench debug run test": (ENGINE | {"viz"}, 393),
     "consume dashboard node serve": (SERVER, 417),
-    "call mesh": (SERVER | {"rich"}, 450),
+    "call mesh": (SERVER | {"rich"}, 451),
     "worker": (SERVER, 411),
     "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 617),
 }
@@ -96,7 +96,7 @@ async def test_holon_jobs_with_a_store_loads_only_a_client(tmp_path: Path) -> No
         await engine.submit("double", 1, id="one")
     lines = (["jobs"], ["jobs", "show", "one"], ["jobs", "cancel", "one"])
     code = "".join(RUN.format([*line, "--store", store]) for line in lines)
-    check_loads(code, CLIENT | {"rich"}, 376)
+    check_loads(code, CLIENT | {"rich"}, 383)
 
 
 @pytest.mark.skipif(find_spec("django") is None, reason="Django is not installed")
@@ -104,7 +104,7 @@ def test_the_jobs_of_django_load_the_client_at_their_first_use(tmp_path: Path) -
     code = DJANGO.format(str(tmp_path / "db.sqlite3"))
     check_loads(code, {"django"}, 30)
     use = "from holon_actors import blocking\nassert isinstance(jobs, blocking.DurableEngine)"
-    check_loads(code + use, CLIENT | {"django"}, 319)
+    check_loads(code + use, CLIENT | {"django"}, 326)
 
 
 ONE_ACTOR = """
@@ -145,7 +145,7 @@ assert "member" in typing.get_type_hints(blocking.Cluster.down)
 
 @pytest.mark.parametrize(
     ("code", "modules_max"),
-    [(ONE_ACTOR, 128), (ONE_FLOW, 260), (ONE_RUN, 319)],
+    [(ONE_ACTOR, 129), (ONE_FLOW, 261), (ONE_RUN, 319)],
     ids=["actor", "flow", "run"],
 )
 def test_a_small_program_stays_within_its_budget_of_modules(code, modules_max, tmp_path) -> None:

@@ -15,12 +15,13 @@ PARTS = {path.parent.name for path in (ROOT / "holon_actors/durable").glob("*/__
 FOR_TOOLS = {DURABLE, f"{DURABLE}.admin", f"{DURABLE}.client"}
 ALLOWED = {
     "": {DURABLE},
+    "actors": {DURABLE},  # A stored actor's reference needs it for types, and to read a history.
     "blocking": FOR_TOOLS,
     "cli": FOR_TOOLS | {f"{DURABLE}.testing", f"{DURABLE}.worker_engine"},
     # An agent stores the results of its tools, and Celery's worker consumes jobs.
     "integrations": FOR_TOOLS | {f"{DURABLE}.codec", f"{DURABLE}.consumer"},
     "viz": FOR_TOOLS | {f"{DURABLE}.testing"},  # the debugger runs a job on a store in memory
-    "testing": FOR_TOOLS | {f"{DURABLE}.connection", f"{DURABLE}.testing"},
+    "testing": FOR_TOOLS | {f"{DURABLE}.{part}" for part in ("connection", "stored", "testing")},
     "serving": {DURABLE, f"{DURABLE}.served"},
 }
 

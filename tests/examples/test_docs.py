@@ -23,6 +23,7 @@ PYTHON = [block for block in BLOCKS if block.language == "python"]
 SNIPPETS = [block for block in PYTHON if not block.source or block.saved_as]
 PROGRAMS = [block for block in PYTHON if not block.source]  # the commands run the saved ones
 IMPORTED_FILES = ("carts.py", "counters.py", "stored.py")  # Other snippets import these.
+PAGES_THAT_WRITE = ("docs/how-to/stored-recipes.md",)  # Their snippets create stores.
 OUTPUTS = [block for block in BLOCKS if block.output_of]
 SIMULATIONS = sorted((REPOSITORY / "examples" / "simulation").glob("*.py"))
 
@@ -40,9 +41,9 @@ def named(block):
 
 
 @pytest.mark.parametrize("block", PROGRAMS, ids=named)
-def test_a_snippet_runs(block, monkeypatch):
+def test_a_snippet_runs(block, monkeypatch, tmp_path):
     # Sync on purpose: a snippet may bring its own event loop.
-    monkeypatch.chdir(REPOSITORY)
+    monkeypatch.chdir(tmp_path if block.page in PAGES_THAT_WRITE else REPOSITORY)
     monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setattr(sys, "argv", [named(block)])
     flags = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
