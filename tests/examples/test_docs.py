@@ -23,6 +23,7 @@ PYTHON = [block for block in BLOCKS if block.language == "python"]
 SNIPPETS = [block for block in PYTHON if not block.source or block.saved_as]
 PROGRAMS = [block for block in PYTHON if not block.source]  # the commands run the saved ones
 IMPORTED_FILES = ("carts.py", "counters.py", "stored.py")  # Other snippets import these.
+IMPORTED_PAGES = ("docs/tour.md", "docs/stored-actors.md")  # The same holds for all their files.
 PAGES_THAT_WRITE = ("docs/how-to/stored-recipes.md",)  # Their snippets create stores.
 OUTPUTS = [block for block in BLOCKS if block.output_of]
 SIMULATIONS = sorted((REPOSITORY / "examples" / "simulation").glob("*.py"))
@@ -61,8 +62,8 @@ def test_the_snippets_pass_a_type_check(tmp_path):
         page = re.sub(r"\W", "_", block.page.removesuffix(".md")).lower()
         files.append(tmp_path / f"{page}_{number}.py")
         files[-1].write_text(untyped + block.text)
-        is_imported = block.page == "docs/tour.md" or block.saved_as in IMPORTED_FILES
-        if is_imported:
+        is_imported = block.page in IMPORTED_PAGES or block.saved_as in IMPORTED_FILES
+        if is_imported and block.saved_as:
             (tmp_path / block.saved_as).write_text(untyped + block.text)
     checked = type_check(*files)
     assert checked.returncode == 0, checked.stdout
