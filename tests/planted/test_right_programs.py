@@ -9,7 +9,8 @@ from holon_actors.testing import explore
 from tests.support.soak import runs
 
 HERE = Path(__file__)
-WITHOUT = (HERE, HERE.with_name("test_compositions.py"))  # a scenario for the simulation
+# These have no scenario for the simulation.
+WITHOUT = (HERE, HERE.with_name("test_compositions.py"), HERE.with_name("test_stored_hosts.py"))
 PROGRAMS = sorted(path.stem for path in HERE.parent.glob("test_*.py") if path not in WITHOUT)
 SEEDS = runs(40, quick=3)
 
