@@ -58,7 +58,7 @@ def test_a_send_outside_of_the_transaction_is_found(monkeypatch):
     def send_at_once(activation, handled):
         connection, messages = activation.host.connection, handled.effects.messages
         while messages:
-            (to, data, _), stamp = messages.pop(0), connection.new_row_version()
+            (to, data, *_), stamp = messages.pop(0), connection.new_row_version()
             stored = Stored(data, connection.ordered(connection.now()), [*activation.name])
             (key, value), signal = delivery(to, stored, stamp.to_bytes(8))
             connection.background.write(Write(key, ABSENT, stamp, value, [signal]))
