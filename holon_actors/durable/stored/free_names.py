@@ -11,9 +11,10 @@ from functools import update_wrapper
 from inspect import getattr_static, isdatadescriptor
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, overload
+from weakref import WeakKeyDictionary
 
 from holon_actors.actors.kernel.actor import Actor
-from holon_actors.actors.kernel.handlers import HandlerMethod
+from holon_actors.actors.kernel.handlers import Fallback
 from holon_actors.actors.kernel.ref import ActorRef
 
 if TYPE_CHECKING:
@@ -22,8 +23,10 @@ if TYPE_CHECKING:
 _FREE_NAMES = ("send", "submit", "emit", "ref")
 _REF_OF_ACTOR = getattr_static(Actor, "ref")
 
+_copied_names: WeakKeyDictionary[type, set[str]] = WeakKeyDictionary()
 
-class FallbackMethod:
+
+class FallbackMethod(Fallback):
     """A method that gives way to the same name in a later base."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
@@ -47,7 +50,7 @@ class FallbackMethod:
         return getattr(self._function, name)
 
 
-class RefOfKey:
+class RefOfKey(Fallback):
     """On the class, `Order.ref(key)` names a key. On an actor, `self.ref` is that of any actor."""
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -91,15 +94,24 @@ class _KeyNamer:
 def expose_later_members(cls: type) -> None:
     """Copy to a new class those members of later bases that work only if Python finds them first.
 
-    The search for handlers calls no descriptor, and an assignment reaches only the first member.
+    An assignment reaches only the first member. A base's copy may in turn hide what another base
+    defines, so that member is copied too.
     """
     for name in _FREE_NAMES:
-        first, *later = [vars(base)[name] for base in cls.__mro__ if name in vars(base)]
-        if not (isinstance(first, FallbackMethod | RefOfKey) and later):
+        owners = [base for base in cls.__mro__ if name in vars(base)]
+        first = owners[0]
+        definer = next((base for base in owners if _defines(base, name)), None)
+        if definer in (None, first, Actor):
             continue
-        member = later[0]
-        needs_first_place = (
-            type(member) is HandlerMethod or isdatadescriptor(member) or name == "ref"
-        )
-        if needs_first_place and member is not _REF_OF_ACTOR:
+        member = vars(definer)[name]
+        if _has_copy(first, name) or isdatadescriptor(member) or name == "ref":
             setattr(cls, name, member)
+            _copied_names.setdefault(cls, set()).add(name)
+
+
+def _defines(base: type, name: str) -> bool:
+    return not (isinstance(vars(base)[name], Fallback) or _has_copy(base, name))
+
+
+def _has_copy(base: type, name: str) -> bool:
+    return name in _copied_names.get(base, ())

@@ -242,6 +242,55 @@ async def test_a_handler_keeps_its_name_and_self_ref_stays_the_actor():
         assert await mailer.ask(Mailer.emit("b")) == "b in /user/keyed:Mailer/1"
 
 
+class Texting(Mailing):
+    @handler
+    def send(self, text: str) -> str:
+        return f"texted {text}"
+
+
+class Printing(Mailing):
+    def send(self, text: str) -> str:
+        return f"printed {text}"
+
+
+class Texter(Mailer, Texting):
+    pass
+
+
+class Printer(Mailer, Printing):
+    pass
+
+
+class Shouter(Mailer, Texting):
+    @handler
+    def send(self, text: str) -> str:
+        return super().send(text).upper()
+
+
+@pytest.mark.parametrize(
+    ("cls", "expected"), [(Texter, "texted a"), (Printer, "printed a"), (Shouter, "TEXTED A")]
+)
+async def test_a_further_mixin_overrides_the_handler_of_the_first(cls, expected):
+    async with ActorSystem("post") as system:
+        system.cluster.host(cls, store=":memory:")
+        assert await system.cluster.ref(cls, "1").ask(cls.send("a")) == expected
+    assert cls("1").send("a") == expected
+
+
+@NAMES
+def test_a_further_mixin_overrides_the_property_of_the_first(name):
+    first = type("First", (), {name: property(lambda self: "first")})
+    further = type("Further", (first,), {name: property(lambda self: "further")})
+
+    class Old(StoredActor[Ledger], first):
+        pass
+
+    class Both(Old, further):
+        pass
+
+    assert [getattr(cls("a"), name) for cls in (Old, Both)] == ["first", "further"]
+
+
 def test_a_later_actor_base_keeps_its_ref():
     class Named(Actor):
         @classmethod
