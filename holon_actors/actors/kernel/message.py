@@ -26,11 +26,16 @@ class DeadLetterSuppression:
 
 
 class WrappedMessage:
-    """Base of a message of Holon that carries a user's. A span has the name of that one."""
+    """Base of a message of Holon that carries a user's. Spans and errors name that one."""
 
     __slots__ = ()
 
     message: object
+
+
+def get_shown_class(message: object) -> type:
+    """Return the class by which a user knows a message."""
+    return type(message.message if isinstance(message, WrappedMessage) else message)
 
 
 class UntracedMessage:

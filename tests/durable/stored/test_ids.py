@@ -12,6 +12,7 @@ from holon_actors import (
     CodecError,
     ConfigError,
     DurableEngine,
+    HandlerCancelled,
     NodeUnreachable,
     OutcomeUnknown,
     Priority,
@@ -59,9 +60,17 @@ class Till(Payer, retention="10m"):
             self.defer_reply()
         if way == "passes an error on":
             raise ActorStopped("holon://printer/user/a")
+        if way == "leaks a cancellation":
+            raise asyncio.CancelledError
         if way == "is slow":
             await asyncio.sleep(2)
         return UNKNOWN_CLASSES["reply"]() if way == "has an unknown reply" else self.state.cents
+
+    @handler
+    def ring_up_first_note(self) -> str:
+        runs.append("first note")
+        self.state.cents += 1
+        return next(iter(self.state.notes))
 
     @handler
     def ring_up_when_open(self) -> int:
@@ -118,6 +127,7 @@ async def test_a_duplicate_gets_the_first_reply_also_after_a_crash_and_a_delete(
         ("defers", ConfigError, ConfigError, 0, 2),
         ("has an unknown reply", CodecError, CodecError, 0, 2),
         ("passes an error on", ActorStopped, ActorStopped, 0, 2),
+        ("leaks a cancellation", HandlerCancelled, HandlerCancelled, 0, 2),
     ],
 )
 @simulated
@@ -172,6 +182,22 @@ async def test_a_timeout_names_the_message_and_a_retry_gets_its_reply(bank):
     with pytest.raises(AskTimeout, match=f"did not reply to {type(message).__name__} within 1 s"):
         await bank.ref(Till).ask(message, 1, id="1")
     assert (await bank.ref(Till).ask(message, id="1"), len(runs)) == (1, 1)
+
+
+@simulated
+async def test_a_leaked_cancellation_names_the_message(bank):
+    await bank.host(Till)
+    message = Till.ring_up_in_a_way("leaks a cancellation")
+    with pytest.raises(HandlerCancelled, match=f"the handler of {type(message).__name__} in"):
+        await bank.ref(Till).ask(message, id="1")
+
+
+@simulated
+async def test_a_handler_that_exhausts_an_iterator_is_not_repeated(bank):
+    await bank.host(Till)
+    with pytest.raises(RuntimeError, match="StopIteration"):
+        await bank.ref(Till).ask(Till.ring_up_first_note(), id="1")
+    assert (await bank.ref(Till).ask(Account.add(0)), len(runs)) == (0, 1)
 
 
 @simulated
