@@ -45,18 +45,21 @@ class Tail:
 
         Return whether that is news.
         """
-        if self.is_ahead_of(newest) or (newest == self.newest and not events):
+        is_unchanged = newest == self.newest and not events
+        if self.is_ahead_of(newest) or is_unchanged:
             return False
         if newest - len(events) != self.newest:
             self.forget_events()
         self.newest = newest
         self._events += events
         self._size += sum(map(len, events))
-        while len(self._events) > PAGE_EVENTS or (
-            self._size > PAGE_BYTES and len(self._events) > 1
-        ):
+        while len(self._events) > 1 and self._exceeds_page:
             self._size -= len(self._events.popleft())
         return True
+
+    @property
+    def _exceeds_page(self) -> bool:
+        return len(self._events) > PAGE_EVENTS or self._size > PAGE_BYTES
 
     def forget_events(self) -> None:
         """Free the memory of the events."""
