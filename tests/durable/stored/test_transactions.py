@@ -418,6 +418,25 @@ async def test_a_stream_that_never_waits_lets_the_event_loop_run(monkeypatch):
         assert sum([item async for item in items]) <= 2 * 5
 
 
+async def test_a_stream_that_saves_keeps_its_last_item_before_its_error():
+    class Meter(Account, raises=ValueError):
+        @handler
+        async def sell(self) -> AsyncIterator[int]:
+            yield 0
+            yield self.add(1)
+            await self.save()
+            raise ValueError("sold out")
+
+    async with ActorSystem("host") as system:
+        system.cluster.host(Meter, store=":memory:")
+        meter = system.cluster.ref(Meter, "1")
+        items = meter.stream(Meter.sell(), timeout=60)
+        assert [await anext(items), await anext(items)] == [0, 1]
+        with pytest.raises(ValueError, match="sold out"):
+            await anext(items)
+        assert await meter.ask(Meter.add(0)) == 1
+
+
 async def test_a_slow_stream_that_pays_for_each_item_keeps_the_last_before_its_error(monkeypatch):
     class Meter(Account, raises=ValueError):
         @handler(concurrent=4)
