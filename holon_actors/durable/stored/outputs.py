@@ -62,19 +62,9 @@ class HeldError:
     def set_exception(self, error: BaseException) -> None:
         """See `asyncio.Future.set_exception`."""
         self._has_error = True
-        raised = self._unwrap(error) if self._has_id else error
-        self._transactions.hold_error(raised, partial(self._release, error))
-
-    def _unwrap(self, error: BaseException) -> BaseException:
-        """Return what the handler has raised, if that was wrapped, as a `CancelledError` is.
-
-        Otherwise the restart for that error would refuse the ask, and its caller would repeat it.
-        """
-        stopped = self._transactions.error
-        cause = error.__cause__
-        if stopped is None or cause is None:
-            return error
-        return cause if cause is stopped.__cause__ else error
+        transactions = self._transactions
+        hold = transactions.hold_strict_error if self._has_id else transactions.hold_error
+        hold(error, partial(self._release, error))
 
     def _release(self, error: BaseException, refusal: BaseException | None) -> None:
         if self._has_id and refusal is None and isinstance(error, ActorStopped | NodeUnreachable):

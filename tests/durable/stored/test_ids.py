@@ -56,6 +56,9 @@ class Till(Payer, retention="10m"):
             raise PermissionError
         if way == "replies early":
             self.reply("early")
+        if way == "replies early and fails":
+            self.reply("early")
+            raise PermissionError
         if way == "defers":
             self.defer_reply()
         if way == "passes an error on":
@@ -124,6 +127,7 @@ async def test_a_duplicate_gets_the_first_reply_also_after_a_crash_and_a_delete(
         ("fails once", PermissionError, 1, 1, 2),
         ("saves and fails", PermissionError, OutcomeUnknown, 1, 1),
         ("replies early", "early", "early", 1, 1),
+        ("replies early and fails", "early", "early", 1, 1),
         ("defers", ConfigError, ConfigError, 0, 2),
         ("has an unknown reply", CodecError, CodecError, 0, 2),
         ("passes an error on", ActorStopped, ActorStopped, 0, 2),
