@@ -11,10 +11,9 @@ from functools import update_wrapper
 from inspect import getattr_static, isdatadescriptor
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, overload
-from weakref import WeakKeyDictionary
 
 from holon_actors.actors.kernel.actor import Actor
-from holon_actors.actors.kernel.handlers import Fallback
+from holon_actors.actors.kernel.handlers import Fallback, find_member
 from holon_actors.actors.kernel.ref import ActorRef
 
 if TYPE_CHECKING:
@@ -22,8 +21,6 @@ if TYPE_CHECKING:
 
 _FREE_NAMES = ("send", "submit", "emit", "ref")
 _REF_OF_ACTOR = getattr_static(Actor, "ref")
-
-_copied_names: WeakKeyDictionary[type, set[str]] = WeakKeyDictionary()
 
 
 class FallbackMethod(Fallback):
@@ -91,27 +88,55 @@ class _KeyNamer:
         raise AttributeError("ref")
 
 
-def expose_later_members(cls: type) -> None:
-    """Copy to a new class those members of later bases that work only if Python finds them first.
+def _takes_assignments(member: object) -> bool:
+    return isdatadescriptor(member)
 
-    An assignment reaches only the first member. A base's copy may in turn hide what another base
-    defines, so that member is copied too.
+
+class _LaterMember(Fallback):
+    """Stands in a class for the member of a later base, which it looks up at each use.
+
+    A further base or a mock may replace a property by a plain value. So this also follows Python's
+    rules for a member that takes no assignments.
     """
+
+    def __init__(self, owner: type, name: str) -> None:
+        self._owner = owner
+        self._name = name
+
+    def _find(self, cls: type) -> Any:
+        bases = cls.__mro__
+        return find_member(bases[bases.index(self._owner) :], self._name)
+
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
+        member = self._find(owner or type(instance))
+        attributes = {} if instance is None else vars(instance)
+        if self._name in attributes and not _takes_assignments(member):
+            return attributes[self._name]
+        bind = getattr(type(member), "__get__", None)
+        return member if bind is None else bind(member, instance, owner)
+
+    def __set__(self, instance: object, value: object) -> None:
+        member = self._find(type(instance))
+        if _takes_assignments(member):
+            member.__set__(instance, value)
+        else:
+            vars(instance)[self._name] = value
+
+    def __delete__(self, instance: object) -> None:
+        member = self._find(type(instance))
+        if _takes_assignments(member):
+            member.__delete__(instance)
+        elif self._name in vars(instance):
+            del vars(instance)[self._name]
+        else:
+            raise AttributeError(self._name)
+
+
+def expose_later_members(cls: type) -> None:
+    """Let assignments work for the members of later bases, as they reach only the first member."""
     for name in _FREE_NAMES:
-        owners = [base for base in cls.__mro__ if name in vars(base)]
-        first = owners[0]
-        definer = next((base for base in owners if _defines(base, name)), None)
-        if definer in (None, first, Actor):
+        member = find_member(cls.__mro__, name)
+        if not isinstance(getattr_static(cls, name), Fallback) or member is _REF_OF_ACTOR:
             continue
-        member = vars(definer)[name]
-        if _has_copy(first, name) or isdatadescriptor(member) or name == "ref":
-            setattr(cls, name, member)
-            _copied_names.setdefault(cls, set()).add(name)
-
-
-def _defines(base: type, name: str) -> bool:
-    return not (isinstance(vars(base)[name], Fallback) or _has_copy(base, name))
-
-
-def _has_copy(base: type, name: str) -> bool:
-    return name in _copied_names.get(base, ())
+        if _takes_assignments(member) or name == "ref":
+            setattr(cls, name, _LaterMember(cls, name))

@@ -289,6 +289,13 @@ def test_a_further_mixin_overrides_the_property_of_the_first(name):
         pass
 
     assert [getattr(cls("a"), name) for cls in (Old, Both)] == ["first", "further"]
+    with mock.patch.object(first, name, "mock"):
+        actor = Old("a")
+        assert getattr(actor, name) == "mock"
+        setattr(actor, name, "own")
+        assert getattr(actor, name) == "own"
+        delattr(actor, name)
+        assert getattr(actor, name) == "mock"
 
 
 def test_a_later_actor_base_keeps_its_ref():
