@@ -1,4 +1,4 @@
-"""Descriptors for the names that `StoredActor` has got after programs could use them for their own.
+"""Descriptors for those names of `StoredActor` that older programs may have used for their own.
 
 A class that has its own `send`, `submit`, `emit` or `ref` keeps it, even in a base that comes after
 `StoredActor`. That base is searched at each call, so `super()` and mocks find what they always did.

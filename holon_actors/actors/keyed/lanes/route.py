@@ -233,8 +233,9 @@ class LaneRoute(RemoteRoute):
 
     def _watch(self, reply: Any, end_ask: Callable[[Any], None]) -> None:
         super()._watch(reply, end_ask)
+        # A `WatchedAsk` calls no watcher for a result, but a lane has to forget the ask then too.
         if isinstance(reply, WatchedAsk):
-            reply.add_done_callback(end_ask)  # Its watchers miss a reply, and a lane keeps the ask.
+            reply.add_done_callback(end_ask)
 
     @property
     def has_open_message(self) -> bool:
