@@ -56,8 +56,7 @@ async def force_new_group(
     Use this only if a majority is lost permanently: members that are still running continue without
     this one. Raises `ConfigError` if the directory has no entries of the group or the address is
     missing, `InvalidAddress`, `DiskLocked` if the member is running, `FolderMismatch`,
-    `LogCorrupted`, `SnapshotCorrupted`, `StoreBroken`, `StorageError`, and `MissingExtra` for a
-    compressed snapshot if `zstandard` is not installed.
+    `LogCorrupted`, `SnapshotCorrupted`, `StoreBroken` and `StorageError`.
     """
     own_disk = None
     if disk is None:

@@ -97,8 +97,7 @@ class RaftHost:
     async def start(self) -> None:
         """Start listening and open the log. Raises `LogCorrupted`, `FolderMismatch`,
         `SnapshotCorrupted`, `DiskLocked` if another member uses the data directory, other kinds of
-        `StorageError`, `MissingExtra` if there is a compressed snapshot and no `zstandard`, and the
-        errors of binding the address.
+        `StorageError`, and the errors of binding the address.
         """
         self.system.clock()  # the first use of the system starts listening
         disk = self._disk

@@ -10,17 +10,13 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+
+from xxhash import xxh3_64
 
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.storage.errors import SnapshotCorrupted
-from holon_actors.distributed.consensus.storage.plain_xxh3 import PlainXxh3
 from holon_actors.storage import Disk, File
 from holon_actors.storage.disk import Buffer
-
-if TYPE_CHECKING:
-    from xxhash import xxh3_64
-
 
 PIECE = 1 << 20
 # Writes that may be in flight when more bytes are added. More writes would not be faster, and would
@@ -39,21 +35,13 @@ class Checksum:
     __slots__ = ("_hash", "add")
 
     def __init__(self) -> None:
-        self._hash = _new_hash()
+        self._hash = xxh3_64()
         self.add = self._hash.update  # adds bytes
 
     @property
     def value(self) -> int:
         """The checksum of all bytes added, with 63 bits."""
         return self._hash.intdigest() >> 1
-
-
-def _new_hash() -> xxh3_64 | PlainXxh3:
-    try:
-        from xxhash import xxh3_64  # noqa: PLC0415  # not on every machine
-    except ImportError:
-        return PlainXxh3()
-    return xxh3_64()
 
 
 class PartialFile:
