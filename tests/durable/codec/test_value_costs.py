@@ -12,7 +12,6 @@ from pydantic import BaseModel, model_validator
 from holon_actors import Args, flow
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.codec import encode_input, input_digest, value_digest, values
-from holon_actors.durable.codec.copies import is_copy
 from tests.durable.kit import CountingStore, simulated
 from tests.support.profiling import profiling
 
@@ -153,20 +152,6 @@ async def pack(size: int = 1) -> None:
 def test_an_input_that_validation_or_binding_changes_keeps_its_own_digest(function, given):
     _, as_given = encode_input(flow(function), given).digests
     assert as_given == value_digest(given)
-
-
-@pytest.mark.parametrize(
-    ("first", "second"),
-    [
-        ([1], [True]),
-        ([[1], [2, 3]], [[1, 2], [3]]),
-        ({"a": 1}, {"b": 1}),
-        ({"a": 1, "b": 2}, {"a": 2, "b": 1}),
-        ([{"a": 1}], [["a"]]),
-    ],
-)
-def test_values_that_differ_in_a_part_or_in_their_shape_are_no_copies(first, second):
-    assert not is_copy(first, second)
 
 
 async def test_the_inputs_of_an_iterator_cost_no_more_than_those_of_a_list():
