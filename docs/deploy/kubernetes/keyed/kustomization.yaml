@@ -8,7 +8,7 @@ resources:
 images:
   - name: holon
     newName: registry.example/holon # the registry that you pushed the image to
-    newTag: "0.14.0"
+    newTag: "0.15.0"
 configMapGenerator:
   - name: holon-keyed-code # a change restarts the hosts and the gateways, but not the voters
     files: [counters.py, gateway.py]
