@@ -12,9 +12,11 @@ import pytest
 from holon_transports import EndpointRefused
 from holon_transports.endpoints import check_protected, parse_endpoint
 
+from holon_actors.cli.errors import ClusterNotStarted
 from holon_actors.cli.options.cluster import addresses_of, naming_key_options
 from holon_actors.cli.servers.cluster_process import ClusterProcess
-from holon_actors.cli.servers.cluster_state import ClusterState, Launch
+from holon_actors.cli.servers.cluster_state import ClusterState
+from holon_actors.cli.servers.local_cluster import LocalCluster
 
 
 def test_addresses_are_separated_by_commas() -> None:
@@ -50,7 +52,7 @@ def test_a_process_is_recognised_by_its_log_after_the_clock_was_set(tmp_path: Pa
         os.close(before)
 
 
-def test_a_cluster_of_the_last_release_is_found_and_can_be_restarted(
+def test_a_cluster_whose_file_lacks_the_launch_is_found_and_its_restart_names_the_cure(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
@@ -60,6 +62,5 @@ def test_a_cluster_of_the_last_release_is_found_and_can_be_restarted(
     state = {"address": "tcp://127.0.0.1:1", "members": [member]}
     (directory / "cluster.json").write_text(json.dumps(state))
     assert [each.lives for each in ClusterState.find("old").members] == [True]
-    command = "py -m holon_actors.cli worker f.py --join A --name worker-1 --concurrency 3 --json"
-    launch = Launch.of_command(command.split(), "/flows", 2)
-    assert launch == Launch("py", "/flows", ["f.py", "--concurrency", "3"], 2)
+    with pytest.raises(ClusterNotStarted, match="use holon cluster down"):
+        LocalCluster(ClusterState.find("old")).restart(30)

@@ -278,6 +278,7 @@ ON = "--on tcp://127.0.0.1:1"
         ("jobs delete --dry-run", "either a job ID or filters"),
         ("jobs delete a --tag red", "but not both"),
         ("jobs cancel a b", "either a job ID or filters"),
+        ("jobs --status failed --status queued", "--status can be given only once"),
         ("jobs cancel --tag red --tag blue", "--tag can be given only once"),
         ("jobs cancel --status failed --status queued", "--status can be given only once"),
         ("jobs cancel --tag=", "--tag"),

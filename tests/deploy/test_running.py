@@ -6,13 +6,11 @@ import asyncio
 import json
 import os
 import re
-import shutil
 import signal
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
-from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +35,7 @@ from tests.deploy.deployed import (
 from tests.deploy.probing import wait_for_readiness
 from tests.mesh.processes import START
 from tests.support import web
-from tests.support.last_release import THIS_VERSION, Release
+from tests.support.last_release import THIS_VERSION
 from tests.support.ports import free_ports
 from tests.support.services.redis import RedisServer
 
@@ -106,18 +104,9 @@ class Deployed:
                 return f"{folder}{text.removeprefix(mounted)}"
         return text
 
-    async def start(
-        self,
-        workload: Document,
-        pod: str,
-        flows: Path | None = None,
-        release: Release = THIS_VERSION,
-    ) -> tuple[Process, dict[str, Any]]:
-        """Start the container of a pod. Returns it with what it has printed when it was up.
-
-        `flows` replaces the directory of the user's code.
-        """
-        flows = flows or directory_of(workload)
+    async def start(self, workload: Document, pod: str) -> tuple[Process, dict[str, Any]]:
+        """Start the container of a pod. Returns it with what it has printed when it was up."""
+        flows = directory_of(workload)
         sources = {"flows": flows, "data": self.folder / pod, "tmp": self.folder}
         for volume in workload["spec"]["template"]["spec"]["volumes"]:
             if "secret" in volume:
@@ -131,7 +120,7 @@ class Deployed:
             *(self.here(each, pod, folders) for each in container["args"]),
             env=kept
             | {name: self.here(value, pod, folders) for name, value in values.items()}
-            | {"PYTHONPATH": release.environment["PYTHONPATH"]},
+            | {"PYTHONPATH": THIS_VERSION.environment["PYTHONPATH"]},
             stdin=DEVNULL,
             stdout=PIPE,
             stderr=PIPE,
@@ -142,8 +131,7 @@ class Deployed:
         if not line:
             raise AssertionError((await process.communicate())[1].decode())
         announcement = json.loads(line)
-        if release is THIS_VERSION:
-            assert announcement.keys() >= LOG_FIELDS
+        assert announcement.keys() >= LOG_FIELDS
         return process, announcement
 
 
@@ -229,13 +217,13 @@ class KeyedCluster(Deployed):
         self.ports = dict(zip(pods, free_ports(len(pods)), strict=True))
         self.processes: dict[str, Process] = {}
 
-    async def start_ready(self, workload: Document, pod: str, **options: Any) -> dict[str, Any]:
-        self.processes[pod], announcement = await self.start(workload, pod, **options)
+    async def start_ready(self, workload: Document, pod: str) -> dict[str, Any]:
+        self.processes[pod], announcement = await self.start(workload, pod)
         await wait_for_readiness(announcement["health"], "ok")
         return announcement
 
-    async def start_gateway(self, workload: Document, pod: str, **options: Any) -> HttpClient:
-        announcement = await self.start_ready(workload, pod, **options)
+    async def start_gateway(self, workload: Document, pod: str) -> HttpClient:
+        announcement = await self.start_ready(workload, pod)
         self.running.callback(self.processes[pod].kill)  # A drain would wait for its delay.
         client = HttpClient(announcement["http"], headers={"authorization": "Bearer a-token"})
         return await self.running.enter_async_context(client)
@@ -290,32 +278,6 @@ async def test_a_request_counts_once_after_a_crash_of_its_host_and_at_another_ga
     assert await count_all() == {3}
     assert await second.call("/count", "ada", idempotency_key="order-17") == 1
     assert await second.call("/count", "ada") == 2
-
-
-@pytest.mark.matrix
-@pytest.mark.parametrize("has_new_image", [False, True], ids=["old image", "new image"])
-async def test_a_gateway_of_0_13_0_keeps_working_beside_a_new_one(
-    cluster: KeyedCluster, release_0_13_0: Release, tmp_path: Path, has_new_image: bool
-) -> None:
-    flows = tmp_path / "flows"
-    flows.mkdir()
-    shutil.copy(KEYED / "counters.py", flows)
-    shutil.copy(Path(__file__).with_name("member_gateway.py"), flows / "gateway.py")
-    workload = deepcopy(GATEWAYS)
-    container_of(workload)["env"].extend(
-        [
-            {"name": "GATEWAY_BIND", "value": "tcp://0.0.0.0:7400"},
-            {"name": "GATEWAY_ADVERTISE", "value": "tcp://gateway-member.ip:7400"},
-        ]
-    )
-    release = THIS_VERSION if has_new_image else release_0_13_0
-    member = await cluster.start_gateway(workload, "gateway-member", flows=flows, release=release)
-    client = await cluster.start_gateway(GATEWAYS, "gateway-x")
-    assert await member.call("/count", "ada") == 1
-    assert await client.call("/count", "ada") == 2
-    await cluster.start_ready(HOSTS, "host-new")
-    await cluster.stop("host-old")
-    assert await member.call("/count", "ada") == 3
 
 
 def metric_of_the_autoscaler() -> str:

@@ -67,9 +67,6 @@ BAR_S = 0.2  # between two updates of the progress bar
 @dataclass(frozen=True)
 class _JobVerb(Verb):
     of: tuple[str, ...] = ("store",)  # the verb works with a "store", a "coordinator" or both
-    # The options that may be given several times, of which the last value counts. Scripts written
-    # for 0.2.0 rely on that.
-    repeatable: tuple[str, ...] = ()
 
     def unused_options(self) -> tuple[str, ...]:
         if "coordinator" not in self.of:
@@ -81,7 +78,7 @@ _BOTH = ("store", "coordinator")
 _SELECTION = (*FILTERS, "dry_run")  # these options select jobs in place of an ID
 _FLOW_HINT = "FLOW is the name of a flow"
 _VERBS = {
-    "": _JobVerb("", ("limit", *FILTERS), of=_BOTH, repeatable=("status", "flow")),
+    "": _JobVerb("", ("limit", *FILTERS), of=_BOTH),
     "show": _JobVerb("ID", of=_BOTH, example="order-17 --store jobs.db"),
     "result": _JobVerb("ID", of=_BOTH, example="order-17 --store jobs.db"),
     "logs": _JobVerb(
@@ -93,13 +90,11 @@ _VERBS = {
     "send": _JobVerb(
         "ID NAME",
         ("job_key", "source", "input_format", "max_input"),
-        repeatable=("job_key",),
         example="order-17 approved --input true --store jobs.db",
     ),
     "resume": _JobVerb(
         "[ID...]",
         (*_SELECTION, "force"),
-        repeatable=("status", "flow"),
         example="--cause 5f0c2a9e41d7b3866c1e09ab --store jobs.db",
     ),
     "fork": _JobVerb(
@@ -303,8 +298,7 @@ def command(
     """
     verb, rest = parse_verb("jobs", _VERBS, words)
     for name in FILTERS:
-        takes_last = name in _VERBS[verb].repeatable
-        options[name] = only_value(name, options[name], takes_last=takes_last)
+        options[name] = only_value(name, options[name])
     store = durable.store_or_coordinator(store_address, where)
     _check_words(verb, rest, options, has_store=store is not None)
     if store is not None:

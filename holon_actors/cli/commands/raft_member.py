@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass
 from typing import Any, TypeAlias, TypeVar
 
 import click
@@ -62,10 +62,7 @@ class MemberAddress:
 
         `request` is a message with plain fields.
         """
-        # Defaults are left out, as a member of an older release rejects fields that it lacks.
-        defaults = {field.name: field.default for field in fields(request)}
-        values = {name: value for name, value in asdict(request).items() if value != defaults[name]}
-        text = json.dumps({"type": wire_name(type(request)), **values})
+        text = json.dumps({"type": wire_name(type(request)), **asdict(request)})
         limit = self.access.timeout_s
         delivery = Deliver(member_path(self.group), text, True, limit)
         answer: Asked = await self.system.ask(delivery, limit + _TRANSIT_S)

@@ -246,8 +246,8 @@ def read_untyped(
     if named is None:
         return UntypedInput(data_of(last, limit, form)), notes
     if len(sources) == 1 and _BASE64.fullmatch(last):
-        # Base64 such as `aGk=` looks like NAME=VALUE. It is sent as plain text, because as a named
-        # value it would not reach a flow on a worker or node of 0.2.0.
+        # Base64 such as `aGk=` looks like NAME=VALUE. Without the flow's hints, text is the more
+        # likely meaning.
         name, text = named.groups()
         hint = f"""to set a parameter, write {shortened(name)}='"{text}"'"""
         return UntypedInput(last), (f"{shortened(last)!r} is read as text; {hint}",)

@@ -144,13 +144,13 @@ def filter_options(function: F) -> F:
     return function
 
 
-def only_value(name: str, values: tuple[Any, ...], *, takes_last: bool) -> Any:
+def only_value(name: str, values: tuple[Any, ...]) -> Any:
     """Return the value of a filter, or None. Raises UsageError if it was given more than once, as
     an ignored condition would select more jobs.
     """
-    if len(set(values)) > 1 and not takes_last:
+    if len(set(values)) > 1:
         raise click.UsageError(f"{_flag_of(name)} can be given only once")
-    return values[-1] if values else None
+    return values[0] if values else None
 
 
 def _flag_of(name: str) -> str:

@@ -36,14 +36,6 @@ class Launch:
     arguments: list[str]  # of `holon worker`, without --join and --name
     workers: int
 
-    @classmethod
-    def of_command(cls, command: list[str], directory: str, workers: int) -> Launch:
-        """Read the command line that version 0.1 has given a worker."""
-        target, *rest = command[command.index("worker") + 1 :]
-        # The user's options are between `--name NAME` and the last argument.
-        options = rest[rest.index("--name") + 2 : -1]
-        return cls(command[0], directory, [target, *options], workers)
-
 
 class ClusterState:
     """What the state file of a cluster says."""

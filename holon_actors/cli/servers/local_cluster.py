@@ -24,6 +24,7 @@ from holon_actors.cli.servers.cluster_state import COORDINATOR, ClusterState, La
 
 _TOKENS = VARIABLES["--tokens"]
 _RETIRED_S = 3.0  # how long `restart` waits for the old workers, which exit by themselves
+_START_AGAIN = "use holon cluster down, and then holon cluster up"
 
 
 class LocalCluster:
@@ -142,7 +143,9 @@ class LocalCluster:
         """
         with self._state.locked():
             environment = self._environment()
-            self._state.launch = self._state.launch or self._launch_of_running()
+            if self._state.launch is None:
+                text = f"cluster {self._state.name!r} was started by a release that is too old"
+                raise ClusterNotStarted(f"{text}: {_START_AGAIN}")
             old_count = len(self._state.workers)
             try:
                 self._start_workers(environment, time.monotonic() + timeout_s)
@@ -165,18 +168,8 @@ class LocalCluster:
         process = None if coordinator is None else coordinator._process()
         if process is None:
             text = f"the coordinator of cluster {self._state.name!r} is not running"
-            raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
+            raise ClusterNotStarted(f"{text}: {_START_AGAIN}")
         return {name: value for name, value in process.environ().items() if name != _TOKENS}
-
-    def _launch_of_running(self) -> Launch:
-        """Return how version 0.1 has started the workers, from the command line of one."""
-        for member in self._state.workers:
-            process = member._process()
-            if process is not None:
-                return Launch.of_command(process.cmdline(), process.cwd(), len(self._state.workers))
-        name = self._state.name
-        text = f"cluster {name!r} was started by an earlier version, and has no workers left"
-        raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
 
     def _retire(self, workers: list[ClusterProcess]) -> None:
         """Let workers finish their tasks and exit, however long that takes."""

@@ -24,8 +24,7 @@ METRICS = (PROCESSES, RESTARTS)
 
 # The application's own metrics are Prometheus text, for which the packed form has no place. They
 # are sent as a pseudo-metric of this name, without values, whose label names are the process id and
-# the texts. Even a supervisor of 0.2.0 accepts that form, so its reload can start processes of a
-# later version.
+# the texts.
 _APPLICATION = "holon_application"
 
 

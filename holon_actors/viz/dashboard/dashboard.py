@@ -74,8 +74,6 @@ class Dashboard(Lifecycle):
     - If a system has more than 20,000 actors, the page shows only the first ones and those that
       have messages.
     - Of several clusters with keyed actors, it shows the keys of the first.
-    - A process of an older release has only rates and errors, and such a coordinator lists its
-      newest 1,000 jobs and no workers.
     """
 
     def __init__(

@@ -1,7 +1,7 @@
-"""The program of a node, for 0.13.0 and for this version: hosts of orders, and an old caller.
+"""The program of a node, for the previous release and for this one: hosts of orders, and a caller.
 
-Only the handler `Order.place` needs this version. What it leaves in the store can wait for a
-rollback: only 0.13.0 hosts the couriers, and only its hosts run jobs.
+Only the previous release hosts the couriers, and only its hosts run jobs. So what this version
+leaves in the store has to wait for a rollback.
 """
 
 import asyncio
@@ -9,12 +9,15 @@ import json
 import sys
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 
+import holon_actors
 from holon_actors import Actor, DurableEngine, StoredActor, flow, handler
 from holon_actors.durable import JobUpdate
 from tests.actors.keyed.processes import run_node
+from tests.support.last_release import THIS_VERSION
 
-IS_OLD_RELEASE = not hasattr(StoredActor, "emit")
+IS_OLD_RELEASE = Path(holon_actors.__file__).parents[1] != THIS_VERSION.folder
 
 
 @flow

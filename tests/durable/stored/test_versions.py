@@ -1,4 +1,4 @@
-"""Hosts of stored actors are upgraded from 0.13.0, rolled back, and upgraded again."""
+"""Hosts of stored actors are upgraded from the previous release, and rolled back."""
 
 import asyncio
 import re
@@ -7,7 +7,6 @@ import sys
 from collections import Counter, defaultdict
 
 import pytest
-from holon_transports import CodecError
 
 from tests.actors.keyed.test_processes import Fleet
 from tests.durable.stored import order_nodes
@@ -87,10 +86,10 @@ class Shop:
 
 
 @pytest.fixture
-async def shop(tmp_path, release_0_13_0):
+async def shop(tmp_path, previous_release):
     fleet = Fleet(tmp_path, order_nodes.__name__)
     try:
-        await asyncio.gather(*(fleet.start(name, release_0_13_0) for name in ("voter0", *HOSTS)))
+        await asyncio.gather(*(fleet.start(name, previous_release) for name in ("voter0", *HOSTS)))
         await fleet.gateway.cluster.join(fleet.seeds[0], timeout=60, voter=False)
         yield Shop(fleet)
     finally:
@@ -98,14 +97,9 @@ async def shop(tmp_path, release_0_13_0):
 
 
 @pytest.mark.timeout(300)
-async def test_an_upgrade_and_its_rollback_lose_no_message_job_id_or_event(shop, release_0_13_0):
+async def test_an_upgrade_and_its_rollback_lose_no_message_job_id_or_event(shop, previous_release):
     fleet = shop.fleet
-    too_old = "runs a release of Holon before 0.14.0"
-    # The first call waits for its route, and the second has one.
-    with pytest.raises(CodecError, match=too_old):
-        await shop.place(KEYS[:1], [1])
-    with pytest.raises(CodecError, match=too_old):
-        await shop.read_history(KEYS[0])
+    await shop.place(KEYS[:1], [1])
 
     # The old host gets messages and jobs from the new one.
     await shop.replace("host0", THIS_VERSION)
@@ -119,7 +113,7 @@ async def test_an_upgrade_and_its_rollback_lose_no_message_job_id_or_event(shop,
     await shop.place(KEYS, [1, 2, 3, 4])
     await asyncio.gather(*(fleet.stop(host, signal.SIGKILL) for host in HOSTS))
 
-    await asyncio.gather(*(fleet.start(host, release_0_13_0) for host in HOSTS))
+    await asyncio.gather(*(fleet.start(host, previous_release) for host in HOSTS))
     await shop.find_keys_of("host0")
     await shop.check_messages(Courier)
     await shop.check_messages(Warehouse)

@@ -3,15 +3,9 @@
 import asyncio
 from urllib.parse import quote
 
-import pytest
-
 from holon_actors import ActorSystem
-from holon_actors.cli.attach.following import followed
-from holon_actors.cli.attach.targets import Access
 from holon_actors.viz import Dashboard
-from tests.actors.keyed.room_host import Room, list_host_arguments
 from tests.cli.attach import till_host
-from tests.deploy.probing import running
 from tests.durable.stored.kit import Account
 from tests.support import guestbook
 from tests.viz.dashboard.browser import AXE, opened, violations
@@ -125,9 +119,7 @@ async def check_last_cells(page, node, texts):
     await expect(row.locator("td:nth-last-child(-n+2)")).to_have_text(texts, timeout=60_000)
 
 
-async def test_a_host_shows_its_followers_and_one_of_release_0_13_leaves_them_blank(
-    release_0_13_0, tmp_path
-):
+async def test_a_host_shows_its_followers(tmp_path):
     store = tmp_path / "tills.db"
     async with ActorSystem("fresh", bind="tcp://127.0.0.1:0") as fresh, opened() as page:
         fresh.cluster.host(till_host.Till, store=store)
@@ -138,20 +130,6 @@ async def test_a_host_shows_its_followers_and_one_of_release_0_13_leaves_them_bl
             await check_page(page)
             await page.goto("about:blank")
         following.cancel()
-
-        (member,) = fresh.cluster.members
-        options = f"--join={member.address}", f"--store={store}", "--non-voter"
-        arguments = *till_host.list_host_arguments("old"), *options
-        with running(*arguments, version=release_0_13_0) as old:
-            async with followed(old.said["address"], Access(timeout_s=60)) as old_system:
-                for system in (fresh, old_system):
-                    async with Dashboard(system) as dashboard:
-                        await page.goto(f"{dashboard.address}/#/keys/Till")
-                        await check_last_cells(page, "fresh", ["none", "0"])
-                        await check_last_cells(page, "old", ["", ""])
-                        await page.goto("about:blank")
-            old.process.terminate()
-            await asyncio.to_thread(old.process.wait)
 
 
 def describe(name="Room", waits=(), stored=None, **host):
@@ -199,24 +177,3 @@ async def test_each_problem_of_a_name_has_its_alert_and_a_good_day_has_none(dash
         *alerts, of_many_names = await page.evaluate(ALERTS, [*surveys, many_names])
     assert alerts == [[] if title is None else [title] for _, title in table]
     assert len(of_many_names) == 3
-
-
-@pytest.mark.full
-async def test_release_0_12_is_shown_as_a_host_and_as_the_dashboards_process(release_0_12_0):
-    async with ActorSystem("seed", bind="tcp://127.0.0.1:0") as seed, opened() as page:
-        (member,) = seed.cluster.members
-        arguments = *list_host_arguments("old"), f"--join={member.address}"
-        with running(*arguments, version=release_0_12_0) as old:
-            await seed.cluster.ref(Room, "ada").ask(Room.say(), 60)
-            async with followed(old.said["address"], Access(timeout_s=60)) as old_system:
-                notes = {seed: "list no keys: old", old_system: "process runs Holon 0.12"}
-                for system, note in notes.items():
-                    async with Dashboard(system) as dashboard:
-                        await page.goto(f"{dashboard.address}/#/keys/Room")
-                        await sees(page, note, "#view")
-                        await sees(page, "not reported by Holon 0.12", "#view")
-                        await page.goto(f"{dashboard.address}/#/keys/Room/ada")
-                        await sees(page, "Actor on old", "#view")
-                        await page.goto("about:blank")
-            old.process.terminate()
-            await asyncio.to_thread(old.process.wait)

@@ -123,7 +123,7 @@ export function showNodes(container, members, links) {
     return [
       member.voter === false ? `${member.name} (non-voter)` : member.name,
       member.address,
-      member.version ?? "unknown", // Holon 0.1.0 does not report its version.
+      member.version ?? "unknown",
       tag(member.state, member.state === "alive"),
       ...linkCells(link),
     ];

@@ -7,7 +7,6 @@
 import { fill, h, svg } from "../dom.js";
 import { count, duration, nowSeconds, percent, rate, timeOfDay } from "../format.js";
 import { href, navigate } from "../router.js";
-import { quiet } from "../widgets.js";
 
 // The dimensions of a chart are in the units of its viewBox.
 const WIDTH = 600;
@@ -27,13 +26,6 @@ export function windowSelect(segments, params) {
   );
   const onchange = ({ target }) => navigate(href(segments, { q: params.q, window: target.value }));
   return h("select", { "aria-label": "Time window", onchange }, options);
-}
-
-export function olderVersionNote(hasOlderProcess) {
-  const text =
-    "A process runs an older version of Holon. Its calls are counted only while a page is open, " +
-    "and it reports no percentiles, tracebacks or traces.";
-  return hasOlderProcess ? quiet(text) : null;
 }
 
 // A line for the error of the last request, so that the data below it can stay.

@@ -9,7 +9,7 @@ import { duration, frameLocation, nowSeconds, plural, timeOfDay } from "../forma
 import { href } from "../router.js";
 import { showTable } from "../tables.js";
 import { link, panel, quiet } from "../widgets.js";
-import { errorLine, olderVersionNote, showCharts, windowSelect } from "./charts.js";
+import { errorLine, showCharts, windowSelect } from "./charts.js";
 
 const POLL_S = 2;
 
@@ -19,7 +19,6 @@ export function showFlow(element, params) {
   const causes = h("div", { class: "causes" });
   const slow = h("div");
   const nodes = h("div");
-  const notes = h("div");
   const error = errorLine();
   const title = h("h2", { class: "crumbs" }, link("#/flows", "Flows"), " / ", flow);
   const graphPanel = panel("Mean time of each node", null, nodes);
@@ -30,7 +29,7 @@ export function showFlow(element, params) {
     h(
       "div",
       { class: "grid" },
-      panel("Failed calls", null, causes, notes),
+      panel("Failed calls", null, causes),
       panel("Slowest calls", null, slow),
     ),
     graphPanel,
@@ -40,9 +39,8 @@ export function showFlow(element, params) {
     const response = await get("flow", { name: flow, window: params.window });
     error.show(null);
     showCharts(charts, response.figures, response.course);
-    const none = () => quiet(response.older ? "Not available." : "None.");
+    const none = () => quiet("None.");
     fill(causes, response.causes.length ? response.causes.map(causeElement) : none());
-    fill(notes, olderVersionNote(response.older));
     const columns = ["Duration", "Finished", "Trace"];
     if (response.slow.length) showTable(slow, "Slowest calls", columns, response.slow.map(slowRow));
     else fill(slow, none());

@@ -7,14 +7,7 @@ import { count, percent, plural, rate } from "../format.js";
 import { href, replaceUrl } from "../router.js";
 import { numeric, showTable } from "../tables.js";
 import { link, panel, quiet } from "../widgets.js";
-import {
-  errorLine,
-  latency,
-  olderVersionNote,
-  showCharts,
-  sparkline,
-  windowSelect,
-} from "./charts.js";
+import { errorLine, latency, showCharts, sparkline, windowSelect } from "./charts.js";
 
 const POLL_S = 2;
 const COLUMNS = [
@@ -55,7 +48,7 @@ export function showFlows(element, params, facts) {
     if (rows.length) showTable(list, "Flows", COLUMNS, rows);
     else fill(list, quiet(emptyText));
     const more = `${plural(response.more, "more flow")}: use the filter.`;
-    fill(notes, response.more ? quiet(more) : null, olderVersionNote(response.older));
+    fill(notes, response.more ? quiet(more) : null);
     const engineName = ({ process, name }) =>
       facts.processes.length > 1 ? `${process}: ${name}` : name;
     fill(

@@ -110,8 +110,8 @@ class Log {
   add({ log, logged }) {
     const { lines } = this;
     this.panel.hidden = false;
-    // Without a count (an earlier release), or with a new leader, the log starts again.
-    const hasRestarted = !logged || logged < this.nextLine;
+    // With a new leader, the log starts again.
+    const hasRestarted = logged < this.nextLine;
     if (hasRestarted) lines.replaceChildren();
     this.nextLine = hasRestarted ? 0 : logged;
     const isAtEnd = lines.scrollHeight - lines.scrollTop - lines.clientHeight < NEAR_END_PX;
@@ -119,7 +119,7 @@ class Log {
     while (lines.childElementCount > LINES_MAX) lines.firstElementChild.remove();
     if (isAtEnd) lines.scrollTop = lines.scrollHeight;
     const kept = lines.childElementCount;
-    const all = plural(Math.max(logged ?? 0, kept), "line");
+    const all = plural(Math.max(logged, kept), "line");
     this.note.textContent = logged > kept ? `${count(kept)} of ${all}` : all;
   }
 }

@@ -4,7 +4,7 @@
 
 import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
-import { count, nowSeconds } from "../format.js";
+import { nowSeconds } from "../format.js";
 import { href, replaceUrl } from "../router.js";
 import { numeric, showTable } from "../tables.js";
 import { badge, link, pager, panel, quiet, relativeTime, showError } from "../widgets.js";
@@ -88,7 +88,7 @@ function watch(list, query) {
   };
 }
 
-function showList(list, { jobs, has_more: hasMore, searched }, query) {
+function showList(list, { jobs, has_more: hasMore }, query) {
   const rows = h("div", {});
   const page = Number(query.page || 1);
   const emptyText = query.q || query.status || page > 1 ? "No job matches." : "No jobs yet.";
@@ -97,10 +97,7 @@ function showList(list, { jobs, has_more: hasMore, searched }, query) {
   const pageHref = (number) => href(["jobs"], { ...query, page: number > 1 ? number : null });
   const newer = page > 1 ? pageHref(page - 1) : null;
   const older = hasMore ? pageHref(page + 1) : null;
-  const limit =
-    "The coordinator runs an earlier release: " +
-    `only its newest ${count(searched)} jobs are listed.`;
-  fill(list, rows, pager(newer, older, ["Newer", "Older"]), searched ? quiet(limit) : null);
+  fill(list, rows, pager(newer, older, ["Newer", "Older"]));
 }
 
 function rowOf(job) {

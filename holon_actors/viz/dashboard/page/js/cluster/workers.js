@@ -15,8 +15,6 @@ const PAGE_SIZE = 100;
 const SHOWN_MAX = 5; // A row of the list names so many flows, and an alert so many workers.
 const STATE_LEVELS = { ready: "good", draining: "warn", unresponsive: "bad" };
 const COLUMNS = ["Worker", "State", "Labels", "Load", "Flows and code", "Release"];
-const EARLIER_RELEASE_NOTE =
-  "The coordinator runs an earlier release, which does not describe its workers.";
 
 export const title = "Workers";
 export const routes = ["/workers", "/workers/:name"];
@@ -45,8 +43,7 @@ export function alerts(facts) {
 export function render(element, { route, name, page }) {
   async function update() {
     const { workers, differences } = await get("cluster/workers");
-    if (workers === null) fill(element, panel("Workers", null, quiet(EARLIER_RELEASE_NOTE)));
-    else if (route === "/workers") {
+    if (route === "/workers") {
       fill(element, listPanel(workers, differences, Number(page) || 1));
     } else fill(element, workerPanels(workers, name, differences));
   }

@@ -1,7 +1,6 @@
 // Derives the alerts of keyed actors (see ../alerts.js) from a survey of their cluster.
 //
-// An alert is about a name, and never about a key. A host of release 0.12 reports no lease, fence
-// or age, and so causes none.
+// An alert is about a name, and never about a key.
 
 import { count, duration, plural } from "../format.js";
 import { href } from "../router.js";

@@ -1,7 +1,6 @@
 // Creates the tables of the Keys view from a survey. actors/keyed/reports.py defines its rows.
 //
-// A host that has not replied has null for its counts. One of release 0.12 has counts, and lacks
-// the other fields. One of 0.13 lacks only `clients`, `message_age_s` and `followers`.
+// A host that has not replied has null for its counts.
 
 import { h } from "../dom.js";
 import { count, duration, escapeControls, plural, rate } from "../format.js";
@@ -31,10 +30,6 @@ export function nodeText({ node, address }) {
   return h("span", {}, node, " ", h("span", { class: "quiet" }, address));
 }
 
-export function isOldHost(host) {
-  return host.actors !== null && host.has_lease === undefined;
-}
-
 // Returns the hosts of a name, and a table for each kind of delay that it has.
 export function nameTables(entry) {
   return [
@@ -53,7 +48,7 @@ export function section(title, table) {
 function hostsTable({ name, hosts }) {
   const isStored = hosts.some((host) => host.stored);
   const rows = hosts.map((host) => {
-    const counts = [host.actors, host.shards, host.moving, host.clients ?? null].map(countOrBlank);
+    const counts = [host.actors, host.shards, host.moving, host.clients].map(countOrBlank);
     const cells = [nodeText(host), leaseBadge(host), ...counts];
     return isStored ? [...cells, ...storedCells(host.stored)] : cells;
   });
@@ -67,7 +62,6 @@ function countOrBlank(number) {
 
 function leaseBadge(host) {
   if (host.actors === null) return badge("no reply", "warn");
-  if (isOldHost(host)) return badge("not reported by Holon 0.12");
   return host.has_lease ? badge("valid", "good") : badge("missing", "bad");
 }
 
@@ -77,8 +71,8 @@ function storedCells(stored) {
     count(stored.unsaved),
     count(stored.conflicts),
     delayOrBlank(stored.reminder_delay_s),
-    delayOrBlank(stored.message_age_s ?? null),
-    countOrBlank(stored.followers ?? null),
+    delayOrBlank(stored.message_age_s),
+    countOrBlank(stored.followers),
   ];
 }
 
@@ -100,7 +94,7 @@ export function waitsTable(name, waits) {
   const rows = waits.map((wait) => [
     nodeText(wait),
     count(wait.messages),
-    wait.age_s === undefined ? "unknown" : duration(wait.age_s),
+    duration(wait.age_s),
     wait.reason,
   ]);
   const columns = ["Member", numeric("Messages"), numeric("Oldest"), "Reason"];

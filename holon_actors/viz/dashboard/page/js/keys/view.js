@@ -12,7 +12,6 @@ import { link, panel, properties, quiet } from "../widgets.js";
 import { keyedAlerts } from "./alerts.js";
 import {
   busiestTable,
-  isOldHost,
   keyText,
   nameTables,
   nodeText,
@@ -109,16 +108,8 @@ function renderName(element, { name, limit = LIMITS[0] }, facts) {
   return followSurvey(body, "name", { name, limit }, (survey) => {
     const [entry] = survey.names;
     if (!entry) return panel(name, null, unknownNameNote(survey));
-    return panels(entry, busiestOf(entry));
+    return panels(entry, busiestTable(entry));
   });
-}
-
-function busiestOf(entry) {
-  if (!entry.busiest) return quiet("This dashboard's process runs Holon 0.12, and lists no keys.");
-  const oldNodes = entry.hosts.filter(isOldHost).map((host) => host.node);
-  if (!oldNodes.length) return busiestTable(entry);
-  const note = quiet(`Hosts with Holon 0.12 list no keys: ${oldNodes.join(", ")}.`);
-  return [busiestTable(entry), note];
 }
 
 function renderKey(element, { name, key }, facts) {
@@ -135,7 +126,7 @@ function renderKey(element, { name, key }, facts) {
   }
   const stop = followSurvey(running, "key", { name, key }, (survey) => {
     // A plain keyed actor has no stored state, and an entity may have the same name.
-    const isPlain = survey.names[0]?.hosts.some((host) => host.stored === null || isOldHost(host));
+    const isPlain = survey.names[0]?.hosts.some((host) => host.stored === null);
     const isStored = survey.names[0]?.hosts.some((host) => host.stored);
     if (!hasShownStored && (isStored || !isPlain)) showStored();
     const heading = [link(href(["keys", name]), name), " ", keyText(key)];
