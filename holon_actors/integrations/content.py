@@ -11,7 +11,6 @@ bytes, so a string that was written for bytes is *marked* with a prefix when it 
 from __future__ import annotations
 
 import json
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NoReturn
@@ -49,7 +48,7 @@ def _read_json(body: bytes, exact: bool) -> Any:
         except ValueError:  # The slower reader below accepts more, and has better messages.
             pass
     try:
-        text = _text_of(body)
+        text = body.decode(json.detect_encoding(body))
         decoder = _EXACT if exact else _PLAIN
         value = decoder.decode(text)
         if "\\u" in text:
@@ -69,15 +68,6 @@ def _read_json(body: bytes, exact: bool) -> Any:
         raise
     except ValueError as error:
         raise ContentError(f"the content is not JSON: {error}") from None
-
-
-def _text_of(body: bytes) -> str:
-    """Return the text without the byte order mark that Windows tools write."""
-    if body[:1] < b"\xef":  # Every byte order mark starts with 0xEF or a higher byte.
-        return body.decode()
-    if body.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-        return body.decode("utf-16")
-    return body.decode("utf-8-sig")
 
 
 def _may_overflow(text: bytes) -> bool:

@@ -66,7 +66,7 @@ def test_a_folder_is_not_an_input_file(tmp_path):
         (b"[1e999]", "1e999 is too large"),
         (b"-" + b"9" * 5000 + b".5", "99.5 is too large"),
         (b"[1] 2", "Extra data"),
-        (b'"\xff"', "not UTF-8 at line 1 column 2"),
+        (b'"\xff"', "not UTF-8 at line 1"),
         (b"[" * 500_000, "nested too deeply"),
         (b"1" * 5000, "not JSON"),
     ],

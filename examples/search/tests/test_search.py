@@ -58,7 +58,7 @@ def test_splitting_loses_no_word():
     assert " ".join(passages).split() == text.split()
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 async def test_files_are_found_by_their_words(encoding, tmp_path, without_model):
     assert ingest(write_texts(tmp_path, encoding)) == {"documents": 3, "passages": 3}
     (hit,) = await search("crème", limit=1)
@@ -68,10 +68,12 @@ async def test_files_are_found_by_their_words(encoding, tmp_path, without_model)
 def test_files_that_cannot_be_read_are_skipped_and_named(tmp_path, without_model, capsys):
     (tmp_path / "broken.md").symlink_to("missing")
     (tmp_path / "photo.txt").write_bytes(b"PNG\0")
+    (tmp_path / "windows.txt").write_text("crème", "cp1252")
     assert ingest(write_texts(tmp_path)) == {"documents": 3, "passages": 3}
-    broken, photo = capsys.readouterr().err.splitlines()
+    broken, photo, windows = capsys.readouterr().err.splitlines()
     assert "broken.md" in broken
     assert "photo.txt is not a text file" in photo
+    assert "windows.txt is not Unicode: save it as UTF-8" in windows
 
 
 async def test_a_document_replaces_an_earlier_one_of_its_name(without_model):

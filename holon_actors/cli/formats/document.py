@@ -56,7 +56,7 @@ def format_of(name: str) -> Format | None:
 def text_of(content: bytes, where: str, limit: int) -> str:
     """Return the text of a document of at most `limit` bytes, which may be compressed.
 
-    Raises InputRejected that names `where`, line and column.
+    Raises InputRejected that names `where`.
     """
     return decode_text(decompress(content, limit, where), where)
 

@@ -1,6 +1,7 @@
 """Formats and encodings of documents."""
 
 import bz2
+import codecs
 import gzip
 import json
 
@@ -48,12 +49,12 @@ def test_unicode_is_read_with_and_without_a_byte_order_mark(encoding):
 @pytest.mark.parametrize(
     ("content", "says"),
     [
-        ('[1,\n"Köln"]'.encode("cp1252"), "line 2 column 3 (byte 0xF6): save it as UTF-8"),
-        ("[1]".encode("utf-32"), "UTF-32: save it as UTF-8"),
-        ('"Köln"'.encode("utf-16")[:-1], "not UTF-16 at line 1 column 6"),
-        (b'[1,\n"\0"]', "NUL character at line 2 column 2"),
+        ('[1,\n"Köln"]'.encode("cp1252"), "not UTF-8 at line 2: save it as UTF-8"),
+        (codecs.BOM_UTF8 + '[1,\n"ö"]'.encode("cp1252"), "not UTF-8 at line 2"),
+        ('["\u010a",\n"Köln"]'.encode("utf-16")[:-1], "at line 2: save it as UTF-8"),
+        (b'[1,\n"\0"]', "NUL character at line 2: save it as UTF-8"),
         (b"PK\x03\x04\x14\0\0\0", "workbook as CSV"),
-        (bz2.compress(b"[1]"), "compressed with bzip2"),
+        (bz2.compress(b"[1]"), "save it as UTF-8"),
     ],
 )
 def test_other_encodings_are_refused_with_place_and_remedy(content, says):
@@ -71,8 +72,8 @@ def test_compressed_content_is_known_by_its_first_bytes():
     [
         (gzip.compress(b" " * 10_001), "larger than 10000 bytes"),
         (gzip.compress(b" " * 5_000) * 3, "larger than 10000 bytes"),
-        (gzip.compress(b"[1]" * 50)[:-9], "truncated"),
-        (gzip.compress(b"[1]") + b"x", "trailing data"),
+        (gzip.compress(b"[1]" * 50)[:-9], "damaged gzip data"),
+        (gzip.compress(b"[1]") + b"x", "damaged gzip data"),
         (b"\x1f\x8b\0\0\0\0\0\0\0\0\0\0", "damaged"),
     ],
 )

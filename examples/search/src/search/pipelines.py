@@ -1,7 +1,6 @@
 """What the server and the command line share: `add` stores a text, and `find` answers a query."""
 
-import codecs
-import logging
+import json
 import re
 from pathlib import Path
 
@@ -13,12 +12,10 @@ PASSAGE_WORDS = 100
 
 
 def decode(name: str, data: bytes) -> str:
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        text = data.decode("utf-16" if is_utf16 else "utf-8-sig")
+        text = data.decode(json.detect_encoding(data))
     except UnicodeDecodeError:
-        logging.getLogger(__name__).warning("%r is not Unicode: read as Windows-1252", name)
-        text = data.decode("cp1252", errors="replace")
+        raise Rejected(f"{name} is not Unicode: save it as UTF-8") from None
     return re.sub(r"\r\n?", "\n", text)
 
 
