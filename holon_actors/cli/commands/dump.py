@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import gzip
 import json
-import os
-from pathlib import Path
 
 import click
 
@@ -14,7 +12,6 @@ from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Access, split_words
-from holon_actors.cli.errors import OutputRejected
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.terminal_text import json_line
@@ -72,17 +69,6 @@ def _write(dump: Dump, file: str) -> None:
     if file == "-":
         click.echo(text)
     elif file.endswith(".gz"):
-        _write_compressed(text, Path(file))
+        write_file(file, gzip.compress(text.encode("utf-8", "surrogatepass")), "FILE")
     else:
         write_file(file, text + "\n", "FILE")
-
-
-def _write_compressed(text: str, path: Path) -> None:
-    draft = path.with_name(f".{path.name}.{os.getpid()}")
-    try:
-        draft.write_bytes(gzip.compress(text.encode("utf-8", "surrogatepass")))
-        draft.replace(path)
-    except OSError as error:
-        draft.unlink(missing_ok=True)
-        reason = (error.strerror or str(error)).lower()
-        raise OutputRejected("FILE", str(path), reason) from error

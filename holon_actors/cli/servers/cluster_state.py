@@ -16,6 +16,7 @@ from pathlib import Path
 from holon_actors.actors.admin.runtime_folder import folders_elsewhere, runtime_folder
 from holon_actors.cli.errors import ClusterNotFound
 from holon_actors.cli.servers.cluster_process import ClusterProcess
+from holon_actors.util.atomic_files import replace_file
 from holon_actors.util.posix import IS_POSIX
 
 if IS_POSIX:
@@ -107,9 +108,7 @@ class ClusterState:
             "draining": [member.name for member in self.members if member.is_draining],
             "launch": None if self.launch is None else asdict(self.launch),
         }
-        draft = self.folder / f"{_STATE}.tmp"
-        draft.write_text(json.dumps(state))
-        draft.replace(self.folder / _STATE)
+        replace_file(self.folder / _STATE, [json.dumps(state).encode()])
 
     @property
     def is_led_by_this_process(self) -> bool:

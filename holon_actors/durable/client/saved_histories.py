@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -21,6 +20,7 @@ from holon_actors.durable.rows import Head, JobRecord, keys
 from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range, Row
 from holon_actors.typed_values.setting_checks import require
+from holon_actors.util.atomic_files import replace_file
 
 # A page of results ends once it has this many bytes.
 _PAGE_BYTES = 2_000_000
@@ -55,7 +55,8 @@ async def export_job(
         raise _unwritable(file, _reason_of(error)) from error
     history = await read_history(connection, job_id, timeout_s)
     try:
-        await asyncio.to_thread(_replace, target, history_text(history))
+        pieces = map(str.encode, history_text(history))
+        await asyncio.to_thread(replace_file, target, pieces, is_private=True)
     except OSError as error:
         raise _unwritable(file, _reason_of(error)) from error
     return history
@@ -159,21 +160,6 @@ def _target_of(file: Path, spelled: str, store_name: str) -> Path:
     if str(target) in [os.path.realpath(store_name) + suffix for suffix in _STORE_SUFFIXES]:
         raise _unwritable(file, "it is the store")
     return target
-
-
-def _replace(target: Path, pieces: Iterable[str]) -> None:
-    """Write a file that only its owner can read, completely or not at all."""
-    handle, name = tempfile.mkstemp(dir=target.parent, prefix=".holon-export-")
-    draft = Path(name)
-    try:
-        with os.fdopen(handle, "w", encoding="utf-8") as file:
-            file.writelines(pieces)
-            file.flush()
-            os.fsync(handle)
-        draft.replace(target)
-    except BaseException:
-        draft.unlink(missing_ok=True)
-        raise
 
 
 def _unwritable(file: Path, reason: str) -> ConfigError:

@@ -22,6 +22,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.grpc.proto_text import field_type
+from holon_actors.util.atomic_files import replace_file
 
 FORMAT = "holon.proto-lock/1"
 # This stands for a message in the type of a field, so that renaming a class changes no type.
@@ -226,11 +227,8 @@ class ProtoLock:
         """Write the file, if `number` has changed anything."""
         if self._after == self._before and self._path.exists():
             return
-        target = self._path.resolve()
-        temporary = target.with_name(f".{target.name}.{os.getpid()}")
         try:
-            temporary.write_text(_text_of(self._after), encoding="utf-8")
-            temporary.replace(target)
+            replace_file(self._path, [_text_of(self._after).encode()])
         except OSError as error:
             hint = "update it with `holon serve --proto --proto-lock`, and commit it"
             raise self._error(f"cannot be written: {error.strerror}; {hint}") from None
