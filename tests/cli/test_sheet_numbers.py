@@ -30,9 +30,19 @@ READABLE = {
     "spaces": ("pieces;cost|3 400;2 345,60|7;-0,5", [[3400, 2345.6], [7, -0.5]]),
     "apostrophes": ("pieces;cost|3'400;2'345.60|7;0.5", [[3400, 2345.6], [7, 0.5]]),
     "decimal points": ('pieces,cost|"3,400","2,345.60"|7,0.5', [[3400, 2345.6], [7, 0.5]]),
+    "decimal points between semicolons": ("weight;cost|1.250;0.5", [[1.25, 0.5]]),
+    "decimal points between tabs": ("weight\tcost|1.250\t2.000", [[1.25, 2]]),
+    "a whole number between commas": ("pieces,cost|2.000,1.250", [[2, 1.25]]),
+    "thousands beside others": ("pieces;cost|2.000;1|1.500;2", [[2000, 1], [1500, 2]]),
     "a mark for each column": ("weight;cost|1.5;2,50|2.25;3,75", [[1.5, 2.5], [2.25, 3.75]]),
 }
 AMBIGUOUS = {
+    "whole thousands": "pieces;cost|2.000;1|3.000;2",
+    "whole thousands beside a small count": "pieces;cost|2.000;1|40;2",
+    "whole thousands beside decimal points": "pieces;cost|2.000;9.99",
+    "whole thousands in quotes": 'pieces;cost|"-2.000";1',
+    "whole thousands between tabs": "pieces\tcost|2.000\t1",
+    "three decimals between semicolons": "pieces;cost|1;1.250|2;7",
     "a comma among three decimals": 'weight,cost|2.125,1|4.500,1|"6,25",1',
     "the same with semicolons": "weight;cost|2.125;1|4.500;1|6,25;1",
     "a comma before a zero": "weight;cost|2.125;1|4.500;1|6,0;1",
@@ -66,7 +76,7 @@ def test_a_table_in_one_spelling_has_the_numbers_that_it_shows(run, name):
 
 
 @pytest.mark.parametrize("name", AMBIGUOUS)
-def test_a_table_is_rejected_if_one_cell_would_multiply_the_others(run, name):
+def test_a_table_is_rejected_if_a_number_may_be_a_thousand_times_larger(run, name):
     ended = run(AMBIGUOUS[name])
     assert (ended.code, ended.out) == (2, "")
     assert "line 2" in ended.err

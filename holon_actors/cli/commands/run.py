@@ -61,10 +61,10 @@ file has that name, causes a note on stderr.
 
 In CSV, `holon` detects the delimiter (comma, semicolon, tab or `|`), or reads it from a first line
 such as `sep=;`. Cells are strings, and the flow's types convert them to numbers and dates: `07`
-stays `07` for a `str`. If the delimiter is not a comma, a number such as `1.234` causes a note on
-stderr. A blank cell that its type rejects becomes `None` if the type allows that, and otherwise
-takes the default. If the flow rejects the table (with --keep-going, all its rows), it is read again
-as a spreadsheet saves it: with titles, similar column names, and local numbers and dates.
+stays `07` for a `str`. A blank cell that its type rejects becomes `None` if the type allows that,
+and otherwise takes the default. If the flow rejects the table (with --keep-going, all its rows), it
+is read again as a spreadsheet saves it: with titles, similar column names, and local numbers and
+dates.
 
 That second reading goes by the flow's type hints. The header is then the first line with all
 required fields, in which letter case, spaces, hyphens and underscores do not matter. A column of
@@ -75,7 +75,7 @@ file is rejected as ambiguous.
 One mistyped cell must not multiply a column by 1,000. So `1.250` becomes 1250 only in a column of
 integers, and only if the table's fractions have decimal commas. In a file with semicolons, `1,250`
 never becomes 1250. Semicolons without any fraction count as a sign of decimal commas, so `2.000`
-and `1.500` alone are 2000 and 1500 for an `int`.
+and `1.500` alone are 2000 and 1500 for an `int`. `2.000` alone is rejected as ambiguous.
 
 A field that has a `BeforeValidator` gets its cells as they are, because it may expect the file's
 own spelling. `holon call`, `holon test` and a submit by name convert no cells, so they need a plain

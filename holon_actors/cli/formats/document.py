@@ -80,7 +80,7 @@ def parse_text(text: str, where: str, form: Format, *, exact: bool = False) -> D
             case "csv":
                 from holon_actors.cli.formats.csv_text import parse_csv  # noqa: PLC0415
 
-                return Document(*parse_csv(text, where), has_rows=True, cells=True)
+                return Document(parse_csv(text, where), has_rows=True, cells=True)
             case "yaml":
                 from holon_actors.cli.formats.yaml_text import parse_yaml  # noqa: PLC0415
 

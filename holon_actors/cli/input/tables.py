@@ -1,7 +1,8 @@
 """Chooses how a CSV file is read for a flow, and finds the line and column of an invalid row.
 
 The *literal* reading takes the first line as the header, and each cell as it is. It stands if the
-flow accepts it. Otherwise the file is read again as a *sheet*: see `formats.sheets`.
+flow accepts it, and no point in a number may group thousands. Otherwise the file is read again as a
+*sheet*: see `formats.sheets`.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Document
 from holon_actors.cli.formats.csv_text import CsvTable, table_of
 from holon_actors.cli.formats.sheets import read_sheet
-from holon_actors.cli.formats.spellings import Kind
+from holon_actors.cli.formats.spellings import Kind, find_doubtful_point, has_decimal_points
 from holon_actors.cli.input.arguments import rejected_cells
 from holon_actors.cli.input.row_types import row_type_of
 from holon_actors.flows import Flow, FlowInputError
@@ -64,6 +65,8 @@ class InputTable:
             literal = table_of(text, self._where)
         except InputRejected:
             literal = None
+        if literal is not None and self._has_doubtful_point(literal):
+            literal = None
         if literal is not None and self._is_accepted(literal.rows):
             return literal
         try:
@@ -73,6 +76,24 @@ class InputTable:
             if literal and self._row_type.is_lazy and not self._odd_keys(literal.rows[:1]):
                 return literal
             raise
+
+    def _has_doubtful_point(self, table: CsvTable) -> bool:
+        """Return whether the flow would take a cell like `2.000` for 2, although it may be 2000."""
+        if table.delimiter == ",":
+            return False
+        integers = self._list_cells(table, "int")
+        if find_doubtful_point(integers) is not None:
+            return True
+        # Programs write three decimals between tabs and bars, but semicolons are a sign of a
+        # spreadsheet with decimal commas.
+        if table.delimiter != ";":
+            return False
+        numbers = self._list_cells(table, "number")
+        return find_doubtful_point(numbers) is not None and not has_decimal_points(numbers)
+
+    def _list_cells(self, table: CsvTable, kind: Kind) -> list[str]:
+        keys = [key for key in table.header if self._row_type.kind_of(key) == kind]
+        return [row[key] for key in keys for row in table.rows]
 
     def _is_accepted(self, rows: Rows) -> bool:
         # A table that the second reading cannot help is not validated here, because that would run

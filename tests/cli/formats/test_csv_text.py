@@ -3,14 +3,7 @@
 import pytest
 
 from holon_actors.cli.errors import InputRejected
-from holon_actors.cli.formats.csv_text import parse_csv as parse
-
-
-def parse_csv(text, where):
-    rows, notes = parse(text, where)
-    assert notes == ()
-    return rows
-
+from holon_actors.cli.formats.csv_text import parse_csv
 
 ROWS = [{"name": "bolt", "price": "1,5"}, {"name": "nut", "price": "07"}]
 
@@ -46,13 +39,14 @@ def test_blanks_after_the_delimiters_are_no_part_of_cells():
 
 
 @pytest.mark.parametrize("text", ["name;price\nbolt;1.234\n", 'sep=;\nprice\n"-1.234"'])
-def test_a_point_that_may_group_thousands_is_noted(text):
-    rows, (note,) = parse(text, "here")
-    assert rows[0]["price"] in ("1.234", "-1.234")
-    assert note.startswith("line ")
-    assert "1.234 has a decimal point" in note
-    assert parse("name,price\nbolt,1.234\n", "here")[1] == ()
-    assert parse("name;price\nbolt;1.2345\nnut;01.10.2024\n", "here")[1] == ()
+def test_without_types_a_point_that_may_group_thousands_is_rejected(text):
+    with pytest.raises(InputRejected, match=r"line \d, column 'price': the cell is ambiguous"):
+        parse_csv(text, "here")
+
+
+@pytest.mark.parametrize("text", ["a,b\n1,1.234\n", "a\tb\n1\t1.234\n", "a;b\n1;1.234\n2;0.5\n"])
+def test_a_decimal_point_stays(text):
+    assert parse_csv(text, "here")[0]["b"] == "1.234"
 
 
 def test_a_single_column_keeps_empty_cells_in_quotes():
