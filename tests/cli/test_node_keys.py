@@ -92,9 +92,12 @@ class Tally(StoredActor[Count]):
         self.state.total += amount
         return self.state.total
 
+class Apart(Tally):
+    pass
+
 def setup(system):
     system.cluster.host(Tally)
-    system.cluster.host(Tally, name="Apart", store=Path(__file__).with_name("apart.db"))
+    system.cluster.host(Apart, store=Path(__file__).with_name("apart.db"))
 """
 FLOW = """
 from holon_actors import flow

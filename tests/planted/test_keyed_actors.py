@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 
 from holon_actors.actors.cluster.cluster import Cluster
+from holon_actors.actors.cluster.join_history import JoinHistory
 from holon_actors.actors.keyed import pace, service
 from holon_actors.actors.keyed.core import ownership
 from holon_actors.actors.keyed.core.directory import Directory
@@ -154,7 +155,7 @@ REPLACED = scenarios.new_voters_know_a_blocked_host
 RESTART = scenarios.a_seed_that_restarts_waits_for_the_old_hosts
 CHANGED = scenarios.a_change_of_voters_costs_a_blocked_host_no_state
 STALLS = scenarios.keys_return_while_stalls_recur
-SECOND = scenarios.only_a_second_cluster_warns_of_its_seeds
+SECOND = scenarios.a_seed_that_restarts_cut_off_serves_no_key
 ABSENT_HOST = absences.an_absent_host_brings_no_old_state_back
 ABSENT_VOTER = absences.an_absent_voter_brings_no_old_state_back
 # The wide properties find these bugs too, but with fewer choices they take fewer seeds.
@@ -274,13 +275,7 @@ BUGS = {
         LOST,
     ),
     "a suspicion isolates a voter": (Isolation, "detect", doubts_at_first_suspicion, CHANGED, LOST),
-    "a second cluster is silent": (
-        service.KeyedActors,
-        "_warn_of_absent_seeds",
-        does_nothing,
-        SECOND,
-        "without a warning",
-    ),
+    "a lone seed serves": (JoinHistory, "list_lacking_seeds", returns([]), SECOND, TWICE),
     # Saves that queue
     "a queue gets no more time": (Host, "find_extra_time", returns(0.0), MANY_STOPS, LOST),
     "a join stops all keys at once": (Host, "count_movable_keys", returns(math.inf), JOIN, LOST),

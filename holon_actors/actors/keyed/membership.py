@@ -26,6 +26,8 @@ class MemberReader:
         self._system = system
         self._version: tuple[object, ...] | None = None
         self._states: dict[str, MemberState] = {}
+        # The absent seeds of a voter, if they are half of all or more, as of the last `read`.
+        self.lacking_seeds: list[str] = []
         me = NodeId(_NO_ADDRESS, system.incarnation)
         self._members = Members(
             me, True, (me,), (me,), {me.address: (me.incarnation, "alive")}, -math.inf
@@ -39,7 +41,15 @@ class MemberReader:
         me = cluster._me
         history = cluster._history
         farewells = cluster._farewells
-        version = (cluster._members_version, me, history.is_joining, history.joined_at, farewells)
+        version = (
+            cluster._members_version,
+            me,
+            history.is_joining,
+            history.joined_at,
+            history.met_seeds_at,
+            history.seeds,
+            farewells,
+        )
         if version != self._version:
             self._version = version
             self._members = self._convert(me, cluster._list_states())
@@ -69,6 +79,10 @@ class MemberReader:
         voters = [state for state in present if endpoint_url(state.address) not in non_voters]
         with_vote = quorum.voters(voters)
         voter_ids = tuple(NodeId(state.address, state.incarnation) for state in voters)
+        if cluster._is_voter:
+            lacking = cluster._history.list_lacking_seeds({state.address for state in present})
+            self.lacking_seeds = [endpoint_url(address) for address in lacking]
+        findable_since = compute_findable_since(cluster._history)
         # A node that has asked to join a cluster must not serve keys as a cluster of its own.
         is_outside = cluster._history.is_joining and len(present) < 2
         return Members(
@@ -77,6 +91,6 @@ class MemberReader:
             voters=voter_ids,
             voters_with_vote=tuple(voter for voter in voter_ids if voter.address in with_vote),
             states={state.address: (state.incarnation, state.state) for state in states},
-            findable_since=compute_findable_since(cluster._history),
+            findable_since=self._system._dispatcher.lease_clock.convert_to_latest(findable_since),
             farewells=frozenset(map(NodeId._make, cluster._farewells.items())),
         )

@@ -1,6 +1,6 @@
 """The requests that only the host of a stored actor understands.
 
-A host of plain keyed actors rejects them. A host of 0.13.0 could not decode them, and gets none.
+A host of plain keyed actors rejects them.
 """
 
 from __future__ import annotations

@@ -128,7 +128,7 @@ class SecondWriterCheck:
         (read,) = await read_keys(states.background, [key.name])
         rows, stored = read.decode(key.name, states.background)
         # Without its lease, this host may have a successor, which is right to write.
-        if not (saved.is_unchanged and states.lease.is_valid(states.clock())):
+        if not (saved.is_unchanged and states.host.has_lease()):
             return False
         if key.writes.is_based_on(stored):
             self._harmless_versions[key] = rows.row_version

@@ -50,6 +50,9 @@ class Node:
         is_member = states[self.me.address] == (self.me.incarnation, "alive")
         self.members = Members(self.me, is_member, voters, voters, states, -math.inf)
 
+    def get_heartbeat_s(self, address):
+        return None
+
     def is_up(self, address):
         pair = frozenset((self.me.address, address))
         return pair not in self.world.cuts and self.world.frozen not in pair

@@ -3,8 +3,6 @@ order, and all keys must answer at the end. They stay within the limits that the
 """
 
 import asyncio
-import contextlib
-import logging
 import math
 
 from holon_actors.testing import Constant, LinkProfile
@@ -394,39 +392,15 @@ async def a_seed_that_restarts_waits_for_the_old_hosts(sim):
     await site.settle(15)
 
 
-@contextlib.contextmanager
-def collect_warnings_of_seeds():
-    warnings = []
-
-    def collect(record):
-        if "without most of its seeds" in record.getMessage():
-            warnings.append(record.getMessage())
-        return True
-
-    # A simulation mutes this logger with a filter, so this one must come first.
-    logger = logging.getLogger("holon_actors.remote")
-    logger.filters.insert(0, collect)
-    try:
-        yield warnings
-    finally:
-        logger.removeFilter(collect)
-
-
-async def only_a_second_cluster_warns_of_its_seeds(sim):
-    """A seed restarts. If it is cut off, it runs each key a second time, as the manual states."""
+async def a_seed_that_restarts_cut_off_serves_no_key(sim):
     site = Site(sim)
-    with collect_warnings_of_seeds() as warnings:
-        await site.form(hosts=0, do_voters_host=True, are_all_seeds=True)
-        seed = pick_host(site)
-        is_cut_off = sim.draw("cut off", 2) == 1
-        if is_cut_off:
-            sim.network.isolate(seed)
-        await site.restart(seed, is_crash=True, pause_s=pick(sim, "away", (1, 12)))
-        await site.count_all(seed)
-        await site.count_all()
-        await asyncio.sleep(1)
-    assert warnings or not site.record.violations, "a key runs twice without a warning"
-    assert is_cut_off or not warnings, f"a right cluster warns: {warnings[0]}"
+    await site.form(hosts=0, do_voters_host=True, are_all_seeds=True)
+    seed = pick_host(site)
+    sim.network.isolate(seed)
+    await site.restart(seed, is_crash=True, pause_s=pick(sim, "away", (1, 12)))
+    await site.count_all(seed)
+    await site.count_all()
+    await site.settle(30)
 
 
 PROPERTIES = (
@@ -441,7 +415,7 @@ PROPERTIES = (
     a_change_of_voters_costs_a_blocked_host_no_state,
     keys_return_while_stalls_recur,
     a_seed_that_restarts_waits_for_the_old_hosts,
-    only_a_second_cluster_warns_of_its_seeds,
+    a_seed_that_restarts_cut_off_serves_no_key,
     an_absent_host_brings_no_old_state_back,
     an_absent_voter_brings_no_old_state_back,
     saves_that_queue_are_not_lost,

@@ -294,16 +294,3 @@ def test_a_host_that_a_voter_rejects_for_good_returns_as_a_new_incarnation():
         assert "host" in await ask_all(sim.node("b"), Tally.locate())
 
     simulate(main)
-
-
-@pytest.mark.parametrize(("started", "warning_count"), [("a", 1), ("ab", 0), ("abc", 0)])
-def test_a_cluster_warns_once_if_it_serves_keys_without_most_of_its_seeds(
-    keyed_log, started, warning_count
-):
-    async def main(sim):
-        await asyncio.gather(*(start_node(sim, name, VOTERS, Tally, {}) for name in started))
-        await ask_all(sim.node("a"), Tally.add(1))
-        await asyncio.sleep(20)
-
-    simulate(main)
-    assert keyed_log.text.count("serves keys without most of its seeds") == warning_count

@@ -109,10 +109,8 @@ def test_a_voter_that_was_blocked_passes_itself_on_only_after_the_farewells_of_a
     assert list(introduction.hosts) == ([members.me] if is_passed_on else [])
 
 
-def test_the_flags_of_a_renewal_arrive_and_are_false_in_the_messages_of_0_12_0():
+def test_the_flags_of_a_renewal_arrive():
     beat = make_beat(1.0, is_resuming=True)
     reply = Voter(Times.derive(1.0), 0.0).answer(HOST, beat, list_members(), 1.0)
     assert wire.unpack(wire.pack(beat)).is_resuming
     assert wire.unpack(wire.pack(reply)).is_unknown
-    assert not wire.unpack(wire.pack(beat)[:-1]).is_resuming
-    assert not wire.unpack(wire.pack(reply)[:-1]).is_unknown

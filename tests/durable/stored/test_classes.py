@@ -176,6 +176,10 @@ UPGRADE = {"upgrade": classmethod(lambda cls, state, version: state)}
         (host(define(version=2)), "no classmethod `upgrade`"),
         (host(define(members=UPGRADE)), "never called while its version is 1"),
         (host(define(name="a/b")), "a name must have"),
+        (
+            lambda system: system.cluster.host(Account, name="Savings", store=":memory:"),
+            r"class Other\(Account, name='Savings'\)",
+        ),
         (lambda _: define(name=7), "a string"),
         (lambda _: define(version=0), "at least 1"),
         (lambda _: define(save_every="often"), "save_every"),
