@@ -1,13 +1,14 @@
 """`FlowMeta`: the metadata of a flow, as plain, immutable values.
 
 Each value is checked when the flow is defined, by the table `_FACTS`, so that a wrong option fails
-where it is written. Metadata is pickled with its flow, by position: add new fields at the end.
+where it is written. Metadata is pickled with its flow, by position. So a new field needs a
+`__setstate__` that also takes the pickles of the last release.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from typing import Any, Literal, get_args
 
 from holon_actors.errors import ConfigError
@@ -72,17 +73,6 @@ class FlowMeta:
             object.__setattr__(self, "cancel_grace", float(grace_s))
         if isinstance(self.http, str):
             Route(self.http)  # This raises for an invalid route.
-
-
-def _restore(meta: FlowMeta, state: Sequence[Any]) -> None:
-    """Unpickle. Fields that the pickle of an earlier release lacks get their defaults."""
-    for index, field in enumerate(fields(meta)):
-        value = state[index] if index < len(state) else field.default
-        object.__setattr__(meta, field.name, value)
-
-
-# Before Python 3.11.4, `dataclass` replaces a method of this name in the class.
-FlowMeta.__setstate__ = _restore  # type: ignore[attr-defined]
 
 
 def _listed(labels: Any) -> Any:

@@ -69,7 +69,7 @@ class Route:
             parse_size(self.max_body, f"route {self.pattern!r}: max_body")
         if self.timeout is not None:
             timeout_s = parse_duration(self.timeout, f"route {self.pattern!r}: timeout")
-            # A `timedelta` becomes seconds, because nodes of older releases cannot read one.
+            # A `timedelta` becomes seconds, which is the form that other nodes read.
             if not isinstance(self.timeout, str | int):
                 object.__setattr__(self, "timeout", timeout_s)
         if self.responses is not None:

@@ -9,7 +9,7 @@ from typing import Any, Literal, Protocol, TypeVar, get_args, runtime_checkable
 from holon_actors.actors import message
 from holon_actors.util.wire_names import wire_named
 
-# Plain strings and not an enum: they are stored, sent to older releases, and printed.
+# Plain strings and not an enum: they are stored, sent to other nodes, and printed.
 JobStatus = Literal[
     "queued",
     "running",

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import pickle
-from dataclasses import fields
 from typing import Any
 
 import pytest
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows import FlowMeta, flow
+from holon_actors.flows import flow
 from holon_actors.flows.requirements import labels_of
 
 
@@ -30,10 +29,5 @@ def test_what_is_no_label_is_refused(labels: Any) -> None:
         flow(abs, requires=labels)
 
 
-def test_metadata_that_was_pickled_without_labels_has_none() -> None:
-    meta = FlowMeta(name="old", tags=("a",))
-    old: Any = FlowMeta.__new__(FlowMeta)
-    names = [f.name for f in fields(meta)]
-    old.__setstate__([getattr(meta, name) for name in names[: names.index("requires")]])
-    assert old == meta
+def test_a_pickled_flow_keeps_its_labels() -> None:
     assert pickle.loads(pickle.dumps(flow(abs, requires="gpu"))).meta.requires == ("gpu",)

@@ -16,7 +16,7 @@ from uuid import uuid4
 import pytest
 
 from holon_actors import ConfigError, Engine, NotAFlow, current_call, flow, flows, needs, resource
-from holon_actors.flows import FlowMeta, probing
+from holon_actors.flows import probing
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import StepInfo, current_step
 from holon_actors.flows.steps import step_flow
@@ -161,13 +161,11 @@ def test_an_invalid_option_of_a_durable_flow_is_rejected(option: dict[str, Any])
         flow(add_async, **option)
 
 
-def test_the_options_are_neither_inherited_nor_needed_in_older_pickles() -> None:
+def test_the_options_are_not_inherited() -> None:
     inner = flow(add_async, durable=True, global_concurrency=5)
-    older = object.__new__(FlowMeta)
-    older.__setstate__(inner.meta.__getstate__()[:-6])
     assert (inner.meta.durable, inner.meta.global_concurrency) == (True, 5)
-    for meta in (inner.retry().meta, older):
-        assert (meta.durable, meta.global_concurrency) == (False, None)
+    meta = inner.retry().meta
+    assert (meta.durable, meta.global_concurrency) == (False, None)
 
 
 @pytest.mark.parametrize(("local", "expected"), [(None, 2), (1, 1), (3, 2)])

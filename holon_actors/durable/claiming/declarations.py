@@ -6,12 +6,14 @@ worker serves an application of many files. But it must not take them while thei
 restarts, because it may lack that worker's settings and secrets.
 
 While an engine lives, its *lease*, the row that shows that it is alive, lists its flows. The write
-that deletes the lease leaves a row for each of them, with the time until which it counts.
+that deletes the lease leaves a `_Declarer`: a row with those flows, and the time until which they
+count.
 
 A deploy may move a flow from a worker's file into a module that the file imports. The worker must
 not wait for its own *predecessor* then: an engine with the same target, imports and labels, which
-has declared another flow that the worker still declares. So the same write leaves a `_Declarer`.
-Each flow's own row remains for engines of 0.5.0, and is all that they write.
+has declared another flow that the worker still declares.
+
+A store may also have a row for a single flow, as engines up to 0.14.0 write them.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from typing import NamedTuple
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Lease, Peers, keys, pack, unpack
-from holon_actors.storage.store import ABSENT, Write
+from holon_actors.storage.store import Write
 
 # The rows are read again after this time, as an engine may come and go between two polls.
 _READ_INTERVAL_S = 10.0
@@ -42,16 +44,18 @@ class _Declarer(NamedTuple):
     @classmethod
     def of(cls, lease: Lease, now: float) -> _Declarer:
         """Return the declarer of a lease that ends now."""
+        retention_s = lease.capabilities.get(Peers.RETENTION, _DEFAULT_RETENTION_S)
         sources = lease.capabilities.get(Peers.SOURCES, [])
-        return cls(_declared_until(lease, now), sources, lease.labels, _flows_of(lease))
+        flows = sorted({name for name, _version in lease.flows})
+        return cls(min(lease.until, now) + retention_s, sources, lease.labels, flows)
 
     def row(self) -> tuple[bytes, bytes]:
-        """Return its key and value. 0.5.0 takes them for those of a flow without a name."""
+        """Return its key and value. The empty name tells it from the row of a single flow."""
         digest = blake2b(pack(self.sources, self.labels, self.flows), digest_size=16).digest()
-        return _key_of("") + digest, pack("", *self)
+        return keys.DECLARED_FLOWS + keys.text("") + digest, pack("", *self)
 
     def is_predecessor_of(self, registry: Registry) -> bool:
-        """Return whether it was an earlier release of the worker that has this registry."""
+        """Return whether it was an earlier deploy of the worker that has this registry."""
         if not self.sources or self.sources != registry.worker_sources:
             return False
         has_common_flow = not all(map(registry.is_unknown, self.flows))
@@ -61,11 +65,7 @@ class _Declarer(NamedTuple):
 def declaration_rows(lease: Lease, now: float) -> list[tuple[bytes, bytes]]:
     """Return the keys and values that take the place of a lease which is deleted."""
     declarer = _Declarer.of(lease, now)
-    has_declarer = Peers.SOURCES in lease.capabilities
-    rows = [(_key_of(name), pack(name, declarer.until, has_declarer)) for name in declarer.flows]
-    if rows and has_declarer:
-        rows.append(declarer.row())
-    return rows
+    return [declarer.row()] if declarer.flows else []
 
 
 class Declarations:
@@ -94,17 +94,18 @@ class Declarations:
         """
         registry = self._registry
         if departed or now - self._read_at >= _READ_INTERVAL_S:
-            await self._read_and_complete(departed, now)
+            await self._read(now)
+            for lease in departed:  # The lease of a dead engine has not been deleted yet.
+                self._note(_Declarer.of(lease, now))
         declared = {name for name in registry.imported if self._end_of(name, 0.0) > now}
         has_changed = declared != registry.declared_elsewhere
         registry.declared_elsewhere = declared
         return has_changed
 
-    async def _read_and_complete(self, departed: Sequence[Lease], now: float) -> None:
-        """Read the rows, and write the missing ones: an engine before 0.5.0 leaves none."""
+    async def _read(self, now: float) -> None:
+        """Read the declarations in the store, and delete those that have ended."""
         connection = self._connection
         (rows,) = (await connection.read([keys.under(keys.DECLARED_FLOWS)])).rows
-        stamps = {row.key: row.stamp for row in rows}
         self._until = {}
         for row in rows:
             name, until, *details = unpack(row.value)
@@ -116,34 +117,9 @@ class Declarations:
                 self._note(_Declarer(until, *details[:3]))
             elif details[:1] != [True]:  # No `_Declarer` says who has declared this flow.
                 self._note(_Declarer(until, [], [], [name]))
-
-        for lease in departed:
-            if _Declarer.of(lease, now).is_predecessor_of(self._registry):
-                continue
-            until = _declared_until(lease, now)
-            for name in _flows_of(lease):
-                if name in self._registry.imported and self._until.get(name, 0.0) <= now:
-                    self._until[name] = until
-                    key = _key_of(name)
-                    expected = stamps.get(key, ABSENT)
-                    stamp = connection.new_row_version()
-                    await connection.write(Write(key, expected, stamp, pack(name, until)))
         self._read_at = now
 
     def _note(self, declarer: _Declarer) -> None:
         if not declarer.is_predecessor_of(self._registry):
             for name in declarer.flows:
                 self._until[name] = max(declarer.until, self._until.get(name, 0.0))
-
-
-def _declared_until(lease: Lease, now: float) -> float:
-    retention_s: float = lease.capabilities.get(Peers.RETENTION, _DEFAULT_RETENTION_S)
-    return min(lease.until, now) + retention_s
-
-
-def _flows_of(lease: Lease) -> list[str]:
-    return sorted({name for name, _version in lease.flows})
-
-
-def _key_of(flow: str) -> bytes:
-    return keys.DECLARED_FLOWS + keys.text(flow)

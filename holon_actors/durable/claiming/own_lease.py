@@ -137,6 +137,11 @@ class OwnLease:
         """True if another process can open the store, and can inherit descriptors."""
         return IS_POSIX and self._address is not None
 
+    async def check_peers(self) -> None:
+        """Raise `ConfigError` if the release of a live engine is too old to run beside this one."""
+        snapshot = await self._connection.foreground.read([keys.under(keys.LEASES)])
+        Peers.of(snapshot.rows[0], snapshot.now).check_releases()
+
     async def run_keeper(self) -> None:
         """Have a child process extend the lease whenever `renew` is late, until cancelled."""
         assert self._address is not None

@@ -277,8 +277,8 @@ class ReadyJobs:
         """Remove an outdated row by which a job was found, if no write of the job would remove it.
 
         There are two such cases. The queue of a key may have admitted the job after its
-        cancellation. Or an engine of 0.2.0, which knows only the queue of the flow, has changed the
-        job and left its other rows behind.
+        cancellation. Or the row is left from Holon 0.2.0, which changed a job without its other
+        rows.
         """
         connection = self._claimer.connection
         if ready.row_version is None or ready.is_plain:

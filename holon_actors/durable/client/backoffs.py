@@ -3,8 +3,8 @@
 Each backoff has a *record* with the time at which it is due. If an engine has the job in memory,
 that *owner* is asked to change the time. Otherwise the caller changes it, and queues the job.
 
-An owner of Holon 0.5.0 knows no such request, so the job is taken from it, as from an engine whose
-lease has expired. That is safe, because such a job counts as retrying only while no step runs.
+If the head of an owned job does not say that it has a backoff, as one of Holon 0.5.0 does not, the
+job is taken from its owner. That is safe, because it counts as retrying only while no step runs.
 """
 
 from __future__ import annotations

@@ -102,7 +102,6 @@ def _new_head(original: Head, before: str | int, new_id: str, nonce: bytes) -> H
         caller=original.caller,
         key=original.key,
         tags=original.tags,
-        needs_0_4=original.needs_0_4,
     )
 
 

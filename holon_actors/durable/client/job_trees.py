@@ -227,8 +227,8 @@ async def share_sibling_places(
     """Let the queued jobs of a flow start in the place of an ancestor that waits for them, and is
     in a sibling queue (see `rows.sibling_queues`).
 
-    A child normally has that right from its start. But neither an engine of 0.5.0 nor a client that
-    resumes the child knows which flows are siblings.
+    A child normally has that right from its start. But a child that 0.5.0 has stored lacks it, and
+    a client that resumes the child does not know which flows are siblings.
     """
     snapshot = await connection.read([keys.under(keys.places(name, key)) for name in siblings])
     holder_keys = [keys.head(unpack(row.value)[0]) for rows in snapshot.rows for row in rows]

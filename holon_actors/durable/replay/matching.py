@@ -19,9 +19,9 @@ Sleeps need more rules. They have no name, and one whose duration has changed ke
 they are matched by their order, and their lengths only show whether the code has removed or added
 one.
 
-A request to a model may have a *question*: a second digest, which releases before 0.6.0 neither
-store nor compare. A stored answer goes only to a call with the same question. A record without a
-question is matched as those releases do.
+A request to a model may have a *question*: a second digest, which records from before 0.6.0
+lack. A stored answer goes only to a call with the same question. A record without a question is
+matched by its name and input alone.
 """
 
 from __future__ import annotations

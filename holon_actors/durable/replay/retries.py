@@ -9,8 +9,6 @@ attempts keep their records. The backoff after them has the number of failures a
 each *late attempt* after that has a scope of its own. When a late attempt has failed and its
 backoff is over, its records are deleted and that number is raised, as in an iteration of a loop. So
 a replay runs the first attempts and the last one.
-
-An engine of 0.2.0 finds the records of the last attempt by their names and inputs.
 """
 
 from __future__ import annotations

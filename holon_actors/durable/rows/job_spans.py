@@ -38,8 +38,8 @@ class JobSpan(NamedTuple):
 
     @classmethod
     def below(cls, parent: TraceContext, nonce: bytes) -> JobSpan:
-        """Return the first span of a job. Its id follows from the nonce, so it is the same after an
-        engine of 0.2.0 has dropped it from the row.
+        """Return the first span of a job. Its id follows from the nonce, so it is the same for a
+        stored head that lacks the span.
         """
         return cls(parent.trace_id, _digits(nonce, 8), parent.sampled, parent.span_id)
 

@@ -44,7 +44,7 @@ _STARTING_MAX = 128
 # Bounds for the time after which a queue looks for starts that have left no marker.
 _CHECK_MIN_S = 0.1
 _CHECK_MAX_S = 600.0
-# The same for a queue that waits for a sibling, which an engine of 0.5.0 leaves no marker for.
+# The same for a queue that waits for a sibling, for which 0.5.0 has stored no marker.
 _SIBLING_CHECK_MIN_S = 1.0
 _SIBLING_CHECK_MAX_S = 60.0
 
@@ -76,13 +76,13 @@ class QueueState(Layout):
     # When the queue last admitted a job.
     served_at: float = 0.0
     paced_until: float = 0.0  # when its starts so far would be over at an even pace
-    # An engine of 0.3.0 drops the fields from here on.
+    # A row that 0.3.0 has written lacks the fields from here on.
     paced_at: float | None = None  # The time of the last start.
     distance_s: float | None = None  # The rate's time between two starts, as of the last start.
     # The limits from which `next_row` and `held_by` were computed.
     limits: list[float | None] | None = None
     starting: Sequence[Sequence[Any]] = ()  # Each entry has the fields of a `_Starting`.
-    siblings: Sequence[str] = ()  # See `KeyLimits`. An engine before 0.7.0 drops this field.
+    siblings: Sequence[str] = ()  # See `KeyLimits`. Rows from before 0.7.0 lack this field.
 
     def paced_by(self, rate: Rate) -> float:
         """Return `paced_until` for a rate that may have changed. At most one burst counts."""

@@ -5,8 +5,7 @@ A job has *started* once one of its steps has, or it has recorded a wait, a chil
 a limit. Until its start a job has had no effect, so it can be held back, replaced or stopped
 without its code.
 
-A "claimed" job is stored as a started one with a further field. An engine of 0.3.0 ignores or drops
-that field, and so treats the job like one that it has claimed itself.
+A "claimed" job is stored as a started one with a further field.
 
 The state is stored in the job's *head*, the row with its status. A job with a key needs a *place*,
 which counts for `key_concurrency`, and gets it when the queue of its key *admits* it.

@@ -7,9 +7,8 @@ the last value that it has passed to `flows.set_progress`. Their rows are:
     j ID s LAST     a chunk: adjacent values of the output, under the id of the last one
     j ID p          the progress
 
-The job's row guards them, and 0.2.0 deletes them with the job. The state lies between the job's row
-and its input, so that one range has it with either of them. It is not in the job's row, because
-0.2.0 would drop it there. Ids count from 1 and have no gaps.
+The job's row guards them. The state lies between the job's row and its input, so that one range has
+it with either of them. Ids count from 1 and have no gaps.
 
 A *record* holds the result of a step. The *durable function* is the job's own code, which a
 *replay* runs again from its start.

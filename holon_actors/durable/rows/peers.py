@@ -13,18 +13,21 @@ from typing import Any
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Lease
+from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Row
+
+_OLDEST_RELEASE = (0, 14)  # The oldest release whose engines may share a store with this one.
 
 
 class Peers:
     """The engines whose leases have not expired, in the order in which they started."""
 
-    # The names of entries in `Lease.capabilities`. An engine of 0.3.0 has none of them.
+    # The names of entries in `Lease.capabilities`. A stored lease may lack any of them.
     RETENTION = "retention"  # The engine's retention, in seconds.
-    FAILED_RETENTION = "failed-retention"  # The same for failed jobs. It is new in 0.6.0.
+    FAILED_RETENTION = "failed-retention"  # The same for failed jobs.
     FALLBACKS = "fallbacks"  # The flows that the engine runs while no engine has them registered.
     LEFT_TO_OTHERS = "left"  # The flows that it imports, but leaves to engines that have stopped.
-    SOURCES = "sources"  # A worker's target and imports, or an empty list. It is new in 0.6.0.
+    SOURCES = "sources"  # A worker's target and imports, or an empty list.
     FULL = "full"  # The engine had no free slot at its last renewal.
     DRAINING = "draining"  # The engine is shutting down, and takes no further job.
     CONSUMER = "consumer"  # The lease is that of a `JobConsumer`, and not of an engine.
@@ -49,6 +52,18 @@ class Peers:
         """Return the engines that are alive according to the rows of all leases."""
         leases = (Lease.of(row.value) for row in rows)
         return cls(lease for lease in leases if lease.until > now)
+
+    def check_releases(self) -> None:
+        """Raise `ConfigError` if an engine runs a release that is too old to share the store."""
+        for lease in self.leases:
+            major, minor, *_ = lease.holon_version.split(".")
+            if (int(major), int(minor)) < _OLDEST_RELEASE:
+                oldest = "{}.{}.0".format(*_OLDEST_RELEASE)
+                raise ConfigError(
+                    f"engine {lease.engine} runs Holon {lease.holon_version} on this store, and"
+                    f" this release works only beside {oldest} or later: stop or upgrade that"
+                    f" engine first. If it has crashed, its lease ends within {lease.lease_s:g} s"
+                )
 
     def has(self, flow: str) -> bool:
         """Return whether some engine has a flow registered."""

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import expiry_of
-from holon_actors.durable.rows.layouts import HOLON_VERSION, Layout, Lease, pack, unpack
+from holon_actors.durable.rows.layouts import Layout, Lease, pack, unpack
 from holon_actors.durable.rows.peers import Peers
 from holon_actors.durable.rows.schedule_times import SECOND, Times, job_id_of, time_of
 from holon_actors.storage.store import ABSENT, Row, Write
@@ -130,14 +130,13 @@ def due_prefix(flow: str) -> bytes:
 
 def firing_since(peers: Peers) -> dict[str, int]:
     """Return the flows whose stored schedules a running engine fires, each with the start of the
-    oldest such engine. Those of 0.2.0 fire none.
+    oldest such engine.
     """
     started_at: dict[str, int] = {}
     for lease in reversed(peers.leases):  # Older engines come last, and overwrite newer ones.
-        if HOLON_VERSION in lease.capabilities:
-            registered = [name for name, _ in lease.flows]
-            for flow in (*registered, *lease.capabilities.get(peers.FALLBACKS, ())):
-                started_at[flow] = time_of(lease.started_at)
+        registered = [name for name, _ in lease.flows]
+        for flow in (*registered, *lease.capabilities.get(peers.FALLBACKS, ())):
+            started_at[flow] = time_of(lease.started_at)
     return started_at
 
 

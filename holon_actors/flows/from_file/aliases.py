@@ -2,14 +2,12 @@
 
 A *flow file* is a Python file that the user has named, as in `load_flow(path)`. Its *neighbours*
 are the modules beside it, which it may import by their plain names. A *source root* is a directory,
-such as `src`, that holds top-level packages. The module keeps its real `__name__`. There are three
+such as `src`, that holds top-level packages. The module keeps its real `__name__`. There are two
 kinds of alias:
 
 - The plain name of a neighbour, while a flow file is loaded: for `import_module("place")` and the
   like, which are no import statements.
 - A name that includes the source root: `src.shop.orders` for `shop.orders`.
-- The names that such modules had in version 0.1, in pickles. They consist of this package's name
-  and the path: `holon_actors.flows.from_file._2fhome_2fada_2forders_2epy`.
 """
 
 from __future__ import annotations
@@ -24,11 +22,9 @@ from pathlib import Path
 from threading import local
 from types import ModuleType
 
-from holon_actors.flows.from_file.naming import name_module, places_of
+from holon_actors.flows.from_file.naming import places_of
 from holon_actors.flows.from_file.neighbours import neighbour
 from holon_actors.interprocess.module_places import PLACES, import_roots
-
-_PACKAGE = __name__.rpartition(".")[0]
 
 
 class _Loading(local):
@@ -99,13 +95,9 @@ class AliasFinder:
         cls, name: str, path: Sequence[str] | None = None, _target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Return a spec that leads to the module of the alias, or None for other names."""
-        if name.startswith(f"{_PACKAGE}._"):
-            file = _path_of(name)
-            own_name = name_module(file, is_flow_file=True) if file.is_file() else None
-        elif path is None and _loading.file is not None:
-            own_name = neighbour(_loading.file, name)
-        else:
+        if path is not None or _loading.file is None:
             return None
+        own_name = neighbour(_loading.file, name)
         return None if own_name is None else ModuleSpec(name, _AliasLoader(own_name))
 
 
@@ -120,13 +112,3 @@ class _AliasLoader(Loader):
         # The importer returns what is in `sys.modules` afterwards.
         sys.modules[module.__name__] = import_module(self._own_name)
         _loading.aliases.append(module.__name__)
-
-
-def _path_of(name: str) -> Path:
-    """Return the path that is coded in a name of version 0.1."""
-    first, *escaped = name.removeprefix(f"{_PACKAGE}.").split("_")
-    raw = first.encode()
-    for piece in escaped:
-        # Each underscore is followed by the two hexadecimal digits of one byte.
-        raw += bytes([int(piece[:2], 16)]) + piece[2:].encode()
-    return Path(raw.decode(errors="surrogateescape"))

@@ -290,7 +290,7 @@ class Deliveries(bootsteps.StartStopStep):
     async def _check_unstarted(self) -> float:
         """Drop the waiting messages if they must not start, or else look for their revocations.
 
-        The command `revoke` does not come from clients of 0.5.0, or without remote control.
+        The command `revoke` does not come from clients without remote control.
         """
         unstarted = self._unstarted.copy()
         if not self.may_start_tasks:

@@ -102,7 +102,7 @@ class DurableModel(Proxy):
             warn_unless_step(tool)
         recorder = active_probe.get()
         assert isinstance(recorder, Recorder)
-        # The question is not the step's key, because earlier releases have to find the step too.
+        # The question is not the step's key, because stored records may lack it.
         record = partial(flows.record, self.durable_agent.name, request)
         return await recorder.with_question(question_digest(input), record)
 

@@ -128,7 +128,7 @@ def _options(url: str, query: str) -> dict[str, Any]:
 def _warn_of_decoding() -> None:
     """Warn that `decode_responses` is ignored.
 
-    It is no error, because earlier releases accept it, so that other clients can share the URL.
+    It is no error, so that other clients can share the URL.
     """
     _logger.warning(
         "decode_responses in a Redis URL has no effect on Holon, which decodes values itself: "

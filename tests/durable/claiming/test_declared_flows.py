@@ -10,8 +10,9 @@ import pytest
 from holon_actors import current_call, flow, flows
 from holon_actors.cli.servers.durable_file import DurableFile, load_durable
 from holon_actors.durable import DurableEngine, Schedule
-from holon_actors.durable.claiming import own_lease
 from holon_actors.durable.inspection import check_jobs
+from holon_actors.durable.rows import keys, pack
+from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.flow_warnings import warn_once
 from tests.durable.kit import simulated
 
@@ -68,11 +69,8 @@ async def test_a_child_job_waits_for_that_worker_too(world):
     assert await job == "by its worker"
 
 
-@pytest.mark.parametrize("leaves_rows", [True, False], ids=["this version", "an earlier version"])
 @simulated
-async def test_a_declaration_ends_with_the_retention(world, leaves_rows, monkeypatch):
-    if not leaves_rows:
-        monkeypatch.setattr(own_lease, "declaration_rows", lambda lease, now: [])
+async def test_a_declaration_ends_with_the_retention(world):
     bill = world.step("bill")
     node = await world.start(bill, retention="60s")
     await start_importer(world, bill)
@@ -82,6 +80,20 @@ async def test_a_declaration_ends_with_the_retention(world, leaves_rows, monkeyp
     assert await world.status(job) == "queued"
     async with asyncio.timeout(30):
         assert await job == 3
+
+
+@simulated
+async def test_the_stored_row_of_a_single_flow_is_a_declaration(world):
+    await world.client.count()
+    connection = world.client._jobs.connection
+    key = keys.DECLARED_FLOWS + keys.text("bill")
+    row = pack("bill", connection.now() + 60)
+    await connection.write(Write(key, ABSENT, connection.new_row_version(), row))
+    await start_importer(world, world.step("bill"))
+    job = await world.client.submit("bill", 3)
+    await asyncio.sleep(40)
+    assert await world.status(job) == "queued"
+    assert await asyncio.wait_for(job, 60) == 3
 
 
 async def start_worker(world, own_flows, imported=(), target="app.py", **settings):

@@ -5,12 +5,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import product
 
-import msgpack
 import pytest
 
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Range
 from tests.durable.kit import CountingStore, all_rows, simulated
 
@@ -61,7 +59,7 @@ async def test_texts_that_differ_only_at_their_end_or_in_control_characters_are_
 
 
 @simulated
-async def test_descendants_inherit_tags_and_an_older_engine_cannot_read_their_rows(world):
+async def test_descendants_inherit_tags(world):
     leaf = world.step("leaf")
     top = flow(flows.child(flow(flows.child(leaf), name="middle")), name="top")
     await world.start(top)
@@ -70,8 +68,6 @@ async def test_descendants_inherit_tags_and_an_older_engine_cannot_read_their_ro
     assert [(job.flow, job.tags) for job in jobs] == [
         (name, ("b", "a")) for name in ("leaf", "middle", "top")
     ]
-    rows = await world.client._jobs.connection.get([keys.head(job.id) for job in jobs])
-    assert {msgpack.unpackb(row.value)[0] for row in rows} == {2}
 
 
 @simulated

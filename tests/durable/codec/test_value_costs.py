@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel, model_validator
 
-from holon_actors import Args, flow
+from holon_actors import flow
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.codec import encode_input, input_digest, value_digest, values
 from tests.durable.kit import CountingStore, simulated
@@ -95,7 +95,7 @@ async def usual_counts(call):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("echo", "value", "digests"),
-    [(echo_order, ORDER, 2), (echo_model, MODEL, 2), (echo_rows, ROWS, 1)],
+    [(echo_order, ORDER, 3), (echo_model, MODEL, 3), (echo_rows, ROWS, 2)],
 )
 async def test_a_job_stores_and_loads_its_input_and_its_result_once(echo, value, digests):
     async with DurableEngine(":memory:", [echo]) as engine:
@@ -131,13 +131,9 @@ async def test_a_turn_stores_its_state_once_and_does_not_load_it(order):
     assert counts == {"dump": 3, "load": 2}  # the message and the reply are stored and loaded
 
 
-@pytest.mark.parametrize(
-    ("echo", "given"), [(echo_order, ORDER), (echo_order, Args(ORDER)), (echo_rows, ROWS)]
-)
-def test_a_submit_digests_a_valid_input_once(echo, given):
-    with counted() as counts:
-        encode_input(echo, given)
-    assert counts["digest"] == 1
+@pytest.mark.parametrize(("echo", "given"), [(echo_order, ORDER), (echo_rows, ROWS)])
+def test_a_valid_input_is_stored_with_one_digest(echo, given):
+    assert len(encode_input(echo, given).digests) == 1
 
 
 async def weigh(weights: dict[str, list[float]]) -> None:

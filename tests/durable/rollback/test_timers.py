@@ -1,4 +1,4 @@
-"""A job with asyncio's timers in a store that this version shares with 0.3.0."""
+"""A job with asyncio's timers that 0.3.0 has left paused in a store."""
 
 import asyncio
 import sys
@@ -20,14 +20,8 @@ async def naps() -> str:
     return await flows.wait_for_event("go", str)
 
 
-@flow(durable=True)
-async def other() -> str:
-    await flows.sleep(0.01)
-    return "other"
-
-
 async def _run(store, action):
-    async with DurableEngine(store, [naps, other]) as engine:
+    async with DurableEngine(store, [naps]) as engine:
         if action == "pause":
             with suppress(JobPaused):
                 await engine.execute(naps, id="job")
@@ -35,9 +29,7 @@ async def _run(store, action):
             await engine.resume("job")
             await anext(aiter(engine.job("job").stream()))
         else:
-            sys.stdout.write(
-                await (engine.execute(other) if action == "other" else engine.job("job"))
-            )
+            sys.stdout.write(await engine.job("job"))
     if action == "resume":
         async with DurableEngine(store) as client:
             await client.send_event("job", "go", "done")
@@ -48,9 +40,8 @@ def main():
 
 
 @pytest.mark.full
-def test_a_job_that_paused_for_a_sleep_resumes_and_0_3_0_then_skips_it(release_0_3_0, tmp_path):
+def test_a_job_that_paused_for_a_sleep_resumes(release_0_3_0, tmp_path):
     program = "tests.durable.rollback.test_timers", str(tmp_path / "jobs.db")
     release_0_3_0.run(*program, "pause")
     THIS_VERSION.run(*program, "resume")
-    assert release_0_3_0.run(*program, "other") == "other"
     assert THIS_VERSION.run(*program, "finish") == "done"

@@ -7,7 +7,6 @@ import pytest
 from holon_actors import ConfigError, current_call, flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.rows import keys
-from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range
 from tests.durable.kit import CountingStore, simulated
 
@@ -272,16 +271,6 @@ async def test_replace_postpones_a_job_to_at_most_ten_times_its_delay(world):
         await asyncio.sleep(1.1)
     assert len({job.id for job in jobs}) == 2
     assert [await jobs[0], await jobs[-1]] == [(27, 30), (29, 35)]
-
-
-@simulated
-async def test_the_row_of_a_job_with_a_key_has_a_format_that_0_2_0_skips(world):
-    await world.client.submit("job", id="plain")
-    await world.client.submit("job", id="keyed", key="a")
-    rows = world.sim.store().table.rows
-    assert [rows[keys.head(job_id)].value[3] for job_id in ("plain", "keyed")] == [1, 2]
-    with pytest.raises(KeyReused):
-        await world.client.submit("job", id="keyed", key="b")
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,7 @@
 from __future__ import annotations
 
-import pickle
 import sys
-from importlib import import_module
 from pathlib import Path
-
-import pytest
 
 from holon_actors.flows import load_flow
 
@@ -21,26 +17,6 @@ class Box:
 def boxed(size: int) -> Box:
     return Box(size)
 """
-
-
-def name_in_version_0_1(path: Path) -> str:
-    coded = "".join(c if c.isalnum() else f"_{ord(c):02x}" for c in str(path))
-    return f"holon_actors.flows.from_file.{coded}"
-
-
-def test_pickles_of_version_0_1_can_still_be_read(tmp_path: Path) -> None:
-    file = tmp_path / "old boxes.py"
-    file.write_text(BOX)
-    name = name_in_version_0_1(file)
-    pickled = f"c{name}\nBox\n(I7\ntR.".encode()
-    box = pickle.loads(pickled)
-    assert box == load_flow(str(file))(7)
-    assert import_module(name) is sys.modules[type(box).__module__]
-
-
-def test_a_missing_file_is_a_missing_module(tmp_path: Path) -> None:
-    with pytest.raises(ModuleNotFoundError, match="gone"):
-        import_module(name_in_version_0_1(tmp_path / "gone.py"))
 
 
 def test_aliases_end_with_the_loading(tmp_path: Path) -> None:
