@@ -25,6 +25,7 @@ from typing import NamedTuple
 import zmq
 
 from holon_transports.endpoints import Endpoint, TcpEndpoint
+from holon_transports.zeromq._local_users import find_peer_user
 from holon_transports.zeromq.settings import ZmqSettings
 
 # Three fields of `struct tcp_info`: tcpi_state, tcpi_last_data_recv (ms) and tcpi_bytes_received.
@@ -54,6 +55,12 @@ def is_open(descriptor: int, endpoint: str) -> bool:
     """Return whether `descriptor` is a connection that `endpoint` accepted."""
     with _borrow(descriptor) as connection:
         return connection is not None and _is_at(connection, endpoint)
+
+
+def find_user(descriptor: int) -> int | None:
+    """See `find_peer_user`."""
+    with _borrow(descriptor) as connection:
+        return None if connection is None else find_peer_user(connection)
 
 
 def hang_up(descriptor: int, endpoint: str) -> None:

@@ -40,8 +40,8 @@ class ZmqTransport:
     """The ZeroMQ `Transport` of one node.
 
     `system_name` is the name of the node's system, for log lines. Without `security` the transport
-    connects to this machine only, unless `insecure` is set: then everybody who can reach the
-    network can read and send messages.
+    connects to this machine only, and on Linux it accepts only its own user and root. With
+    `insecure`, everybody who can reach the network can read and send messages.
     """
 
     def __init__(
@@ -78,7 +78,9 @@ class ZmqTransport:
     def bind(self, endpoint: str) -> str:
         transport_context = self._open_context()
         keys = self._authority.keys if self._authority else None
-        listener = Listener(transport_context, self._allowed(endpoint), keys)
+        listener = Listener(
+            transport_context, self._allowed(endpoint), keys, is_insecure=self._insecure
+        )
         self._listeners.append(listener)
         return listener.endpoint
 
