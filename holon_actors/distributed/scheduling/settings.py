@@ -23,8 +23,9 @@ class SchedulingSettings:
       return within 30 seconds, so `PoisonTask` waits for that time, unless the worker is known to
       have exited. If the task of a worker that has returned fails, the loss counts after all, and
       the task runs again. On the last attempt, the job fails with the task's own error.
-    - `straggler_factor`: when a batch has taken this many times its usual time, another worker gets
-      a copy. That never happens before `straggler_min`.
+    - `straggler_factor`, `straggler_min`: setting either one lets tasks run twice, to get past a
+      slow worker. When a batch has taken `straggler_factor` times its usual time (3), and at least
+      `straggler_min` (1), an idle worker gets a copy.
     - `keep`: how long the result of a submitted job can be read. Beyond `keep_max` results or
       `keep_bytes_max` bytes, the oldest go sooner. A job whose result stays at a worker keeps its
       input, to run again. Once such results were read, their inputs have the same limit of bytes.
@@ -48,9 +49,10 @@ class SchedulingSettings:
     # A task that has ended this many workers is not retried.
     poison_threshold: int = 3
     # When a batch has taken this many times its usual time, another worker gets a copy of it.
-    straggler_factor: float = 3.0
+    # Without this and the next field, nothing is copied.
+    straggler_factor: float | None = None
     # No batch is copied sooner than this. It must exceed the jitter of a busy machine.
-    straggler_min: float = 1.0
+    straggler_min: float | None = None
     # How long the results of a submitted job can be read after its end.
     keep: float = 3_600.0
     # Beyond this many ended jobs, or this size of their results, the oldest are forgotten sooner.
@@ -62,5 +64,5 @@ class SchedulingSettings:
         for name in ("batch", "slice", "batch_max", "batch_bytes_max", "poison_threshold", *_KEEP):
             if not getattr(self, name) > 0:
                 raise ConfigError(f"{name}={getattr(self, name)}: must be greater than 0")
-        if not self.straggler_factor > 1:
+        if self.straggler_factor is not None and not self.straggler_factor > 1:
             raise ConfigError(f"straggler_factor={self.straggler_factor}: must be greater than 1")

@@ -127,7 +127,8 @@ def test_no_element_counts_twice_when_the_copy_of_a_slow_slice_is_cut_anew() -> 
         sim.crash(copies[0].worker.name)
         assert await job == sum(data)
 
-    run_cluster(scenario, [slow_at_the_end], workers=3)
+    settings = SchedulingSettings(straggler_factor=3)
+    run_cluster(scenario, [slow_at_the_end], workers=3, settings=settings)
 
 
 def test_the_tasks_of_a_worker_whose_actor_restarts_run_again(

@@ -124,9 +124,9 @@ def test_a_worker_that_drains_gets_nothing_and_its_results_count() -> None:
     assert scheduler.jobs["a"].done.count == 4
 
 
-def straggling(*, repeatable: bool) -> list[Assignment]:
+def straggling(*, repeatable: bool = True, **settings: float) -> list[Assignment]:
     """Return the copies of a task that takes ten times as long as the others."""
-    scheduler = scheduler_of(1, 1)
+    scheduler = scheduler_of(1, 1, settings=SchedulingSettings(**settings))
     scheduler.add_job(JobPlan(id="a", flow=FLOW, count=11, repeatable=repeatable), 0.0)
     slow, other = scheduler.assign(0.0)
     now = 0.0
@@ -140,12 +140,13 @@ def straggling(*, repeatable: bool) -> list[Assignment]:
     return copies
 
 
-def test_a_straggler_gets_one_copy_once_nothing_else_waits() -> None:
-    assert len(straggling(repeatable=True)) == 1
+def test_a_straggler_gets_one_copy_once_nothing_else_waits_and_only_on_request() -> None:
+    assert len(straggling(straggler_factor=3)) == len(straggling(straggler_min=1)) == 1
+    assert straggling() == []
 
 
 def test_a_task_that_may_run_once_only_gets_no_copy() -> None:
-    assert straggling(repeatable=False) == []
+    assert straggling(repeatable=False, straggler_factor=3) == []
 
 
 def test_slices_end_where_the_input_was_cut_unless_they_take_long() -> None:
