@@ -78,6 +78,26 @@ def test_another_run_of_a_script_opens_its_resource_again(run: Any) -> None:
 
 
 @pytest.mark.parametrize("isolation", ["thread", "process"])
+def test_another_run_opens_the_resource_of_its_own_module_again(
+    run: Any, tmp_path: Path, isolation: str
+) -> None:
+    module, last_line = SCRIPT.rstrip().rsplit("\n", 1)
+    module = module.replace("@flow", f"@flow(isolation={isolation!r})")
+    (tmp_path / f"scoring_{isolation}.py").write_text(module)
+
+    def code_of_run() -> Any:
+        command = [sys.executable, "-c", f"from scoring_{isolation} import *\n{last_line}"]
+        return pickle.loads(subprocess.check_output(command, cwd=tmp_path))
+
+    monday, tuesday = code_of_run(), code_of_run()
+    old_model = run(monday)
+    new_model = run(tuesday)
+    assert new_model != old_model
+    if isolation == "thread":  # Runs that take turns do not load a model for each batch.
+        assert run(monday) == run(tuesday) == new_model
+
+
+@pytest.mark.parametrize("isolation", ["thread", "process"])
 def test_the_old_model_closes_before_the_new_one_opens(
     run: Any, tmp_path: Path, isolation: str
 ) -> None:

@@ -6,6 +6,9 @@ that it gets. So flows run there as they do on a `Worker`.
 A process has one version of a module at a time. For another version it closes its engine and
 unloads the modules. If other batches are still using them, the batch runs in a spare process.
 
+A new run of a program must not get the resources that its modules have opened for an earlier run,
+as a model's file may have changed. So they are closed in the same way.
+
 A *batch* is a range of a job's tasks. It comes with its *code*: the pickled flow and the source of
 the modules that the flow needs. A *spare process* is a child process, see `spare_processes`.
 """
@@ -27,7 +30,13 @@ from functools import cache
 from threading import Event, Lock, Thread
 
 from holon_actors.distributed.backends.cluster import Outcome, Status
-from holon_actors.distributed.backends.flow_code import LoadedFlow, load_flow, sources_in
+from holon_actors.distributed.backends.flow_code import (
+    LoadedFlow,
+    load_flow,
+    note_served_program,
+    program_of,
+    sources_in,
+)
 from holon_actors.distributed.backends.installed_modules import InstalledModules
 from holon_actors.distributed.backends.resource_tokens import is_sent_by_value
 from holon_actors.distributed.backends.resource_versions import (
@@ -54,6 +63,7 @@ _CONCURRENCY = 10_000  # No real limit: the cluster decides how many batches com
 _CLOSE_S = 30.0
 _FLOWS_MAX = 64  # This many flows stay loaded.
 _ENGINES_MAX = 4  # Programs in different directories each need an engine.
+_PROGRAMS_MAX = 1_000  # This many programs are remembered. Any other counts as new.
 _LINES_MAX = 500  # A `Status` has at most this many lines of the log.
 # For this long after a flow was unloaded, its batches run in a spare process instead of unloading
 # the flows that replaced it.
@@ -109,6 +119,8 @@ class _Served:
     loaded: LoadedFlow
     server: FlowServer
     resources: frozenset[Version]
+    # These last as long as their module, whose flows may use them without declaring that.
+    imported: frozenset[Version]
 
 
 class _Host:
@@ -131,6 +143,7 @@ class _Host:
         self._modules = InstalledModules()
         self._flows: OrderedDict[bytes, _Served] = OrderedDict()  # The key is the flow's code.
         self._running: dict[object, _Served] = {}  # The flow of each running batch, by a token.
+        self._programs: deque[str] = deque(maxlen=_PROGRAMS_MAX)
         self._versions = ResourceVersions()
         self._replaced: set[bytes] = set()  # The keys of the flows that were unloaded last.
         self._replaced_at = -math.inf
@@ -175,6 +188,14 @@ class _Host:
             self._flows.move_to_end(key)
             return self._flows[key]
         sources = sources_in(code)
+        program = program_of(code)
+        if program not in self._programs:
+            if sources and self._has_imported_resources():
+                if self._running:
+                    return None
+                self._unload()
+            self._programs.append(program)
+            note_served_program(program)
         if not self._modules.add(sources):
             # Two programs that take turns would otherwise open their resources for each batch.
             was_just_replaced = (
@@ -189,11 +210,25 @@ class _Host:
             self._modules.add(sources)
         return self._serve(key, name, load_flow(code))
 
+    def _has_imported_resources(self) -> bool:
+        """Return whether a resource that all programs would share may be open."""
+        resources = [
+            version.resource for served in self._flows.values() for version in served.imported
+        ]
+        for (
+            engine
+        ) in self._engines:  # A flow may call another, whose resources it does not declare.
+            assert engine._engine_state is not None
+            resources += engine._engine_state.workload.resources.list_open()
+        return not all(map(is_sent_by_value, resources))
+
     def _serve(self, key: bytes, name: str, loaded: LoadedFlow) -> _Served:
         engine = self._engine()
         catalog = Catalog({name: loaded.flow})
         server = flow_server(catalog, engine, self._loop, keeps_keys=False, timeout=math.inf)
-        served = _Served(loaded, server, _resources_of(loaded, engine))
+        versions = _resources_of(loaded, engine)
+        sent = frozenset(version for version in versions if is_sent_by_value(version.resource))
+        served = _Served(loaded, server, sent, versions - sent)
         self._flows[key] = served
         if len(self._flows) > _FLOWS_MAX:
             self._flows.popitem(last=False)
@@ -257,9 +292,7 @@ def _resources_of(loaded: LoadedFlow, engine: Engine) -> frozenset[Version]:
     for stage, pool in placement.in_processes:
         for resource in with_dependencies(stage.resources):
             versions.add(Version(resource, stage.meta.name, pool))
-    # A resource that was imported is left out. It lasts as long as its module, whose flows may use
-    # it without declaring that.
-    return frozenset(version for version in versions if is_sent_by_value(version.resource))
+    return frozenset(versions)
 
 
 async def _started_engine() -> Engine:

@@ -35,6 +35,9 @@ from holon_actors.runtime import UnpicklableFlow
 from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.util.forks import this_process
 
+# In a worker, the newest program that it serves. The jobs that its tasks start are no new program.
+_served_program: str | None = None
+
 
 @dataclass(frozen=True, slots=True)
 class FlowCode:
@@ -62,7 +65,8 @@ class FlowCode:
             # The list of resources comes last, because pickling the flow fills it.
             code = pickler.dumps((_script_classes(), sent_flow, pickler.resources))
             sources = _compressed(sources_of(_modules_named_in(code) | pickler.imports))
-            return cls(pack_or_pickle([this_process(), sources, code, pickler.references]))
+            senders = [this_process(), _served_program or this_process()]
+            return cls(pack_or_pickle([senders, sources, code, pickler.references]))
         except Exception as error:  # Pickling may run the user's code, which can raise anything.
             reason = f"{type(error).__name__}: {error}"
             raise UnpicklableFlow(sent_flow.meta.name, type(sent_flow).__name__, reason) from error
@@ -87,12 +91,24 @@ def sources_in(packed: Packed) -> tuple[Source, ...]:
     """Return the modules that must be importable before `load_flow`. The process that has sent the
     code needs none.
     """
-    sender, compressed, _, _ = unpack(packed)
+    (sender, _), compressed, _, _ = unpack(packed)
     if sender == this_process():
         return ()
     # The pickle comes from the coordinator's program, which may run any code here anyway.
     sources: tuple[Source, ...] = pickle.loads(zlib.decompress(compressed))  # noqa: S301
     return sources
+
+
+def program_of(packed: Packed) -> str:
+    """Return the identity of the client's process for which some code runs."""
+    (_, program), _, _, _ = unpack(packed)
+    return str(program)
+
+
+def note_served_program(program: str) -> None:
+    """Note that this process is a worker, and has begun to serve a program."""
+    global _served_program  # noqa: PLW0603  # A worker has one engine for the whole process too.
+    _served_program = program
 
 
 def load_flow(packed: Packed) -> LoadedFlow:

@@ -6,7 +6,7 @@ global gives a new instance. The digest also covers the client's process: anothe
 loads its model again, because the model's file may have changed meanwhile.
 
 A resource of an importable module is sent by name and needs no token, because a worker closes all
-resources when it replaces a module.
+resources when it replaces a module, or meets a new run of a program.
 """
 
 from __future__ import annotations

@@ -251,6 +251,11 @@ class ResourceSet:
             raise
         self._finish(keepers)
 
+    def list_open(self) -> list[Resource[Any]]:
+        """Return the resources that are open, or are being opened. Any thread may call this."""
+        with self._lock:
+            return [key for key in self._keepers if isinstance(key, Resource)]
+
     def close_only(self, resources: Collection[Resource[Any]]) -> list[BaseException]:
         """Close these resources, which no call may be using, and return the errors of closing.
 
