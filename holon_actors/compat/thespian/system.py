@@ -31,7 +31,8 @@ class ActorSystem:
       "multiproc" bases run each in a process. A `holon_actors.blocking.ActorSystem` is a system
       with which to share the actors.
     - `capabilities`: what `actorSystemCapabilityCheck` of the actors sees. With
-      `"Process Startup Method": "fork"`, each process is a copy of the program as it is now.
+      `"Process Startup Method": "fork"`, each process is a copy of the program as it is now. The
+      default is the start method of `multiprocessing`.
     - `logDefs`: a dictionary for `logging.config.dictConfig`. Without one, logging stays as it is.
 
     Raises `ActorSystemStartupFailure`, and `UnsupportedByHolon` for a convention of systems.
