@@ -189,12 +189,12 @@ async def test_a_first_call_in_a_transaction_skips_no_schema_either(sql, limited
             await DurableEngine(limited).submit("report", connection=connection)
 
 
-async def test_a_second_store_is_logged_unless_its_schema_is_named(sql, postgres_url, caplog):
+async def test_a_second_store_is_refused_unless_its_schema_is_named(sql, postgres_url):
     await use(f"{postgres_url}?schema=a")
     await use(f"{postgres_url}?schema=b")
-    assert not caplog.text
-    await use(postgres_url)
-    assert "although there is one" in caplog.text
+    await rejects(postgres_url, "in the schemas a, b: add schema=NAME")
+    assert sql(STORES) == [("a",), ("b",)]
+    await use(f"{postgres_url}?options=-csearch_path%3Dpublic")
     assert sql(STORES) == [("a",), ("b",), ("public",)]
 
 
