@@ -11,7 +11,6 @@ returns that loop.
 from __future__ import annotations
 
 import asyncio
-import atexit
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import Context
 from functools import partial
@@ -28,6 +27,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.typed_values.setting_checks import check_integer, require
+from holon_actors.util.exit_steps import CLIENTS, at_exit
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -165,7 +165,7 @@ def _client_system() -> ActorSystem | None:
     if loop not in _systems:
         # An empty context keeps the shared system from inheriting this caller's context variables.
         system = _systems[loop] = Context().run(durable.client_system)
-        atexit.register(_close_links, loop, system)
+        at_exit(CLIENTS, partial(_close_links, loop, system))
     return _systems[loop]
 
 

@@ -13,7 +13,6 @@ forever for open sockets of ZeroMQ.
 from __future__ import annotations
 
 import asyncio
-import atexit
 import logging
 import threading
 from collections.abc import AsyncGenerator, Sequence
@@ -26,6 +25,7 @@ from holon_actors.actors.keyed.core.host_search import Contact
 from holon_actors.actors.keyed.lanes.caller import LaneCaller
 from holon_actors.actors.system import ActorSystem
 from holon_actors.trace_context import current_trace
+from holon_actors.util.exit_steps import CLIENTS, at_exit
 from holon_actors.util.forks import register_at_fork
 from holon_actors.util.loops.asyncio_private import silence_destruction
 
@@ -168,8 +168,6 @@ def _abandon_leftovers() -> None:
             run.abandon()
 
 
-# Python calls the newest handler first, so those of the program can still use a client.
-@atexit.register
 def _close_all() -> None:
     running = []
     for run in list(_open_runs):
@@ -191,4 +189,5 @@ def _forget_runs_of_parent() -> None:
     _open_runs.clear()
 
 
+at_exit(CLIENTS, _close_all)
 register_at_fork(after_in_child=_forget_runs_of_parent)

@@ -224,7 +224,7 @@ class SimulationRun:
         self.calm()
         for system in tuple(self.platform.systems):
             if not self._crashed(system):
-                await system.shutdown(_SHUTDOWN_S)
+                await system.shutdown(_SHUTDOWN_S, drain=False)
 
     def _crashed(self, system: ActorSystem) -> bool:
         life: Any = getattr(system._dispatcher, "life", None)

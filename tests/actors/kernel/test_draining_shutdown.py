@@ -236,7 +236,7 @@ async def test_the_first_call_decides_whether_a_shutdown_drains():
     written = []
     async with ActorSystem() as system:
         tell_all(system.spawn(Writer, written), range(5))
-        await asyncio.gather(system.shutdown(), system.shutdown(drain=True))
+        await asyncio.gather(system.shutdown(drain=False), system.shutdown(drain=True))
     assert written == [0]
 
 

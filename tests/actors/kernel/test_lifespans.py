@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import itertools
 import logging
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from contextvars import ContextVar
@@ -18,6 +19,7 @@ from holon_actors import (
     ActorStopped,
     ActorSystem,
     ActorTerminated,
+    ConfigError,
     Directive,
     OneForOne,
     handler,
@@ -472,25 +474,29 @@ def returns_context_manager(self, *args):
 
 
 @pytest.mark.parametrize(
-    ("name", "hook", "warnings"),
+    ("name", "hook"),
     [
-        ("started", sync_generator, 1),
-        ("stopped", sync_generator, 1),
-        ("restarting", sync_generator, 1),
-        ("restarted", sync_generator, 1),
-        ("stopped", async_generator, 1),
-        ("restarting", async_generator, 1),
-        ("restarted", async_generator, 1),
-        ("started", returns_generator, 0),
-        ("started", returns_async_generator, 0),
-        ("started", returns_context_manager, 0),
-        ("stopped", returns_generator, 0),
+        ("started", sync_generator),
+        *itertools.product(
+            ["stopped", "restarting", "restarted"], [sync_generator, async_generator]
+        ),
     ],
 )
-async def test_any_other_generator_of_a_hook_is_skipped(system, caplog, name, hook, warnings):
-    with caplog.at_level(logging.WARNING):
-        cls = type("Old", (Base,), {name: hook})
-        assert await live_twice(system, type("Derived", (cls,), {})) == []
-    logged = [record.message for record in caplog.records if record.levelno == logging.WARNING]
-    assert len(logged) == warnings
-    assert all(text.startswith(f"class Old: the code of {name}() never runs") for text in logged)
+def test_any_other_hook_with_a_yield_is_refused(name, hook):
+    with pytest.raises(ConfigError, match=f"Old.{name} would never run"):
+        type("Old", (Base,), {name: hook})
+
+
+@pytest.mark.parametrize(
+    ("name", "hook"),
+    [
+        ("started", returns_generator),
+        ("started", returns_async_generator),
+        ("started", returns_context_manager),
+        ("stopped", returns_generator),
+    ],
+)
+async def test_what_a_hook_returns_is_ignored(system, caplog, name, hook):
+    cls = type("Old", (Base,), {name: hook})
+    assert await live_twice(system, type("Derived", (cls,), {})) == []
+    assert not [record for record in caplog.records if record.levelno == logging.WARNING]

@@ -13,7 +13,7 @@ from tests.actors.kit import virtual
 ENDINGS = {
     "stop": lambda ref: ref.stop(),
     "draining stop": lambda ref: ref.stop(drain=True),
-    "shutdown": lambda ref: asyncio.ensure_future(ref.system.shutdown(math.inf)),
+    "shutdown": lambda ref: asyncio.ensure_future(ref.system.shutdown(math.inf, drain=False)),
     "draining shutdown": lambda ref: asyncio.ensure_future(ref.system.shutdown(None, drain=True)),
 }
 each_ending = pytest.mark.parametrize("ending", ENDINGS)

@@ -44,7 +44,7 @@ async def test_a_thread_that_never_returns_is_reported_abandoned(
         loop, now = asyncio.get_running_loop(), system.clock()
         with monkeypatch.context() as frozen:
             frozen.setattr(loop, "time", lambda: now)
-            shutdown = asyncio.ensure_future(system.shutdown(timeout=0.05))
+            shutdown = asyncio.ensure_future(system.shutdown(timeout=0.05, drain=False))
             await ended(system, echo)
         report = await shutdown
         assert report.abandoned == ("/user/stuck",)

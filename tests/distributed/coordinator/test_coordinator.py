@@ -9,6 +9,7 @@ import pytest
 
 from holon_actors import Engine, flow
 from holon_actors.distributed import Coordinator, JobNotFound, Progress, Worker
+from holon_actors.distributed.scheduling import SchedulingSettings
 from holon_actors.distributed.worker.batch_runner import BatchRunner
 from holon_actors.serving import ServerDraining
 from holon_actors.testing import Simulation, eventually
