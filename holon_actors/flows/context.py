@@ -12,6 +12,16 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
 
+# In `read_names`, this stands for a read of the whole context. No keyword can have this name.
+ALL_NAMES = "*"
+# Each cache around the running code has a set here, which gets the names that the code reads.
+read_names: ContextVar[tuple[set[str], ...]] = ContextVar("holon_read_names", default=())
+
+
+def _note_read(name: str) -> None:
+    for names in read_names.get():
+        names.add(name)
+
 
 class Context(Mapping[str, Any]):
     """An immutable mapping of named values. `context(...)` creates one."""
@@ -23,19 +33,24 @@ class Context(Mapping[str, Any]):
         object.__setattr__(self, "_values", dict(values))
 
     def __getitem__(self, name: str) -> Any:
+        _note_read(name)
         return self._values[name]
 
     def __iter__(self) -> Iterator[str]:
+        _note_read(ALL_NAMES)
         return iter(self._values)
 
     def __len__(self) -> int:
+        _note_read(ALL_NAMES)
         return len(self._values)
 
     def __repr__(self) -> str:
+        _note_read(ALL_NAMES)
         inside = ", ".join(f"{name}={value!r}" for name, value in self._values.items())
         return f"context({inside})"
 
     def __hash__(self) -> int:
+        _note_read(ALL_NAMES)
         return hash(frozenset(self._values.items()))
 
     def __setattr__(self, name: str, value: object) -> None:
@@ -58,7 +73,7 @@ class Context(Mapping[str, Any]):
         Nested contexts are merged: values of the outer context stay visible, unless this context
         replaces them.
         """
-        merged = Context({**context_variable.get(), **self._values})
+        merged = Context({**context_variable.get()._values, **self._values})
         token = context_variable.set(merged)
         try:
             yield merged

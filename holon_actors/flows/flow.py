@@ -41,6 +41,7 @@ from holon_actors.flows.inputs import Args, CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.pickled_names import find_importable, importable
 from holon_actors.flows.probe import Recorder, active_probe
+from holon_actors.flows.runs import await_function, call_function, current_run
 from holon_actors.flows.stages import NO_SETTINGS, Limit, Settings, attempt_of
 from holon_actors.interprocess.module_places import portable
 
@@ -131,6 +132,7 @@ class Flow(fluent.Fluent, Generic[In, Out]):
     given_meta: FlowMeta | None  # None if the metadata is derived from the parts.
     settings: Settings  # The isolation and limit that the user has given to this flow itself.
     is_implicit = False  # True if a combinator has made this flow of a plain function.
+    _has_given_name = False  # True if the user has passed `name=`, whatever its value.
     _is_named_as_kind = False  # True if the user has named it like its combinator, such as "pipe".
 
     def __init__(
@@ -184,9 +186,13 @@ class Flow(fluent.Fluent, Generic[In, Out]):
         """
         direct = self._direct
         if direct is not None:
-            if active_probe.get() is None:
+            if active_probe.get() is not None:
+                return self.apply(CallArguments(args, kwargs))
+            outer_run = current_run.get()
+            if outer_run is None:
                 return direct(*args, **kwargs)
-            return self.apply(CallArguments(args, kwargs))
+            as_run = await_function if self.is_async else call_function
+            return as_run(outer_run, self.label, lambda _: direct(*args, **kwargs), (args, kwargs))
         if len(args) == 1 and not kwargs and not self._is_function:
             return self.apply(args[0])
         return self.apply(CallArguments(args, kwargs))
@@ -287,9 +293,9 @@ class Flow(fluent.Fluent, Generic[In, Out]):
         if self.body.per_attempt is not None:
             from holon_actors.flows.combinators.attempts import with_attempts  # noqa: PLC0415
 
-            return cast(
-                "Self", with_attempts(self, {}, lambda attempt: attempt.with_meta(**changes))
-            )
+            layered = with_attempts(self, {}, lambda attempt: attempt.with_meta(**changes))
+            layered.__dict__["_has_given_name"] = "name" in changes or self._has_given_name
+            return cast("Self", layered)
         meta = changed_meta(self.meta, changes)
         isolation, limit = self.settings
         if "isolation" in changes:
@@ -297,6 +303,7 @@ class Flow(fluent.Fluent, Generic[In, Out]):
         if "max_concurrency" in changes or "global_concurrency" in changes:
             limit = Limit.of_flow(meta)
         changed = type(self)(self.body, meta, Settings(isolation, limit))
+        changed.__dict__["_has_given_name"] = "name" in changes or self._has_given_name
         if meta.name == self.body.kind and ("name" in changes or self._is_named_as_kind):
             changed.__dict__["_is_named_as_kind"] = True
         return changed

@@ -23,6 +23,7 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.job_output import current_retries
 from holon_actors.flows.running import earlier_attempts
+from holon_actors.flows.runs import is_final
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.wire_names import wire_named
@@ -227,6 +228,8 @@ def is_covered(error: BaseException, retry_on: Any) -> bool:
     """Return whether `retry_on` asks for a retry of an error. If it is a function that fails, the
     error gets a note about it, and is not retried.
     """
+    if is_final(error):
+        return False
     if isinstance(retry_on, type | tuple):
         return is_retried(error, retry_on)
     try:

@@ -7,18 +7,14 @@ left them. So none come from a block that has ended, or from other code that has
 
 from __future__ import annotations
 
-import sys
 from contextvars import Context, ContextVar, copy_context
-from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holon_actors.flows.calling.generators import find_stream
 from holon_actors.util.call_identity import current_execution
 
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
-
-# This module is slow to import. If it is not loaded, no result can have its class.
-_STREAMING_RESPONSE_MODULE = "holon_actors.typed_values.streaming_response"
 
 
 class StreamVariables(NamedTuple):
@@ -26,16 +22,6 @@ class StreamVariables(NamedTuple):
 
     stream: object
     values: dict[ContextVar[Any], Any]
-
-
-def find_stream(result: object) -> object:
-    """Return the stream that a result is, or that its `Response` has. Return None for no stream."""
-    if type(result) is GeneratorType or type(result) is AsyncGeneratorType:
-        return result
-    module = sys.modules.get(_STREAMING_RESPONSE_MODULE)
-    # Another thread may still be importing the module.
-    find_streaming_response = getattr(module, "find_streaming_response", None)
-    return None if find_streaming_response is None else find_streaming_response(result)
 
 
 def keep_variables(result: object, context: Context | None = None) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from functools import lru_cache
 from threading import Lock
 
 from holon_actors.util.throttle import Throttle
@@ -18,13 +17,6 @@ _FLOWS_MAX = 1000
 _CAUSE_CHARS = 200
 
 _logger = logging.getLogger(LOGGER)
-
-
-@lru_cache(maxsize=_FLOWS_MAX)
-def warn_of_long_delay(delay_s: float, max_delay_s: float) -> None:
-    """Log once that a default shortens a delay. A durable function builds its flows in each run."""
-    text = "retry(delay=%g) waits at most %g s, the default of max_delay: pass a larger max_delay="
-    _logger.warning(text, delay_s, max_delay_s)
 
 
 def cause_of(error: BaseException) -> str:

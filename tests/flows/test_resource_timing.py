@@ -6,7 +6,6 @@ import threading
 import pytest
 
 from holon_actors import Engine, flow, needs, resource
-from holon_actors.util.flow_warnings import warn_once
 from tests.support.waiting import until
 
 
@@ -55,19 +54,3 @@ async def test_a_direct_call_goes_on_if_its_caller_is_cancelled_while_its_resour
         go_on.set()
         await until(lambda: not engine.stats().leases)
     assert released == [1]
-
-
-@pytest.mark.parametrize("scope", ["call", "engine"])
-def test_a_generator_that_outlives_the_resource_of_its_call_is_logged(caplog, scope):
-    warn_once.cache_clear()
-
-    @resource(scope=scope)
-    def transaction():
-        yield []
-
-    @flow
-    def save_lazily(rows, *, saved=needs(transaction)):
-        return (saved.append(row) for row in rows)
-
-    save_lazily([1])
-    assert "save_lazily returns a generator" in caplog.text

@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from functools import partial
+from functools import partial, wraps
 from operator import itemgetter
 from typing import Any
 
 import pytest
 
-from holon_actors import flow, flows
-from holon_actors.flows.combinators.store_names import shared_name
+from holon_actors import ConfigError, flow, flows
+from holon_actors.flows.combinators.store_names import cache_name, rate_limit_name
 from tests.examples.pages import REPOSITORY
 
 
@@ -44,7 +44,7 @@ def names() -> list[str]:
         *(flows.retry(one), flows.retry(other), flows.memoize(one), flows.throttle(one, 1.0)),
         *(flows.parallel(a=one, b=other), flows.parallel(b=one, a=other)),
     ]
-    return [shared_name(each) for each in (*map(flow, functions), *compositions)]
+    return [rate_limit_name(each) for each in (*map(flow, functions), *compositions)]
 
 
 def test_flows_without_a_name_are_told_apart() -> None:
@@ -64,8 +64,8 @@ def test_another_process_finds_the_same_names() -> None:
 
 
 def test_a_flow_with_a_name_goes_by_that() -> None:
-    assert shared_name(flow(scale)) == "scale"
-    assert shared_name((flow(scale) | abs).with_meta(name="size")) == "size"
+    assert rate_limit_name(flow(scale)) == "scale"
+    assert rate_limit_name((flow(scale) | abs).with_meta(name="size")) == "size"
 
 
 def test_compositions_keep_the_names_under_which_a_release_stored_their_results():
@@ -84,4 +84,71 @@ def test_compositions_keep_the_names_under_which_a_release_stored_their_results(
         "race#bf853a4d777288d2a335b8af": flows.race([a, a]),
         "split#8073a3cae2db32f3841211eb": flows.split(a, [a]),
     }
-    assert [shared_name(each) for each in released.values()] == list(released)
+    assert [rate_limit_name(each) for each in released.values()] == list(released)
+
+
+def load_in(module: str) -> Any:
+    names: dict[str, Any] = {"__name__": module}
+    exec("def load(id, table=None):\n    return id", names)
+    return names["load"]
+
+
+def logged(function: Any) -> Any:
+    @wraps(function)
+    def wrapper(*args: Any) -> Any:
+        return function(*args)
+
+    return wrapper
+
+
+def scaled_by(factor: int) -> Any:
+    return lambda number: number * factor
+
+
+class Rates:
+    def fetch(self, currency: str) -> float:
+        return 1.25
+
+    @classmethod
+    def default(cls, currency: str) -> float:
+        return 1.0
+
+
+WRAPPINGS = {
+    "plain": flow,
+    "decorated": lambda load: flow(logged(load)),
+    "with an option": lambda load: flow(load, retries=2),
+    "with a handler": lambda load: flow(load, on_error=str),
+    "retried": flows.retry,
+    "in a pipe": lambda load: flow(abs) | load,
+    "partial": lambda load: flow(partial(load, table="rows")),
+}
+
+
+@pytest.mark.parametrize("wrap", WRAPPINGS.values(), ids=WRAPPINGS)
+def test_a_cache_goes_by_the_module_of_its_function(wrap: Any) -> None:
+    users, again, orders = (
+        cache_name(wrap(load_in(name))) for name in ("users", "users", "orders")
+    )
+    assert users == again != orders
+
+
+@pytest.mark.parametrize("wrap", WRAPPINGS.values(), ids=WRAPPINGS)
+def test_a_cache_keeps_any_given_name(wrap: Any) -> None:
+    wrapped = wrap(load_in("users"))
+    assert cache_name(flow(wrapped, name="load")) == "load"
+    assert cache_name(wrapped.with_meta(name="load").with_meta(version="2")) == "load"
+
+
+@pytest.mark.parametrize(
+    "function", [Rates().fetch, logged(Rates().fetch), scaled_by(2), {"a": 1}.get]
+)
+def test_a_cache_of_a_bound_method_or_a_closure_needs_a_name(function: Any) -> None:
+    for unnamed in (flow(function), flows.retry(function)):
+        with pytest.raises(ConfigError, match="give it a name"):
+            cache_name(unnamed)
+    assert cache_name(flows.retry(flow(function, name="rates"))).startswith("retry#")
+
+
+def test_a_cache_of_a_class_method_or_a_built_in_needs_no_name() -> None:
+    assert cache_name(flow(Rates.default)) != cache_name(flow(abs))

@@ -13,7 +13,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from types import CoroutineType
 from typing import Any, ClassVar
 
@@ -31,6 +31,7 @@ from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.inputs import CALLS, CallArguments, Parameters, bind_input
 from holon_actors.flows.pickled_names import find_importable, undecorated
 from holon_actors.flows.resources import Resource
+from holon_actors.flows.runs import await_function, call_function, current_run
 from holon_actors.flows.signatures.callables import without_partials
 from holon_actors.flows.signatures.contract import Contract
 from holon_actors.interprocess.module_places import portable
@@ -58,6 +59,7 @@ def sync_of_one(
     itself, goes through `invoke`.
     """
     current: Callable[[], Any] = running_function.get
+    get_outer_run = current_run.get
 
     def run(value: Any) -> Any:
         calls = current()
@@ -68,7 +70,11 @@ def sync_of_one(
             # The engine's hook calls `run` again, which then finds a `RunningFunction`.
             return calls.call(running, run, value)
         try:
-            result = invoke(value) if type(value) in CALLS else function(value)
+            outer_run = get_outer_run()
+            if outer_run is None:
+                result = invoke(value) if type(value) in CALLS else function(value)
+            else:
+                result = call_function(outer_run, label, invoke, value)
         finally:
             if token is not None:
                 running_function.reset(token)
@@ -98,7 +104,7 @@ def inlined_pipe(
     enter = running_function.set
 
     def run(value: Any) -> Any:
-        if current() is not PLAIN_CALLS:
+        if current() is not PLAIN_CALLS or current_run.get() is not None:
             return general(value)
         index = 0
         try:
@@ -115,6 +121,24 @@ def inlined_pipe(
         finally:
             enter(PLAIN_CALLS)
         return value
+
+    return run
+
+
+def _async_through_engine(
+    invoke: AsyncCall, label: str, running: RunningFunction, method: str
+) -> AsyncCall:
+    """Like `through_engine`, for an async function, which this also makes a run (see `runs`)."""
+    current = running_function.get
+    get_outer_run = current_run.get
+
+    def run(value: Any) -> Any:
+        outer_run = get_outer_run()
+        call = invoke if outer_run is None else partial(await_function, outer_run, label, invoke)
+        calls = current()
+        if calls is None or type(calls) is RunningFunction:
+            return call(value)
+        return getattr(calls, method)(running, call, value)
 
     return run
 
@@ -245,7 +269,11 @@ class FunctionBody(Body):
             return sync_of_one(function, invoke, label, RunningFunction(flow, body=self))
 
         def run(value: Any) -> Any:
-            result = invoke(value)
+            outer_run = current_run.get()
+            if outer_run is None or flow is None:
+                result = invoke(value)
+            else:
+                result = call_function(outer_run, label, invoke, value)
             if type(result) is CoroutineType:
                 raise never_awaited(label, result)
             return result
@@ -261,7 +289,7 @@ class FunctionBody(Body):
         if flow is None or wiring.meta is None:
             return invoke
         method = "call_durable" if wiring.meta.durable else "call_async"
-        return through_engine(invoke, RunningFunction(flow, body=self), method)
+        return _async_through_engine(invoke, wiring.label, RunningFunction(flow, body=self), method)
 
     def _name_for_engines(self, wiring: Wiring[Any]) -> str | None:
         """Return the flow's name for `RunningFunction`, or None if engines must not run code around

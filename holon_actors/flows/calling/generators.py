@@ -9,8 +9,10 @@ stays open until the generator ends or is closed.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from inspect import isasyncgen, isgenerator
+from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.errors import add_note
@@ -18,6 +20,19 @@ from holon_actors.flows.stages import summary_of
 
 if TYPE_CHECKING:
     from holon_actors.flows.combinators.piping import PipeBody
+
+# This module is slow to import. If it is not loaded, no result can have its class.
+_STREAMING_RESPONSE_MODULE = "holon_actors.typed_values.streaming_response"
+
+
+def find_stream(result: object) -> Any:
+    """Return the stream that a result is, or that its `Response` has. Return None for no stream."""
+    if type(result) is GeneratorType or type(result) is AsyncGeneratorType:
+        return result
+    module = sys.modules.get(_STREAMING_RESPONSE_MODULE)
+    # Another thread may still be importing the module.
+    find_streaming_response = getattr(module, "find_streaming_response", None)
+    return None if find_streaming_response is None else find_streaming_response(result)
 
 
 def read_to_end(result: Any) -> Any:

@@ -39,6 +39,7 @@ from holon_actors.flows.running import (
     get_origin,
     shared_step,
 )
+from holon_actors.flows.runs import current_run
 from holon_actors.trace_context import current_trace
 from holon_actors.util.loops.asyncio_private import retrieve_exception
 
@@ -171,6 +172,10 @@ def start_for(
         context.run(current_step.set, step)
         if step.job_id:  # the callers are steps of one job
             context.run(current_sink.set, callers[0].get(current_sink))
+    if (
+        open_ended or len(callers) > 1
+    ):  # The next attempt of a caller may share its run with others.
+        context.run(current_run.set, None)
     earlier = max(caller.get(earlier_attempts, 0) for caller in callers)
     if earlier:
         context.run(earlier_attempts.set, earlier)
@@ -262,9 +267,9 @@ def _agreed_values(first: Context, other_contexts: list[Any]) -> Context:
         return Context({})
 
     def is_common(name: str, value: Any) -> bool:
-        return all(_same(value, other.get(name, _UNSET)) for other in other_contexts)
+        return all(_same(value, other._values.get(name, _UNSET)) for other in other_contexts)
 
-    return Context({name: value for name, value in first.items() if is_common(name, value)})
+    return Context({name: value for name, value in first._values.items() if is_common(name, value)})
 
 
 def _same(one: Any, other: Any) -> bool:
@@ -279,9 +284,10 @@ def _same(one: Any, other: Any) -> bool:
 class Slot(Generic[S]):
     """Holds the item that new callers may still join, or nothing."""
 
-    __slots__ = ("open",)
+    __slots__ = ("context", "open")
 
     def __init__(self) -> None:
+        self.context = context_variable.get()  # That of the first caller.
         self.open: S | None = None
 
     def close(self, item: S) -> None:

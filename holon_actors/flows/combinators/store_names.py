@@ -1,26 +1,47 @@
 """The name by which replicas know a flow in a store that they share.
 
-A flow with a name of its own goes by that. All pipes are called "pipe" and all lambdas "<lambda>",
-so these get a digest of what they are made of. It is the same in each process with the same code.
+A flow that was given a `name=` goes by that. A function goes by its own name in a rate limit, and
+also by its module in a cache, where a namesake would get wrong results. All pipes are called "pipe"
+and all lambdas "<lambda>", so these get a digest of what they are made of. It is the same in each
+process with the same code.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+import sys
+from collections.abc import Callable, Mapping
 from dataclasses import fields, is_dataclass
 from functools import partial
-from types import CodeType, FunctionType, MethodType
+from pathlib import Path
+from types import BuiltinMethodType, CodeType, FunctionType, MethodType, ModuleType, NoneType
 from typing import Any
 
+from holon_actors.errors import ConfigError
 from holon_actors.flows.flow import Flow
 
+# Describes a value without its parts, or returns None.
+_Describe = Callable[[Any], str | None]
 
-def shared_name(flow: Flow[Any, Any]) -> str:
-    """Return the name of a flow, without its version."""
+
+def rate_limit_name(flow: Flow[Any, Any]) -> str:
+    """Return the name of a flow's rate limit, without the flow's version."""
     if _has_own_name(flow):
         return flow.meta.name
-    text = _describe_value(flow.body, ()).encode("utf-8", "backslashreplace")
+    return _with_digest(flow, _describe_value(flow.body, (), _describe_by_name))
+
+
+def cache_name(flow: Flow[Any, Any]) -> str:
+    """Return the name of a flow's cache, without the flow's version. Raises `ConfigError` if the
+    flow's results may depend on an object that no name shows.
+    """
+    if flow._has_given_name:
+        return flow.meta.name
+    return _with_digest(flow, _describe_value(flow.body, (), _describe_by_origin))
+
+
+def _with_digest(flow: Flow[Any, Any], description: str) -> str:
+    text = description.encode("utf-8", "backslashreplace")
     return f"{flow.meta.name}#{hashlib.blake2b(text, digest_size=12).hexdigest()}"
 
 
@@ -30,19 +51,66 @@ def _has_own_name(flow: Flow[Any, Any]) -> bool:
     return flow.meta.name not in (flow.body.kind, "<lambda>", type(function).__name__)
 
 
-def _describe_value(value: Any, above: tuple[int, ...]) -> str:
+def _describe_by_name(value: Any) -> str | None:
+    if isinstance(value, Flow) and _has_own_name(value):
+        return f"{value.meta.name}@{value.meta.version}"
+    return None
+
+
+def _describe_by_origin(value: Any) -> str | None:
+    """Describe a named flow, a function or a class, and return None for any other value."""
+    if isinstance(value, Flow):
+        return f"{value.meta.name}@{value.meta.version}" if value._has_given_name else None
+    if not isinstance(value, MethodType | type) and hasattr(value, "__wrapped__"):
+        # The wrapper that a decorator makes is a closure, but stands for its function.
+        return _describe_value(value.__wrapped__, (), _describe_by_origin)
+    if isinstance(value, MethodType | BuiltinMethodType):
+        if not isinstance(value.__self__, type | ModuleType | NoneType):
+            raise _name_needed(value.__qualname__, "a bound method")
+    elif isinstance(value, FunctionType):
+        return _describe_function(value)
+    return f"{_module_of(value)}.{value.__qualname__}" if isinstance(value, type) else None
+
+
+def _describe_function(function: FunctionType) -> str:
+    name = f"{_module_of(function)}.{function.__qualname__}"
+    if set(function.__code__.co_freevars) - {"__class__"}:
+        raise _name_needed(function.__qualname__, "a closure")
+    if "<" not in function.__qualname__:
+        return name
+    # One `def` or `lambda` may have made many functions, and many lambdas share a name.
+    parts = [function.__code__, function.__defaults__, function.__kwdefaults__]
+    return name + _describe_value(parts, (), _describe_by_origin)
+
+
+def _module_of(value: type | FunctionType) -> str:
+    """Return the name of a value's module. A script goes by its file, as in an import."""
+    if value.__module__ not in ("__main__", "__mp_main__"):
+        return value.__module__
+    return Path(getattr(sys.modules.get(value.__module__), "__file__", "")).stem
+
+
+def _name_needed(name: str, kind: str) -> ConfigError:
+    return ConfigError(
+        f"memoize(store=...): {name} is {kind}, and the store could not tell it from another one"
+        ' with other values: give it a name of its own, as in flow(function, name="eu_prices")'
+    )
+
+
+def _describe_value(value: Any, above: tuple[int, ...], describe_whole: _Describe) -> str:
     """Return a string without addresses. `above` has the ids of the enclosing values."""
     if id(value) in above:
         return "..."
-    if isinstance(value, Flow) and _has_own_name(value):
-        return f"{value.meta.name}@{value.meta.version}"
+    description = describe_whole(value)
+    if description is not None:
+        return description
     parts = _parts_of(value)
     if parts is None:
         text = repr(value)
         if isinstance(value, str | bytes) or " at 0x" not in text:
             return text
         return str(getattr(value, "__qualname__", type(value).__qualname__))
-    texts = [_describe_value(part, (*above, id(value))) for part in parts]
+    texts = [_describe_value(part, (*above, id(value)), describe_whole) for part in parts]
     if isinstance(value, set | frozenset):
         texts.sort()
     return f"{type(value).__name__}({', '.join(texts)})"

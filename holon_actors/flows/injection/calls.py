@@ -1,8 +1,9 @@
 """Calls a function with the resources that it needs.
 
 A resource with the scope "engine" comes from the current `ResourceSet`. One with the scope "call"
-is opened before the call, and closed after it, or after the last item of a generator. A direct call
-has no engine, so it gets a `ResourceSet` of its own, which closes when the call ends.
+is opened before the call, and closed after it, or after the last item of a generator (see
+`held_resources` for one that a function returns). A direct call has no engine, so it gets a
+`ResourceSet` of its own, which closes when the call ends.
 
 A *resource* is something that Holon opens for a function, such as a database connection. A
 `ResourceSet` holds the open instances. An *override* is a value that a test uses in place of a
@@ -14,12 +15,12 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator, Mapping
 from contextlib import AsyncExitStack, ExitStack, aclosing, asynccontextmanager, contextmanager
 from inspect import isasyncgen, isgenerator
-from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.calling.engine_hooks import RunningFunction, running_function
 from holon_actors.flows.calling.result_hook import UnsendableResult, result_converter
 from holon_actors.flows.calling.stopping import is_stopped, raise_if_stopped
+from holon_actors.flows.injection.held_resources import pass_to_stream
 from holon_actors.flows.injection.opening import Instance
 from holon_actors.flows.injection.resource_set import (
     ResourceSet,
@@ -28,15 +29,12 @@ from holon_actors.flows.injection.resource_set import (
     override_of,
 )
 from holon_actors.flows.resources import OVERRIDES, Resource
-from holon_actors.util.flow_warnings import warn_once
 
 if TYPE_CHECKING:
     from holon_actors.flows.calling.function_body import FunctionBody
 
 
 Keywords = dict[str, Any]
-_GENERATORS = (GeneratorType, AsyncGeneratorType)
-_CLOSED_EARLY = "%s returns a generator, which runs after its resources have closed; use yield"
 
 
 class CallResources:
@@ -64,6 +62,10 @@ class CallResources:
                 self._own[resource] = stack.enter_context(instance)
             values[name] = self._own[resource]
         return values
+
+    def pass_to_stream(self, result: Any, stack: ExitStack | AsyncExitStack) -> Any:
+        """Return a result. If it is a stream that holds a resource, it now closes `stack`."""
+        return pass_to_stream(result, self._own, stack)
 
     async def open_async(self, needed: dict[str, Resource[Any]], stack: AsyncExitStack) -> Keywords:
         """Like `open`."""
@@ -145,7 +147,7 @@ class _Injector:
         shared = current_resources()
         if shared is None:
             with _own_resources() as resource_set:
-                return self._check_result(self.call(*args, **kwargs), len(resource_set))
+                return _keeping_open(resource_set, self.call(*args, **kwargs))
         args, kwargs, needed = self._bind(args, kwargs)
         # A call that begins after the stop is cleanup, and has to run.
         may_stop = self._is_stage and not is_stopped()
@@ -157,12 +159,12 @@ class _Injector:
         converter = result_converter.get() if self._is_stage else None
         try:
             with ExitStack() as stack:
-                resources = self._resources(shared).open(needed, stack)
+                opened = self._resources(shared)
+                resources = opened.open(needed, stack)
                 result = self._started(args, kwargs | resources, may_stop=may_stop)
                 if converter is not None:
                     result = converter.convert(self._body, result, resources.values())
-                if type(result) in _GENERATORS:
-                    return self._check_result(result, _of_call(needed))
+                result = opened.pass_to_stream(result, stack)
         except UnsendableResult as unsendable:
             return unsendable.result
         if converter is None or _opened_by_engine():
@@ -175,27 +177,21 @@ class _Injector:
             raise_if_stopped()
         return self._function(*args, **kwargs)
 
-    def _check_result(self, result: Any, closing_count: int) -> Any:
-        """Return a result. Warn if it is a generator, and resources close before it can be read."""
-        if closing_count and type(result) in _GENERATORS:
-            warn_once(_CLOSED_EARLY, self._flow)
-        return result
-
     async def call_async(self, /, *args: Any, **kwargs: Any) -> Any:
         shared = current_resources()
         if shared is None:
             async with _own_resources_async() as resource_set:
-                return self._check_result(await self.call_async(*args, **kwargs), len(resource_set))
+                return _keeping_open(resource_set, await self.call_async(*args, **kwargs))
         args, kwargs, needed = self._bind(args, kwargs)
         converter = result_converter.get() if self._closes and self._is_stage else None
         try:
             async with AsyncExitStack() as stack:
-                resources = await self._resources(shared).open_async(needed, stack)
+                opened = self._resources(shared)
+                resources = await opened.open_async(needed, stack)
                 result = await self._function(*args, **kwargs, **resources)
                 if converter is not None:
                     result = await converter.convert_async(self._body, result, resources.values())
-                if type(result) in _GENERATORS:
-                    return self._check_result(result, _of_call(needed))
+                result = opened.pass_to_stream(result, stack)
         except UnsendableResult as unsendable:
             return unsendable.result
         if converter is None or _opened_by_engine():
@@ -234,11 +230,6 @@ def _opened_by_engine() -> Mapping[Resource[Any], Any]:
     running = running_function.get()
     opened = running.opened if isinstance(running, RunningFunction) else None
     return opened or {}
-
-
-def _of_call(needed: dict[str, Resource[Any]]) -> int:
-    """Return how many of these resources have the scope "call"."""
-    return sum(resource.scope == "call" for resource in needed.values())
 
 
 # --- direct calls ---

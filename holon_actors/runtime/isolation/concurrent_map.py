@@ -33,6 +33,7 @@ from holon_actors.flows.calling.engine_hooks import thread_work
 from holon_actors.flows.calling.stopping import raise_if_stopped
 from holon_actors.flows.calling.wiring import extend_path
 from holon_actors.flows.combinators.items import items_ahead
+from holon_actors.flows.runs import enter_item
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.runtime.execution import AttemptOutcome
 from holon_actors.runtime.isolation.offload_threads import CancelScope
@@ -309,6 +310,7 @@ class ProcessMap(_ConcurrentMap):
         while not queue.retire_if_idle(runner):
             item = queue.take(runner)
             if item is not None:
+                item.context.run(enter_item, self.part.label, item.value)
                 outcome = await loop.create_task(self.offload(item.value), context=item.context)
                 self._settle(queue, runner, outcome)
         return True, None
@@ -345,6 +347,7 @@ class ThreadMap(_ConcurrentMap):
             # Cancelling an item must not reach work that an earlier one has left running.
             scope = CancelScope()
             slice_scope.add(scope.cancel)
+            item.context.run(enter_item, self.part.label, item.value)
             outcome = item.context.run(attempt, partial(run_in_scope, work, item.value), scope)
             slice_scope.remove(scope.cancel)
             self._settle(queue, runner, outcome)

@@ -14,6 +14,7 @@ from holon_actors.flows import running
 from holon_actors.flows.calling.result_hook import result_converter
 from holon_actors.flows.calling.stopping import Stop, raise_if_stopped
 from holon_actors.flows.job_output import current_sink
+from holon_actors.flows.runs import Run, current_run
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime.nesting import inherited_deadline
 from holon_actors.runtime.processes.worker_codec import WorkerRequest
@@ -94,6 +95,8 @@ def _describe_call(request: WorkerRequest) -> None:
     else:
         running.current_caller.set(request.caller)
     running.earlier_attempts.set(request.earlier_attempts)
+    if request.run_key is not None:
+        current_run.set(Run.with_key(request.run_key))
     if request.origin is not None:
         running.current_origin.set(running.Origin(*request.origin))
     if request.step is not None:

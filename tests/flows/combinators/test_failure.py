@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Err, FlowInputError, Ok, flow, using_clock
-from holon_actors.util.retry_log import warn_of_long_delay
 from tests.support.flow_clock import FakeClock
 from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
@@ -84,14 +83,20 @@ def test_no_wait_is_longer_than_max_delay() -> None:
     assert clock.slept == [1, 2, 3, 3, 3]
 
 
-def test_a_delay_that_the_default_of_max_delay_shortens_gets_one_warning(caplog) -> None:
-    warn_of_long_delay.cache_clear()
-    flows.retry(Flaky(1), delay="2h", max_delay="10min")
-    flows.retry(Flaky(1), delay="1min")
-    for _ in range(2):
-        flows.retry(Flaky(1), delay="1h")
-    (warning,) = caplog.messages
-    assert warning.startswith("retry(delay=3600) waits at most 60 s")
+@pytest.mark.parametrize(
+    ("options", "waits"),
+    [
+        ({"delay": 40}, [40, 60]),
+        ({"delay": "1h"}, [3600, 3600]),
+        ({"delay": "1h", "max_delay": 60}, [60, 60]),
+        ({"delay": "1h", "max_delay": "1d"}, [3600, 7200]),
+    ],
+)
+def test_only_a_given_max_delay_shortens_the_first_delay(options, waits) -> None:
+    clock = FakeClock(random=1)
+    with using_clock(clock):
+        flows.retry(Flaky(2), **options)(0)
+    assert clock.slept == waits
 
 
 def test_async_retry_waits_on_the_loop() -> None:

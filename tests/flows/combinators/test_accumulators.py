@@ -1,0 +1,83 @@
+"""Each run of `reduce` starts afresh."""
+
+import functools
+import threading
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field
+
+import pytest
+from pydantic import BaseModel
+
+from holon_actors import ConfigError, flows
+
+
+@dataclass
+class Cart:
+    items: list[int] = field(default_factory=list)
+
+
+class Basket(BaseModel):
+    items: list[int] = []
+
+
+class Account:
+    def __init__(self):
+        self.items = []
+
+    @functools.cached_property
+    def fee(self):
+        return 2
+
+
+def changing(change):
+    def step(total, item):
+        change(total, item)
+        return total
+
+    return step
+
+
+CHANGES = {
+    "list": (list, list.append),
+    "set": (set, set.add),
+    "Counter": (Counter, lambda total, item: total.update([item])),
+    "defaultdict": (lambda: defaultdict(list), lambda total, item: total[0].append(item)),
+    "tuple of lists": (lambda: ([], []), lambda total, item: total[item % 2].append(item)),
+    "dict of lists": (lambda: {"all": []}, lambda total, item: total["all"].append(item)),
+    "bytearray": (bytearray, bytearray.append),
+    "dataclass": (Cart, lambda total, item: total.items.append(item)),
+    "model": (Basket, lambda total, item: total.items.append(item)),
+}
+
+
+@pytest.mark.parametrize(("make", "change"), CHANGES.values(), ids=CHANGES)
+def test_a_run_does_not_see_the_items_of_an_earlier_one(make, change):
+    reduced = flows.reduce(changing(change), make())
+    for items in ([1, 2], [3], []):
+        assert reduced(items) == functools.reduce(changing(change), items, make())
+
+
+async def test_an_async_run_starts_afresh_too():
+    async def append(total, item):
+        total.append(item)
+        return total
+
+    reduced = flows.reduce(append, [])
+    assert [await reduced([1]), await reduced([2])] == [[1], [2]]
+
+
+def test_hashable_parts_stay_themselves():
+    lock = threading.Lock()
+    house = Account()
+    result = flows.reduce(lambda total, _: total, {"locks": [lock], house: 1})([1])
+    assert result == {"locks": [lock], house: 1}
+    assert flows.reduce(lambda total, item: house.fee + item, house)([1]) == 3
+
+
+@pytest.mark.parametrize(
+    "change",
+    [lambda total, item: total.items.append(item), lambda total, _: setattr(total, "a", 1)],
+)
+def test_a_change_of_a_hashable_accumulator_is_refused(change):
+    with pytest.raises(ConfigError, match="has changed its initial Account"):
+        flows.reduce(changing(change), Account())([1])

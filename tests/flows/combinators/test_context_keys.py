@@ -1,0 +1,82 @@
+"""A memoized flow has results of its own for each value that it reads from its context."""
+
+import asyncio
+from dataclasses import dataclass
+
+import pytest
+
+from holon_actors import Engine, flow, flows
+
+
+@dataclass
+class Tenant:
+    name: str
+
+
+class DictStore:
+    def __init__(self):
+        self.results = {}
+
+    async def cached(self, name, value, ttl, compute):
+        key = repr((name, value))
+        if key not in self.results:
+            self.results[key] = await compute()
+        return self.results[key]
+
+
+def by_name(_):
+    return flows.current_context()["tenant"]
+
+
+READS = {
+    "by name": by_name,
+    "with a default": lambda _: flows.current_context().get("tenant", "nobody"),
+    "in a stage": flow(abs) | by_name,
+    "in a thread": flow(by_name, isolation="thread"),
+    "in an inner cache": flows.memoize(by_name),
+    "in a process": pytest.param(flow(by_name, isolation="process"), marks=pytest.mark.system),
+}
+
+
+@pytest.mark.parametrize("has_store", [False, True])
+@pytest.mark.parametrize("read", READS.values(), ids=READS)
+async def test_only_the_values_that_a_flow_reads_join_its_key(read, has_store):
+    runs = []
+    counted = flow(flow(read) | flows.tap(runs.append), name="read")
+    cached = flows.memoize(counted, store=DictStore() if has_store else None)
+    async with Engine() as engine:
+        for request, tenant in enumerate(["north", "south", "north", "south"]):
+            with flows.context(tenant=tenant, request=request).active():
+                assert await engine.execute(cached, 1) == tenant
+    assert runs == ["north", "south"]
+
+
+@pytest.mark.parametrize(
+    "tenants", [("north", "south"), (["a"], ["b"]), (Tenant("a"), Tenant("b"))]
+)
+def test_a_flow_that_reads_the_whole_context_depends_on_all_of_it(tenants):
+    cached = flows.memoize(lambda _: dict(flows.current_context()))
+    assert cached(1) == {}
+    for tenant in tenants:
+        with flows.context(tenant=tenant).active():
+            assert cached(1) == {"tenant": tenant}
+
+
+@pytest.mark.parametrize("first", ["north", "unknown"])
+async def test_a_waiter_gets_neither_the_result_nor_the_error_of_another_tenant(first):
+    runs = []
+
+    async def invoice(_):
+        await asyncio.sleep(0)
+        runs.append(by_name(None))
+        return {"north": 1, "south": 2}[runs[-1]]
+
+    cached = flows.memoize(invoice)
+
+    async def request(tenant):
+        with flows.context(tenant=tenant).active():
+            return await cached(1)
+
+    requests = map(request, [first, "south", "south"])
+    _, *results = await asyncio.gather(*requests, return_exceptions=True)
+    assert (results, runs) == ([2, 2], [first, "south"])

@@ -1,0 +1,128 @@
+"""A returned generator keeps the resources of its call open if it holds one."""
+
+import gc
+from contextvars import ContextVar
+from types import SimpleNamespace
+
+import pytest
+
+from holon_actors import Engine, flow, needs, resource
+
+tenant = ContextVar("tenant")
+
+
+def open_session(events, *, is_async=False):
+    def session():
+        token = tenant.set("north")
+        try:
+            yield events
+        except Exception:
+            events.append("rollback")
+            raise
+        tenant.reset(token)
+        events.append("commit")
+
+    async def session_async():
+        for value in session():
+            yield value
+
+    return resource(session_async if is_async else session, scope="call")
+
+
+def write(db):
+    yield db.append("write")
+
+
+def write_through(repository):
+    yield repository.db.append("write")
+
+
+def write_nothing():
+    yield None
+
+
+async def write_async(db):
+    yield db.append("write")
+
+
+STREAMS = {
+    "an argument": write,
+    "a closure": lambda db: (db.append("write") for _ in range(1)),
+    "an attribute": lambda db: write_through(SimpleNamespace(db=db)),
+    "an inner generator": lambda db: (item for item in map(str, write(db))),
+    "an async generator": write_async,
+}
+
+
+async def read_all(items):
+    return [item async for item in items] if hasattr(items, "asend") else list(items)
+
+
+@pytest.mark.parametrize("caller", ["direct", "engine", "engine that opens it"])
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("make", STREAMS.values(), ids=STREAMS)
+async def test_resources_close_after_a_generator_that_holds_one(make, is_async, caller):
+    events = []
+    session = open_session(events)
+
+    def export(_, *, db=needs(session)):
+        return make(db)
+
+    async def export_async(_, *, db=needs(session)):
+        return make(db)
+
+    exporting = flow(export_async if is_async else export)
+    async with Engine(resources=[session] if caller == "engine that opens it" else []) as engine:
+        if caller == "direct":
+            items = await exporting(1) if is_async else exporting(1)
+        else:
+            items = await engine.execute(exporting, 1)
+        await read_all(items)
+    assert events == ["write", "commit"]
+
+
+async def test_an_async_resource_closes_after_an_async_generator():
+    events = []
+
+    session = open_session(events, is_async=True)
+
+    @flow
+    async def export(_, *, db=needs(session)):
+        return write_async(db)
+
+    async with Engine() as engine:
+        await read_all(await engine.execute(export, 1))
+    assert events == ["write", "commit"]
+
+
+def exporter(make, events):
+    session = open_session(events)
+
+    def export(*, db=needs(session)):
+        return make(db)
+
+    return flow(export)
+
+
+def test_resources_close_before_a_generator_that_holds_none():
+    events = []
+    items = exporter(lambda _: write_nothing(), events)()
+    assert events == ["commit"]
+    assert list(items) == [None]
+
+
+def test_an_error_of_the_generator_reaches_the_resources():
+    events = []
+    with pytest.raises(IndexError):
+        list(exporter(lambda db: (db[9] for _ in range(1)), events)())
+    assert events == ["rollback"]
+
+
+def test_a_reader_that_leaves_or_never_reads_rolls_nothing_back():
+    events = []
+    items = exporter(write, events)()
+    next(items)
+    items.close()
+    exporter(write, events)()
+    gc.collect()
+    assert events == ["write", "commit", "commit"]
