@@ -24,7 +24,7 @@ from functools import lru_cache
 from typing import Any, Literal, NamedTuple, Optional
 
 from holon_actors.util.values.core_schemas import schemas_in
-from holon_actors.util.values.secret_types import MASK
+from holon_actors.util.values.secret_types import MASK, SecretType, secret_type
 
 Audience = Literal["caller", "operator"]
 
@@ -208,8 +208,7 @@ def _struct_classes_in_value(value: Any, visited_ids: set[int], *, is_deep: bool
     children: Any = value.values() if isinstance(value, Mapping) else ()
     if isinstance(value, list | tuple | set | frozenset | deque):
         children = value
-    elif dataclasses.is_dataclass(cls) or hasattr(cls, "__pydantic_root_model__"):
-        # Every pydantic model has that attribute, so the test needs no import of pydantic.
+    elif _is_struct_class(cls):
         yield cls
         children = [getattr(value, name, None) for name in _declared_fields(cls) if is_deep]
     for child in children:
@@ -218,7 +217,7 @@ def _struct_classes_in_value(value: Any, visited_ids: set[int], *, is_deep: bool
 
 def _field_schemas(contents: Any) -> dict[str, Any]:
     """Return the schema of each field, by name, from the inner schema of a struct."""
-    fields = next(schema["fields"] for schema in schemas_in(contents) if "fields" in schema)
+    fields: Any = next((part["fields"] for part in schemas_in(contents) if "fields" in part), {})
     # A model's schema has a dict of fields, and a dataclass's has a list.
     if isinstance(fields, dict):
         return fields
@@ -261,6 +260,50 @@ def hidden_fields(cls: type) -> HiddenFields | None:
     if hidden.excluded or hidden.not_in_repr or hidden.serialized or hidden.hinted:
         return hidden
     return None
+
+
+def private_type(schema: Mapping[str, Any]) -> SecretType | None:
+    """Return the type of a core schema if it has a secret or a field that operators do not see, at
+    any depth. Its `masked` hides both in a value that is not validated yet.
+    """
+    parts = list(schemas_in(schema))
+    definitions = {part["ref"]: part for part in parts if "ref" in part}
+    hidden = []
+    for struct in parts:
+        if struct["type"] in (*_STRUCT_SCHEMA_TYPES, "typed-dict"):
+            hidden += _hidden_schemas(struct, definitions)
+    return SecretType(schema, hidden) if hidden else secret_type(schema)
+
+
+def _hidden_schemas(struct: Any, definitions: dict[str, Any]) -> list[Any]:
+    """Return the schemas of those fields of a struct that it may hide from operators."""
+    cls = struct.get("cls")
+    has_own_serializer = "serialization" in struct and _may_hide(struct, {})
+    if struct.get("root_model"):
+        is_hidden = has_own_serializer or _may_hide(struct["schema"], definitions)
+        return [struct["schema"]] if is_hidden else []
+    is_declared = struct["type"] != "typed-dict" and _is_struct_class(cls)
+    declared = _declared_fields(cls) if is_declared else {}
+    return [
+        field["schema"]
+        for name, field in _field_schemas(struct.get("schema", struct)).items()
+        if has_own_serializer
+        or (name in declared and not declared[name].repr)
+        or _may_hide(field, definitions)
+    ]
+
+
+def _is_struct_class(cls: Any) -> bool:
+    # Every pydantic model has this attribute, so the test needs no import of pydantic.
+    return dataclasses.is_dataclass(cls) or hasattr(cls, "__pydantic_root_model__")
+
+
+def has_hidden_fields(value: Any) -> bool:
+    """Return whether a value has a struct, at any depth, whose `repr` may show a hidden field."""
+    classes = set(_struct_classes_in_value(value, set(), is_deep=True))
+    return any(
+        hidden.excluded or hidden.serialized for hidden in filter(None, map(hidden_fields, classes))
+    )
 
 
 def shown_fields(value: Any, audience: Audience = "caller") -> dict[str, Any]:

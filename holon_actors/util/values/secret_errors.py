@@ -1,4 +1,4 @@
-"""Removes secrets from the errors of validation.
+"""Removes secrets, and the fields that a class hides, from the errors of validation.
 
 pydantic's `ValidationError` quotes its input: for a missing field, the whole object. The error
 cannot be changed, so it is replaced by one with the same types, locations and traceback. A
@@ -13,7 +13,8 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from holon_actors.util.values.secret_types import MASK, SecretType, secret_type
+from holon_actors.util.values.hidden_fields import has_hidden_fields, private_type
+from holon_actors.util.values.secret_types import MASK, SecretType
 
 E = TypeVar("E", bound=BaseException)
 
@@ -22,6 +23,7 @@ _QUOTING = ("value_error", "assertion_error", "union_tag_invalid")  # messages w
 _SHORT = 4  # characters; a shorter secret is masked only where it is a word of its own
 _SEARCHES_MAX = 1_000_000  # After this many for one error, its other messages are masked whole.
 _DEPTH_MAX = 50
+_ANY = SecretType({"type": "any"})
 
 
 def hiding_secrets(check: Callable[[Any], Any], secrets: SecretType) -> Callable[[Any], Any]:
@@ -40,8 +42,8 @@ def hiding_secrets(check: Callable[[Any], Any], secrets: SecretType) -> Callable
 def without_secrets(error: E) -> E:
     """Return an error of the application without the secrets that pydantic has quoted in it.
 
-    A `ValidationError` of a type with secrets is replaced, and so is a group that has one. Causes
-    and contexts are replaced in place.
+    A `ValidationError` of a type or an input with secrets or hidden fields is replaced, and so is a
+    group that has one. Causes and contexts are replaced in place.
     """
     if "pydantic_core" in sys.modules:
         with suppress(Exception):  # the error's class is the application's code
@@ -56,10 +58,11 @@ def _replaced(error: BaseException, done: dict[int, Any]) -> Any:
         return replacement
     new = error
     done[id(error)] = error, new  # the reference keeps the id from being reused
-    secrets = _validated_type(error) if _is_validation_error(error) else None
-    if secrets is not None:
+    if _is_validation_error(error):
+        secrets = _validated_type(error)
         inputs = [line["input"] for line in error.errors()]  # type: ignore[attr-defined]
-        new = _rebuilt(error, _Hidden(list(_leaves(inputs)), [], secrets))
+        if secrets is not None or has_hidden_fields(inputs):
+            new = _rebuilt(error, _Hidden(list(_leaves(inputs)), [], secrets or _ANY))
     elif isinstance(error, BaseExceptionGroup):
         members = [_replaced(member, done) for member in error.exceptions]
         if any(one is not other for one, other in zip(members, error.exceptions, strict=True)):
@@ -90,7 +93,7 @@ def _validated_type(error: BaseException) -> SecretType | None:
     for name, value in trace.tb_frame.f_locals.items():
         if name in ("self", "cls", "__dataclass_self__"):
             schema = _schema_of(value)
-            return None if schema is None else secret_type(dict(schema))
+            return None if schema is None else private_type(dict(schema))
     return None
 
 

@@ -6,7 +6,7 @@ that are known to be something else are kept: a misspelled key may hold the secr
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from holon_actors.util.values.core_schemas import choices_of, schemas_in
@@ -30,13 +30,17 @@ def secret_type(schema: Schema) -> SecretType | None:
 
 
 class SecretType:
-    """A type that has a `SecretStr`, `SecretBytes` or `Secret` in it."""
+    """A type that has a `SecretStr`, `SecretBytes` or `Secret` in it. The `hidden` parts of its
+    schema count as secrets too.
+    """
 
-    def __init__(self, schema: Schema) -> None:
+    def __init__(self, schema: Schema, hidden: Iterable[Schema] = ()) -> None:
         self._schema = schema
+        self._hidden_ids = frozenset(map(id, hidden))
         parts = list(schemas_in(schema, serializers=True))
         self._definitions = {part["ref"]: part for part in parts if "ref" in part}
-        self._has_secret: dict[int, bool] = {}  # by the id of a schema
+        self.has_secret = any(map(_is_secret, parts))  # It is False for only `hidden` parts.
+        self._is_private: dict[int, bool] = {}  # by the id of a schema
         structs = (part for part in parts if part["type"] in _STRUCTS)
         self.field_names = frozenset(key for struct in structs for key, _ in _fields_of(struct))
 
@@ -50,6 +54,8 @@ class SecretType:
             return MASK
 
     def _masked(self, schema: Schema, value: Any) -> Any:
+        if id(schema) in self._hidden_ids:
+            return MASK
         if not isinstance(value, _PLAIN) or not self._has(schema):
             return value
         alternatives = self._alternatives(schema, value)
@@ -108,9 +114,11 @@ class SecretType:
 
     def _has(self, schema: Schema) -> bool:
         """Return whether a schema has a secret at any depth."""
-        if id(schema) not in self._has_secret:
-            self._has_secret[id(schema)] = any(map(_is_secret, self._reachable(schema)))
-        return self._has_secret[id(schema)]
+        if id(schema) not in self._is_private:
+            self._is_private[id(schema)] = any(
+                id(part) in self._hidden_ids or _is_secret(part) for part in self._reachable(schema)
+            )
+        return self._is_private[id(schema)]
 
     def _reachable(self, schema: Schema) -> Iterator[Schema]:
         waiting = [schema]

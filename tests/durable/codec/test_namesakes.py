@@ -24,8 +24,11 @@ STORED = {
 }
 
 
+@pytest.mark.parametrize(
+    "other", ["    iban: str", MASKED.replace("[:2]", "[:4]")], ids=["plain", "masked"]
+)
 @pytest.mark.parametrize("kind", STORED)
-async def test_a_client_sees_the_progress_as_its_own_class_shows_it(kind, monkeypatch):
+async def test_a_client_sees_the_progress_as_its_own_class_shows_it(kind, other, monkeypatch):
     def define(module_name, body):
         module = ModuleType(module_name)
         monkeypatch.setitem(sys.modules, module_name, module)
@@ -33,7 +36,7 @@ async def test_a_client_sees_the_progress_as_its_own_class_shows_it(kind, monkey
         return getattr(module, f"{kind}Payee")
 
     body, shown = STORED[kind]
-    namesake = define("payee_forms", "    iban: str")
+    namesake = define("payee_forms", other)
     stored = define("payee_views", body)
 
     @flow(durable=True)
