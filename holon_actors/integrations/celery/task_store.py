@@ -44,6 +44,16 @@ _CHECK_S = 8.0  # A store that neither responds nor refuses counts as unavailabl
 T = TypeVar("T")
 
 
+def _reject_key_prefix(app: Any) -> None:
+    """Raise `ConfigError` for the setting by which applications share one Redis server."""
+    for setting in ("broker_transport_options", "result_backend_transport_options"):
+        if (app.conf[setting] or {}).get("global_keyprefix"):
+            raise ConfigError(
+                f"{setting} has global_keyprefix, which a store does not have, so applications"
+                " would run each other's tasks: give each its own store, and remove that setting"
+            )
+
+
 class TaskStore:
     """Finds the store at each use, because Django is set up after `use_holon` is called."""
 
@@ -55,6 +65,7 @@ class TaskStore:
         self.outboxes: dict[int, Outbox] = {}  # By the id of a worker's main process.
         self.unheard_until = 0.0  # Until this time, nobody is assumed to listen to events.
         self._is_transactional = is_transactional
+        self._has_checked_settings = False  # They are final only once the store is used.
         self._client_of = cache(_client_of)
         if self.address is not None:
             self._client_of(self.address)  # An invalid address raises here.
@@ -71,6 +82,9 @@ class TaskStore:
             raise ConfigError(
                 f"the Celery application {app.main!r} does not use Holon: add use_holon(app)"
             )
+        if not store._has_checked_settings:
+            _reject_key_prefix(app)
+            store._has_checked_settings = True
         return store
 
     def use_in_worker(self, address: str) -> str | None:

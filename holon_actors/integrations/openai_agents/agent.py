@@ -26,8 +26,9 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.probe import active_probe
 from holon_actors.integrations.openai_agents.list_view import ListView
 from holon_actors.integrations.openai_agents.mcp_servers import DurableServer
-from holon_actors.integrations.openai_agents.models import DurableModel, ModelName
+from holon_actors.integrations.openai_agents.models import DurableModel, ModelName, provider_needed
 from holon_actors.integrations.openai_agents.tools import (
+    appended_tool,
     durable_tool,
     tool_of_clone,
     tool_of_durable_agent,
@@ -51,11 +52,11 @@ def durable(
     store is replaced by the text that the model gets for it.
 
     Example:
-        from agents import Agent, Runner
+        from agents import Agent, MultiProvider, Runner
         from holon_actors import flow
         from holon_actors.integrations.openai_agents import durable
 
-        agent = durable(Agent(name="helpdesk"))
+        agent = durable(Agent(name="helpdesk"), model_provider=MultiProvider())
 
         @flow(durable=True)
         async def answer(question: str) -> str:
@@ -64,14 +65,34 @@ def durable(
     Args:
         agent: an agent of openai-agents. It is not changed.
         model_provider: looks up the models that agents give by name, in place of the
-            `model_provider` of a `RunConfig`. By default it is the library's `MultiProvider`.
+            `model_provider` of a `RunConfig`, which a job cannot see. It is required unless each
+            agent has a `Model` object. The library's own default is `MultiProvider()`.
 
     Raises:
         ConfigError: `agent` is no `Agent`, or has a tool that controls the local shell, files or
-            screen without being a function tool.
+            screen without being a function tool. Or `model_provider` is missing.
     """
     require("durable(agent)", agent, isinstance(agent, agents.Agent), "an Agent of openai-agents")
+    if model_provider is None:
+        _check_providers(agent, set())
     return _Copier(model_provider).durable_agent(agent)
+
+
+def _check_providers(agent: agents.Agent[Any], visited_ids: set[int]) -> None:
+    """Raise `ConfigError` if nothing looks up the model of an agent, or of a handoff's target."""
+    if id(agent) in visited_ids:
+        return
+    visited_ids.add(id(agent))
+    model = _model_of(agent)
+    is_looked_up = type(model) is DurableModel and model.chosen_provider is not None
+    choice = model.choice if type(model) is DurableModel else model
+    if not is_looked_up and not isinstance(choice, agents.Model):
+        raise provider_needed(agent.name)
+    for handoff in vars(agent)["handoffs"]:
+        reference = getattr(handoff, "_agent_ref", None)
+        target = handoff if reference is None else reference()
+        if isinstance(target, agents.Agent) and not is_looked_up:
+            _check_providers(target, visited_ids)
 
 
 class _Copier:
@@ -102,16 +123,17 @@ class _Copier:
             del self._copies[id(agent)]
             raise
         vars(clone).update(_provider_of_clones=_model_of(clone).chosen_provider, _is_copy=True)
+        vars(clone).update(_appended_tools=_CloneParts(self._provider))
         return clone
 
     def _durable_tool(self, tool: agents.Tool, agent: agents.Agent[Any]) -> agents.Tool:
         return durable_tool(tool)
 
     def _durable_model(self, clone: agents.Agent[Any], model: Any) -> Any:
+        model = _behind_name(model)
         if type(model) is DurableModel:  # The user has cloned a durable agent.
             return DurableModel(clone, model.choice, self._provider or model.chosen_provider)
-        choice = str(model) if type(model) is ModelName else model
-        return DurableModel(clone, choice, self._provider)
+        return DurableModel(clone, model, self._provider)
 
     def _durable_handoff(self, handoff: Any) -> Any:
         if isinstance(handoff, agents.Agent):
@@ -144,7 +166,7 @@ class _CloneParts(_Copier):
 
     def __init__(self, provider: agents.ModelProvider | None) -> None:
         super().__init__(provider)
-        self.given_tools: list[agents.Tool] = []  # Only the tools that `clone` got become steps.
+        self.given_tools: list[agents.Tool] = []  # The tools that `clone` got.
         self.model: Any = None  # The durable version of a model that `clone` got.
         self._settings: agents.ModelSettings | None = None  # Those that are fixed already.
         # Each part with its durable version, because the runner relies on their identity.
@@ -179,7 +201,7 @@ class _CloneParts(_Copier):
         elif any(part is tool for tool in self.given_tools):
             version = self._durable_tool(part, _model_of(clone).durable_agent)
         else:
-            return part
+            version = appended_tool(part)
         self._versions.append((part, version))
         return version
 
@@ -207,6 +229,8 @@ class _DurableAgent:
     def __getattribute__(self, name: str) -> Any:
         if name in _DURABLE_PARTS and "_clone_parts" in vars(self) and flows.in_durable_function():
             return _in_job(self, name)
+        if name == "tools" and "_appended_tools" in vars(self) and flows.in_durable_function():
+            return vars(self)["_appended_tools"].view(self, name)
         return super().__getattribute__(name)
 
     def __reduce__(self) -> tuple[Any, ...]:

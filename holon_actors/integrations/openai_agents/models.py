@@ -16,6 +16,7 @@ import openai
 from agents.items import TResponseStreamEvent
 
 from holon_actors import flows
+from holon_actors.errors import ConfigError
 from holon_actors.flows.probe import Recorder, active_probe, is_in_open_step
 from holon_actors.integrations.openai_agents import responses
 from holon_actors.integrations.openai_agents.proxy import Proxy
@@ -23,6 +24,15 @@ from holon_actors.integrations.openai_agents.questions import question_digest
 from holon_actors.integrations.openai_agents.tools import warn_unless_step
 
 _RETRY_HEADERS = ("retry-after", "retry-after-ms", "x-should-retry")
+
+
+def provider_needed(agent_name: str) -> ConfigError:
+    """Return the error for an agent whose model nothing looks up."""
+    return ConfigError(
+        f"the agent {agent_name!r} has no Model object, and a job cannot see the model_provider of"
+        " a RunConfig: write durable(agent, model_provider=...), with agents.MultiProvider() for"
+        " the library's default"
+    )
 
 
 @agents.Model.register
@@ -46,8 +56,9 @@ class DurableModel(Proxy):
         """
         if isinstance(self.choice, agents.Model):
             return self.choice
-        provider = self.chosen_provider or agents.MultiProvider()
-        return provider.get_model(self.choice)
+        if self.chosen_provider is None:
+            raise provider_needed(self.durable_agent.name)
+        return self.chosen_provider.get_model(self.choice)
 
     async def get_response(self, *args: Any, **kwargs: Any) -> agents.ModelResponse:
         """Return a whole response."""

@@ -69,13 +69,23 @@ def tool_of_clone(tool: agents.Tool, model_step: str) -> agents.Tool:
     return _with_invoker(tool, _CloneInvoker(tool, model_step))
 
 
+def appended_tool(tool: agents.Tool) -> agents.Tool:
+    """Like `tool_of_clone`, for a tool that a program has put into the list of a durable agent."""
+    if not isinstance(tool, _Invocable) or isinstance(tool.on_invoke_tool, _Invoker):
+        return tool
+    # The tools of agents and of MCP servers have their steps within them.
+    if _origin_of(tool) not in (None, agents.ToolOriginType.FUNCTION):
+        return tool
+    return _with_invoker(tool, _CloneInvoker(tool, None))
+
+
 def warn_unless_step(tool: agents.Tool) -> None:
     """Log a warning if every replay would repeat the calls of a tool."""
     if isinstance(tool, _Invocable):
-        # The tools of agents and of MCP servers have their steps within them.
+        # Such a tool is in no agent's list, as when the runner adds it to a sandbox agent.
         is_function = _origin_of(tool) in (None, agents.ToolOriginType.FUNCTION)
         if is_function and not isinstance(tool.on_invoke_tool, _Invoker):
-            _warn_once(tool.name, "add it before durable(), or with clone()")
+            _warn_once(tool.name, "put it into the tools of the agent")
     elif _has_local_effects(tool):
         _warn_once(tool.name, "use a function tool")
 
@@ -205,11 +215,12 @@ class _InnerRunInvoker(_Invoker):
 class _CloneInvoker(_Invoker):
     """Calls a tool that a clone has added in a step, until it waits: see `Recorder.open_step`.
 
-    Holon 0.5.0 made such calls in the job's own code. A replay has to make those there again,
-    because a new step before recorded ones would pause the job.
+    A stored job may have made such calls in its own code: under Holon 0.5.0, and for an appended
+    tool, which has no `model_step`, up to 0.14.0. A replay has to make those there again, because a
+    new step before recorded ones would pause the job.
     """
 
-    def __init__(self, tool: _Invocable, model_step: str) -> None:
+    def __init__(self, tool: _Invocable, model_step: str | None) -> None:
         super().__init__(tool)
         self._model_step = model_step
 

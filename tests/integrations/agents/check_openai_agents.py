@@ -16,6 +16,7 @@ from holon_actors.durable import DurableEngine, JobPaused
 from holon_actors.integrations.openai_agents import durable
 
 agents.set_tracing_disabled(True)
+DEFAULT = agents.MultiProvider()
 
 
 def call_each_tool(request):
@@ -356,7 +357,9 @@ def test_outside_of_a_job_a_durable_agent_runs_as_usual(server, run):
 
 def test_what_cannot_be_made_durable_is_rejected():
     with pytest.raises(ConfigError, match="LocalShellTool"):
-        durable(agents.Agent("a", tools=[agents.LocalShellTool(executor=print)]))
+        durable(
+            agents.Agent("a", tools=[agents.LocalShellTool(executor=print)]), model_provider=DEFAULT
+        )
     with pytest.raises(ConfigError, match="an Agent"):
         durable("support")
 
@@ -449,13 +452,12 @@ def test_a_clone_rejects_no_tool_and_one_that_is_no_step_gets_a_warning(server, 
     server.reply = lambda request: [says("hello")]
     agent = durable(agents.Agent("a", model=model_of(server)))
     clone = agent.clone(tools=[agents.LocalShellTool(executor=print)])
-    clone.tools.append(agents.function_tool(model_tool))
 
     async def output():
         return (await run_whole(clone, "Hello")).final_output
 
     assert in_job(output) == "hello"
-    assert caplog.text.count("is no step") == 2
+    assert caplog.text.count("is no step") == 1
 
 
 @pytest.mark.parametrize("route", ["handoff", "tool", "clone"])
@@ -639,7 +641,7 @@ def test_a_wait_within_a_step_pauses_the_job_and_does_not_reach_the_model(server
     ],
 )
 def test_a_clone_has_the_very_parts_that_it_was_given(duplicate, name, part):
-    agent = duplicate(durable(agents.Agent("a")).clone(model="large"))
+    agent = duplicate(durable(agents.Agent("a"), model_provider=DEFAULT).clone(model="large"))
     agent.instructions = "Be kind."
     clone = agent.clone(**{name: part})
     assert getattr(clone, name) is part
@@ -659,3 +661,41 @@ def test_a_job_may_add_a_handoff_to_a_clone(server):
 
     assert in_job(output) == "done"
     assert refunds == [900]
+
+
+@pytest.mark.parametrize("owner", ["copy", "clone", "clone of the copy"])
+def test_an_appended_tool_runs_once(server, owner, caplog):
+    refunds = []
+    server.reply = hand_off_or_refund
+    agent = durable(agents.Agent("a", model=model_of(server)))
+    if owner == "clone":
+        agent = agent.clone(tools=[])
+    agent.tools.append(refund_tool(refunds, False))
+    if owner == "clone of the copy":
+        agent = agent.clone()
+
+    async def output():
+        return (await run_whole(agent, "Hello")).final_output
+
+    assert in_job(output) == "done"
+    assert refunds == [900]
+    assert "is no step" not in caplog.text
+
+
+@pytest.mark.parametrize("named", ["itself", "default", "target", "handoff"])
+def test_a_model_that_has_only_a_name_needs_a_provider(server, named):
+    target = agents.Agent("b", model="small")
+    agent = {
+        "itself": target,
+        "default": agents.Agent("b"),
+        "target": agents.Agent("a", model=model_of(server), handoffs=[target]),
+        "handoff": agents.Agent("a", model=model_of(server), handoffs=[agents.handoff(target)]),
+    }[named]
+    with pytest.raises(ConfigError, match=r"'b' .* model_provider="):
+        durable(agent)
+
+
+def test_a_job_asks_no_default_provider_for_the_model_of_a_clone(server):
+    clone = durable(agents.Agent("a", model=model_of(server))).clone(model="small")
+    with pytest.raises(ConfigError, match="model_provider="):
+        in_job(lambda: run_whole(clone, "Hello"))

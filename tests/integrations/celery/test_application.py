@@ -220,3 +220,12 @@ def test_the_end_of_a_job_wakes_a_waiting_caller(app_with, tmp_path):
         jobs_of(app).cancel(result.id)
         watch.sleep(0, 86_400)
     assert result.ready()
+
+
+@pytest.mark.parametrize("part", ["broker", "result_backend"])
+def test_a_global_keyprefix_is_refused(part, tmp_path):
+    app = Celery("staging", set_as_current=False)
+    use_holon(app, store=tmp_path / "jobs.db")
+    app.conf[f"{part}_transport_options"] = {"global_keyprefix": "staging"}
+    with pytest.raises(ConfigError, match="give each its own store"):
+        app.send_task("report")
