@@ -9,11 +9,13 @@ from __future__ import annotations
 
 from typing import Self
 
-from holon_actors.errors import HolonError, Rejected
+from holon_actors.errors import ConfigError, HolonError, Rejected
 from holon_actors.util.user_errors import add_note as add_note  # noqa: PLC0414
 from holon_actors.util.wire_names import wire_named
 
 _PATH_KEY = "_holon_flow_path"
+
+_IS_FINAL = "holon_is_final"  # This attribute marks the errors of `final_error`.
 
 
 @wire_named("holon_actors.flows.errors.FlowInputError")
@@ -142,3 +144,15 @@ class Rounds:
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         if self.has_run:
             mark_as_late(error)
+
+
+def final_error(text: str) -> ConfigError:
+    """Return an error that nothing retries, because another attempt could do harm in silence."""
+    error = ConfigError(text)
+    setattr(error, _IS_FINAL, True)
+    return error
+
+
+def is_final(error: BaseException | None) -> bool:
+    """Return whether `final_error` has made an error, also in another process."""
+    return isinstance(error, ConfigError) and hasattr(error, _IS_FINAL)

@@ -20,10 +20,9 @@ from typing import Any, NamedTuple, get_origin
 
 from holon_actors.errors import HolonError, is_retried
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.flows.errors import add_note
+from holon_actors.flows.errors import add_note, is_final
 from holon_actors.flows.job_output import current_retries
 from holon_actors.flows.running import earlier_attempts
-from holon_actors.flows.runs import is_final
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.wire_names import wire_named

@@ -20,11 +20,11 @@ import os
 import re
 import threading
 from collections.abc import Awaitable, Callable
-from contextvars import ContextVar, Token
+from contextvars import Context, ContextVar, Token, copy_context
 from reprlib import Repr
 from typing import Any
 
-from holon_actors.errors import ConfigError
+from holon_actors.flows.errors import final_error
 
 Call = Callable[[Any], Any]
 
@@ -32,8 +32,6 @@ _NO_INPUT: Any = object()
 # The key of a run that cannot be told from an earlier one, and of all runs within it.
 _AMBIGUOUS = ""
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")
-# The attribute that marks the errors of this module. It is pickled with them.
-_IS_FINAL = "holon_is_final"
 _SECOND_REQUEST = (
     "flows.idempotency_key() was called twice in one run of a function that may be retried, and a"
     " run has only one key: keep it in a variable, and add the id of each request to it, as in"
@@ -88,9 +86,7 @@ class Run:
         """Return the key for the user's code. Raises `ConfigError`, which nothing retries."""
         key = self.find_key()
         if key == _AMBIGUOUS or self._is_key_taken:
-            error = ConfigError(_SECOND_REQUEST if self._is_key_taken else _SAME_INPUTS)
-            setattr(error, _IS_FINAL, True)
-            raise error
+            raise final_error(_SECOND_REQUEST if self._is_key_taken else _SAME_INPUTS)
         self._is_key_taken = True
         return key
 
@@ -150,15 +146,17 @@ def random_key() -> str:
     return os.urandom(16).hex()  # a simulation replaces `os.urandom`
 
 
-def is_final(error: BaseException | None) -> bool:
-    """Return whether an error must not be retried, as the retry could reuse a key wrongly."""
-    return isinstance(error, ConfigError) and hasattr(error, _IS_FINAL)
-
-
 def new_retried_run(name: str, value: Any) -> Run:
     """Return the first attempt of a layer that may retry a flow."""
     outer = current_run.get()
     return Run() if outer is None or outer.has_ended else outer.inner(name, value)
+
+
+def context_with(run: Run) -> Context:
+    """Return a copy of the current context, with another run."""
+    context = copy_context()
+    context.run(current_run.set, run)
+    return context
 
 
 def enter_item(name: str, item: Any) -> None:

@@ -9,6 +9,7 @@ import functools
 import inspect
 import time
 from collections import Counter
+from typing import Any
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
@@ -38,7 +39,7 @@ class World:
         or the input.
         """
 
-        async def run(value=None):
+        async def run(value: Any = None):
             self.ran.append((name, value))
             self.keys.append(flows.idempotency_key())
             attempt = self.runs[name]

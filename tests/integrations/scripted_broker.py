@@ -101,7 +101,8 @@ class ScriptedConsumer(Consumer):
             "letters": "dead",
             "halts": True,
         }
-        super().__init__(ConsumerSettings.of(function, **(known | options)), engine, None)
+        stores = options.pop("idempotency_store", None), options.pop("store", None)
+        super().__init__(ConsumerSettings.of(function, **(known | options)), engine, *stores)
         self._broker = broker
 
     def _make_source(self) -> ScriptedSource:

@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from typing import Any
 
 import pytest
 from pydantic import BaseModel, computed_field
 
-from holon_actors import ConfigError, Engine, flow
+from holon_actors import ConfigError, Engine, current_call, flow, flows
 from holon_actors.actors import Backoff, OneForOne
 from holon_actors.integrations.consuming.batches import SIZE_MAX, Batches, Pairs
-from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.consuming.consumer import ConsumerStuck
+from holon_actors.integrations.consuming.session import HELD_TIMEOUTS_MAX
 from holon_actors.integrations.consuming.source import Message
-from holon_actors.serving import FlowServer
+from holon_actors.serving import FlowServer, MemoryStore
 from tests.actors.kit import virtual
 from tests.integrations.scripted_broker import Broker, ScriptedConsumer, ScriptedSource, Unreachable
 from tests.runtime.patience import HOUR_S, LoopClock
 from tests.support.waiting import until
+
+SYSTEM = pytest.mark.system
 
 
 @pytest.fixture(autouse=True)
@@ -492,15 +496,83 @@ async def test_a_stop_counts_no_attempt_for_messages_that_a_full_engine_has_not_
     assert [message.has_started for message in messages] == [True, False, False]
 
 
-def test_a_generator_that_a_consumer_would_not_read_is_logged(caplog):
-    def save_lazily(rows):
-        return (row for row in rows)
+def rows():
+    yield 1
 
-    options = {"format": "json", "concurrency": 1, "max_attempts": 1, "timeout": 30.0}
-    options |= {"priority": "normal", "output": None, "letters": None, "halts": False}
-    settings = ConsumerSettings.of(save_lazily, owner="test", **options)
-    assert settings.result_of(Message("s", "0", b"[]", None), [save_lazily([1])]) is None
-    assert "save_lazily returns a generator that nothing reads" in caplog.text
+
+async def rows_async():
+    """It has a docstring."""
+    yield 1
+
+
+def started(items):
+    next(items)
+    return items
+
+
+@pytest.mark.parametrize("headers", [{}, {"idempotency-key": "k"}])
+@pytest.mark.parametrize(
+    ("function", "is_dead"),
+    [
+        (lambda _: rows_async(), True),
+        (lambda _: {"all": rows_async()}, True),
+        (lambda _: started(rows()), False),
+        (lambda _: list(rows()), False),
+    ],
+)
+async def test_a_generator_that_never_ran_makes_a_dead_letter(function, is_dead, headers):
+    broker = Broker(b"1")
+    broker.new[0].headers = headers
+    async with ScriptedConsumer(broker, function, output=None):
+        await until(lambda: broker.settled)
+    reason = broker.settled[0].reason
+    assert "generator that nothing reads" in reason if is_dead else reason is None
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"isolation": "inline"}, pytest.param({"isolation": "process"}, marks=SYSTEM)]
+)
+async def test_a_record_has_one_idempotency_key_in_each_attempt_and_member(options):
+    @flow(**options)
+    def charge(number: int) -> str:
+        key = flows.idempotency_key()
+        if number == 15 and current_call().attempt == 1:
+            raise ConnectionError(key)
+        return key
+
+    async def keys_of(group, max_attempts):
+        broker = Broker(*(b"%d" % number for number in range(20)))
+        async with ScriptedConsumer(broker, charge, group=group, max_attempts=max_attempts):
+            await until(lambda: len(broker.settled) == 20)
+        texts = {each.message.place: each.reason or each.result.decode() for each in broker.settled}
+        return {place: text.strip('"')[-32:] for place, text in texts.items()}
+
+    of_first_attempts = await keys_of("billing", 1)
+    assert await keys_of("billing", 2) == of_first_attempts
+    assert len({*of_first_attempts.values(), *(await keys_of("shipping", 2)).values()}) == 40
+
+
+@pytest.mark.parametrize("letters", ["dead", None])
+@virtual
+async def test_a_second_request_for_the_key_is_never_retried(letters):
+    keys = []
+
+    async def send_all(count: int) -> None:
+        keys.extend(flows.idempotency_key() for _ in range(count))
+
+    broker = Broker(b"2")
+    async with ScriptedConsumer(broker, send_all, letters=letters, max_attempts=3) as consumer:
+        await asyncio.sleep(5)
+        assert consumer.counts["dead"] == bool(letters)
+    assert len(keys) == 1
+
+
+async def test_a_replay_for_another_group_is_acknowledged_without_a_run():
+    broker = Broker(b"1", b"2")
+    broker.new[0].is_for_other_group = True
+    async with ScriptedConsumer(broker, double):
+        await until(lambda: len(broker.settled) == 2)
+    assert [(each.result, each.outputs) for each in broker.settled] == [(None, ()), (b"4", None)]
 
 
 @pytest.mark.parametrize("returns", [True, False])
@@ -508,7 +580,7 @@ def test_a_generator_that_a_consumer_would_not_read_is_logged(caplog):
 async def test_a_key_waits_for_a_thread_that_has_timed_out(
     monkeypatch, caplog, idempotent, returns
 ):
-    monkeypatch.setattr("holon_actors.integrations.consuming.liveness.STUCK_S", 10 * HOUR_S)
+    monkeypatch.setattr("holon_actors.integrations.consuming.liveness.STUCK_S", 100 * HOUR_S)
     # Records are also submitted after a skip, so the engine needs the clock that the test moves.
     monkeypatch.setattr("holon_actors.actors.kernel.dispatcher._clock_of", lambda loop: loop.time)
     clock, has_started, may_return, written = LoopClock(), threading.Event(), threading.Event(), []
@@ -523,22 +595,33 @@ async def test_a_key_waits_for_a_thread_that_has_timed_out(
     broker = Broker(b"1", b"2")
     for message in broker.new:
         message.key = b"account"
-    async with ScriptedConsumer(broker, write, timeout=HOUR_S):
+    async with ScriptedConsumer(broker, write, timeout=HOUR_S) as consumer:
         try:
             await until(has_started.is_set)
             clock.skip(HOUR_S)
             await until(lambda: broker.settled)
             broker.new = [Message("s", "2", b"3", None, b"other")]
             await until(lambda: len(broker.settled) == 2)
+            clock.skip(HOUR_S)
+            await until(lambda: "later messages with its key wait" in str(consumer.why_not_ready))
             if not returns:
-                clock.skip(HOUR_S)
-                await until(lambda: 2 in written)
+                stopped = asyncio.ensure_future(consumer.serve_forever())
+                for _ in range(HELD_TIMEOUTS_MAX - 1):
+                    assert not stopped.done()
+                    await skip_and_run(clock, HOUR_S)
+                with pytest.raises(ConsumerStuck, match="restart the process"):
+                    await stopped
         finally:
             may_return.set()
-        await until(lambda: len(written) == len(broker.settled) == 3)
-    assert [each.reason for each in broker.settled[1:]] == [None, None]
-    assert written == ([3, 1, 2] if returns else [3, 2, 1])
-    assert ("beside later messages with its key" in caplog.text) is not returns
+        await until(lambda: len(written) == 2 + returns)
+    assert written == ([3, 1, 2] if returns else [3, 1])
+    assert caplog.text.count("its flow has timed out and still runs") >= 1
+
+
+async def skip_and_run(clock, seconds):
+    """Move the clock, and wait until the timers that this makes due have run."""
+    clock.skip(seconds)
+    await asyncio.sleep(0.001)
 
 
 async def test_a_drain_waits_for_a_thread_that_holds_a_key(monkeypatch, caplog):
@@ -566,7 +649,7 @@ async def test_a_drain_waits_for_a_thread_that_holds_a_key(monkeypatch, caplog):
             may_return.set()
         assert await draining == 0
     assert flushed[0]
-    assert "beside later messages" not in caplog.text
+    assert "still runs" not in caplog.text
 
 
 @pytest.mark.parametrize("output", ["out", None])
@@ -595,3 +678,29 @@ async def test_each_message_counts_by_its_own_outcome() -> None:
     async with ScriptedConsumer(broker, pick, max_attempts=1) as consumer:
         await until(lambda: len(broker.settled) == 3)
         assert consumer.statistics["pick"].calls == {"ok": 1, "failed": 2}
+
+
+async def handled_by(group, store, *keys, name="handle"):
+    """Return the values that a group runs of one record for each key, and its dead letters."""
+    ran = []
+    broker = Broker(*[b"17"] * len(keys))
+    for message, key in zip(broker.new, keys, strict=True):
+        message.headers = {"idempotency-key": key}
+    handle = flow(lambda order: ran.append(order), name=name)
+    async with ScriptedConsumer(broker, handle, group=group, idempotency_store=store):
+        await until(lambda: len(broker.settled) == len(keys))
+    return ran + [each.reason for each in broker.settled if each.reason]
+
+
+async def test_each_group_has_its_own_idempotency_keys_in_a_shared_store():
+    store = MemoryStore(time.monotonic)
+    assert await handled_by("billing", store, "a", "a") == [17]
+    assert await handled_by("shipping", store, "a", "a") == [17]
+    assert await handled_by("mailing", store, "a", name="mail") == [17]
+    assert await handled_by("billing", store, "a") == []
+
+
+async def test_a_key_that_was_stored_without_a_group_still_stops_a_duplicate():
+    store = MemoryStore(time.monotonic)
+    assert await handled_by(None, store, "a") == [17]
+    assert await handled_by("billing", store, "a", "b") == [17]

@@ -50,7 +50,10 @@ def record(served: Any, key: bytes, value: bytes = b"1", *, is_old: bool = False
     headers = [("Idempotency-Key", key)]
     message = Message("s", "0", value, None, headers=texts_of(headers))
     message.exact_key = None if is_old else exact_key(message.headers, headers)
-    return settings.call_of(message)
+    call = settings.call_of(message)
+    if is_old:
+        call._group = None
+    return call
 
 
 @pytest.mark.parametrize("end", ["timeout", "cancellation"])

@@ -215,6 +215,8 @@ class Claimer:
     # for a job that this engine cannot take.
     claim: Callable[[JobRows], asyncio.Future[bool] | None]
     unreadable: Unreadable = field(default_factory=Unreadable)
+    # By id, the queued jobs that are for a namesake on another engine. A poll reads past them.
+    left_to_namesakes: dict[str, Head] = field(default_factory=dict)
 
     def flow_names(self) -> tuple[str, ...]:
         """Return the flows of which the engine may run jobs."""

@@ -175,6 +175,7 @@ class NextJobs:
             index, engines = fleet.peers.position_among(fleet.engine_id, names)
             limit = min(limit * min(spread, engines), _ROWS_MAX)
         skipped = len(self._claimer.unreadable.keys) + len(self.read_ahead.recent_claims)
+        skipped += len(self._claimer.left_to_namesakes)
         return QueueRead(
             pages=self._first_jobs.plan(flows, limit + skipped),
             limit=limit + skipped,
@@ -414,8 +415,27 @@ class NextJobs:
                     ordered_flows.add(page.flow)
 
         ranked, cut_off = await self._first_jobs.find(first_pages, rows_by_page, read.limit)
+        if self._claimer.left_to_namesakes:
+            ranked = self._without_left_jobs(ranked)
         ready = self._group_by_head(read, ranked, cut_off, ordered_flows)
         return ready, is_left or cut_off is not None
+
+    def _without_left_jobs(self, rows: list[RankedRow]) -> list[RankedRow]:
+        """Return the rows without those of the jobs that are still left to a namesake. Forget the
+        other jobs that were.
+        """
+        left = self._claimer.left_to_namesakes
+        earlier = left.copy()
+        left.clear()
+        own_rows = []
+        for ranked in rows:
+            job = ReadyJob.of(ranked.row)
+            head = earlier.get(job.id)
+            if head is not None and head.nonce == job.nonce and self._claimer.flow_of(head) is None:
+                left[job.id] = head
+            else:
+                own_rows.append(ranked)
+        return own_rows
 
     def _group_by_head(
         self,

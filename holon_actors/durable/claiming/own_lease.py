@@ -239,6 +239,9 @@ class OwnLease:
         self._started_at = self._started_at or connection.ordered(connection.in_seconds(0))
         capabilities = self.capabilities | {Peers.FALLBACKS: registry.fallback_names}
         capabilities[Peers.SOURCES] = registry.worker_sources
+        capabilities[Peers.MODULES] = registry.flows_by_module
+        if registry.groups:
+            capabilities[Peers.GROUPS] = registry.groups
         if registry.declared_elsewhere:
             capabilities[Peers.LEFT_TO_OTHERS] = sorted(registry.declared_elsewhere)
         return Lease(

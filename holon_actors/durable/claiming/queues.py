@@ -271,6 +271,8 @@ class ReadyJobs:
         claimed = self._claimer.claim(job)
         if claimed is not None:
             self._order.note_claim(job.head)
+        elif self._claimer.flow_of(job.head) is None:
+            self._claimer.left_to_namesakes[job.head.id] = job.head
         return claimed
 
     def _remove(self, ready: ReadyJob, job: JobRows | None) -> asyncio.Future[bool] | None:

@@ -17,7 +17,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import Context
@@ -51,6 +50,7 @@ from holon_actors.durable.replay import (
     StepCall,
     defines_another,
 )
+from holon_actors.durable.replay.namesakes import may_be_of_module
 from holon_actors.durable.rows import Event, Head, JobInput, Outcome, run_changes
 from holon_actors.errors import Rejected, see_manual
 from holon_actors.flows import Flow
@@ -64,9 +64,6 @@ from holon_actors.util.tracebacks import is_logged, short_text
 # Jobs get this much time in one iteration of the event loop. A commit takes several iterations.
 SLICE_S = 0.05
 _WOKEN = 64  # One iteration wakes at most this many waiters.
-
-# The parts of a module's name that only stand for a version.
-_VERSION = re.compile(r"[._]?v?\d+|[._](old|new|legacy)\b")
 
 T = TypeVar("T")
 
@@ -178,20 +175,6 @@ class TimeSlice:
             self._renew_soon()
 
 
-def _may_be_one_module(one: str, other: str) -> bool:
-    """Return whether two names may mean the same module. A script has no name of its own, and
-    processes may import a module from different roots.
-    """
-    shorter, longer = sorted((one, other), key=len)
-    is_script = not {one, other}.isdisjoint(("__main__", "__mp_main__"))
-    return is_script or f".{longer}".endswith(f".{shorter}")
-
-
-def _are_versions(one: str, other: str) -> bool:
-    """Return whether two modules differ only by a version, as `orders` and `orders_v2` do."""
-    return _may_be_one_module(_VERSION.sub("", f".{one}")[1:], _VERSION.sub("", f".{other}")[1:])
-
-
 class Report:
     """Logs what happens to the jobs of one engine, and counts it since the engine's start."""
 
@@ -200,7 +183,6 @@ class Report:
         self.paused: Counter[tuple[str, str]] = Counter()  # by flow and reason
         self.invalid_events: Counter[str] = Counter()  # by flow
         self.missed: Counter[str] = Counter()  # by schedule
-        self._mislabelled: set[str] = set()  # The steps that `check_labels` has warned of.
         self._modules: dict[tuple[object, ...], Pause | None] = {}  # results of `check_module`
 
     def job_unloaded(self, head: Head) -> None:
@@ -249,19 +231,6 @@ class Report:
         """Note a step that a signal has interrupted."""
         _log.warning("job %r: a signal has interrupted step %r: %r", head.id, step.name, error)
 
-    def check_labels(self, step: Step, head: Head, labels: frozenset[str]) -> None:
-        """Warn once of a step that a durable function calls on an engine without its labels."""
-        missing_labels = ", ".join(sorted(set(step.flow.meta.requires) - labels))
-        if missing_labels and step.name not in self._mislabelled:
-            self._mislabelled.add(step.name)
-            _log.warning(
-                "step %r requires %s, but runs on an engine without that: give `requires` to the"
-                " durable function %r, or call the step through flows.child",
-                step.name,
-                missing_labels,
-                head.flow,
-            )
-
     def check_module(self, head: Head, submitted: str | None, flow: Flow[Any, Any]) -> Pause | None:
         """Warn once if jobs were submitted for another module's flow of this name. It may only have
         moved, so the result is a pause only if that module still has it.
@@ -271,8 +240,7 @@ class Report:
             return self._modules.get(key)
         self._modules[key] = None
         own_module = module_of(flow)
-        are_related = _may_be_one_module if flow.meta.version is None else _are_versions
-        if own_module is not None and not are_related(submitted, own_module):
+        if not may_be_of_module(flow, submitted):
             origin = f"was submitted for the flow {head.flow!r} of the module {submitted!r}"
             advice = (
                 "unless the flow has moved, give one of them a different name with @flow(name=...)"

@@ -52,6 +52,7 @@ from holon_actors.durable.replay import (
     Watch,
     pause_for,
 )
+from holon_actors.durable.replay.registry import explain_labels
 from holon_actors.durable.rows import Head, JobRecord, life_cycle, record_changes
 from holon_actors.flows import active_probe
 from holon_actors.flows.calling.body import AsyncCall, Wiring
@@ -285,9 +286,7 @@ class StepRun:
         if started is not None:
             self._adopt(started)
             return
-        if self._step.flow.meta.requires:
-            self._services.report.check_labels(self._step, run.head, self._services.registry.labels)
-        needs_task = self._step.pacing or self._step.has_transaction
+        needs_task = self._step.pacing or self._step.has_transaction or self._missing_labels
         if not (needs_task or call.position.permits or self._limits()):
             self._release = self._services.steps.limits.take_free_slot(run.head)
         if self._release is None:
@@ -453,6 +452,10 @@ class StepRun:
         self._run.journal.rows.has_waited = True
         if self._is_interrupted:
             raise _Interrupted
+        if self._missing_labels:
+            detail = explain_labels(self._step.flow, self._missing_labels, self._run.head.flow)
+            self._run.pause(Pause("labels", self._step.name, detail))
+            raise _Interrupted
         await self._services.wait_list_jobs.order.arrive(self._run.head)
         now = self._services.connection.local_time()
         delay_s = self._services.steps.limits.crashed.delay_s(self._crashes, now)
@@ -603,6 +606,12 @@ class StepRun:
                     await asyncio.wait(running)
 
     # --- with or without a task ---
+
+    @property
+    def _missing_labels(self) -> Collection[str]:
+        """The labels that the step requires, and this engine lacks."""
+        required = self._step.flow.meta.requires
+        return frozenset(required) - self._services.registry.labels if required else ()
 
     @property
     def _crashes(self) -> int:

@@ -23,6 +23,7 @@ from typing import Any
 
 from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.replay.compiling import compiled
+from holon_actors.durable.replay.namesakes import is_for_namesake
 from holon_actors.durable.replay.same_flows import have_one_source, implements, is_same_flow
 from holon_actors.durable.replay.variants import (
     family_of,
@@ -37,7 +38,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.requirements import labels_of, stages_of
-from holon_actors.serving.catalog import Catalog, Flows
+from holon_actors.serving.catalog import Catalog, Flows, module_of
 from holon_actors.util.loops.asyncio_private import running_loop
 from holon_actors.util.loops.loop_clock import is_simulated
 
@@ -65,8 +66,8 @@ class Registry:
         self.missing_labels: dict[str, list[str]] = {}
         # Called after a flow was registered or removed.
         self.on_change: Callable[[], None] = lambda: None
-        # The schedules that were warned of, because their time replaces a default of the flow.
-        self.warned_schedules: set[str] = set()
+        # By the name of a flow, the consumer groups that store their records as its jobs here.
+        self.groups: dict[str, list[str]] = {}
         # The registered flows that the engine may run, by name and version.
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
         # The keys of `_runnable` are cached, because each poll asks for them.
@@ -306,6 +307,41 @@ class Registry:
             pairs += [[name, version] for version in versions]
         return pairs
 
+    @property
+    def flows_by_module(self) -> dict[str, list[str]]:
+        """The names of the flows that each module defines, for the engine's lease."""
+        names: dict[str, list[str]] = {}
+        for name, versions in self._runnable.items():
+            for module in dict.fromkeys(filter(None, map(module_of, versions.values()))):
+                names.setdefault(module, []).append(name)
+        return names
+
+    def add_group(self, name: str, group: str) -> None:
+        """Note that a consumer group stores its records as jobs of the flow `name`."""
+        groups = self.groups.get(name, [])
+        if group not in groups:
+            self.groups = {**self.groups, name: [*groups, group]}
+            self.on_change()
+
+    def check_step_labels(self) -> None:
+        """Raise `ConfigError` if a durable function that the engine runs names a step whose labels
+        the engine lacks. A function that may start other jobs may name the flows of those.
+        """
+        pending = [flow for versions in self._runnable.values() for flow in versions.values()]
+        visited = set()
+        while pending:
+            flow = pending.pop()
+            if flow in visited or isinstance(flow.body, ChildBody):
+                continue
+            visited.add(flow)
+            pending += [part.flow for part in flow.body.parts]
+            if flow.meta.durable and not flow.body.parts:
+                for step in _steps_named_in(flow.body.wrapped_function):
+                    missing_labels = _own_labels(step) - self.labels
+                    if missing_labels:
+                        raise ConfigError(explain_labels(step, missing_labels, flow.meta.name))
+                    pending.append(step)
+
     def names(self, peers: Peers) -> tuple[str, ...]:
         """Return the flows of which the engine may run jobs."""
         if self._runnable_names is None:
@@ -341,7 +377,10 @@ class Registry:
 
     def flow_of(self, head: Head, peers: Peers) -> AnyFlow | None:
         """Return the flow on which a job runs here, or None if it is for another engine."""
-        return self.flow_for(head.flow, keys.version(head.version, is_any=head.any_version), peers)
+        flow = self.flow_for(head.flow, keys.version(head.version, is_any=head.any_version), peers)
+        if flow is None or len(peers.leases) < 2:
+            return flow
+        return None if is_for_namesake(head, flow, self.groups.get(head.flow, []), peers) else flow
 
     def flow_for(self, name: str, version: bytes, peers: Peers) -> AnyFlow | None:
         """Like `flow_of`, for a name and the version of a key."""
@@ -386,6 +425,23 @@ def _own_labels(flow: AnyFlow) -> frozenset[str]:
         *(part.meta.requires for part in parts)
     )
     return of_composition.union(*map(_own_labels, parts))
+
+
+def explain_labels(step: AnyFlow, missing_labels: Iterable[str], function: str) -> str:
+    """Return why a durable function cannot call a step on this engine, and what to do."""
+    return (
+        f"step {step.meta.name!r} requires {', '.join(sorted(missing_labels))}, which this engine"
+        f" lacks: give the engine that label, give `requires` to the durable function {function!r},"
+        " or call the step through flows.child"
+    )
+
+
+def _steps_named_in(function: Any) -> list[AnyFlow]:
+    """Return the flows that a function refers to, or none if it may start them as jobs."""
+    named, starts_children = flows_named_in(function)
+    if not named or starts_children or "submit" in names_in(function.__code__):
+        return []
+    return named
 
 
 def flows_named_in(function: Any) -> tuple[list[AnyFlow], bool]:

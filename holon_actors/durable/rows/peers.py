@@ -28,6 +28,8 @@ class Peers:
     FALLBACKS = "fallbacks"  # The flows that the engine runs while no engine has them registered.
     LEFT_TO_OTHERS = "left"  # The flows that it imports, but leaves to engines that have stopped.
     SOURCES = "sources"  # A worker's target and imports, or an empty list.
+    MODULES = "modules"  # The names of the engine's flows, by the module that defines them.
+    GROUPS = "groups"  # The consumer groups whose records become jobs here, by the flow's name.
     FULL = "full"  # The engine had no free slot at its last renewal.
     DRAINING = "draining"  # The engine is shutting down, and takes no further job.
     CONSUMER = "consumer"  # The lease is that of a `JobConsumer`, and not of an engine.

@@ -14,7 +14,7 @@ from cronsim import CronSimError
 
 from holon_actors.durable.client import ID_MAX, SubmitOptions
 from holon_actors.durable.rows import Times, time_of
-from holon_actors.durable.schedules.scheduled_jobs import default_input
+from holon_actors.durable.schedules.scheduled_jobs import check_default_input, default_input
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Args, Flow
 from holon_actors.flows.durations import Duration, seconds_of
@@ -54,9 +54,8 @@ class Schedule:
     If engines declare different schedules with one name, the engine that started last decides. A
     stored schedule waits while a running engine declares its name.
 
-    Missed times that get no job are logged and counted. Holon also warns if the due time replaces
-    the default of a parameter. A cron expression whose minute or hour starts with `*` follows
-    elapsed time when daylight saving changes the clocks.
+    Missed times that get no job are logged and counted. A cron expression whose minute or hour
+    starts with `*` follows elapsed time when daylight saving changes the clocks.
 
     Example:
         from holon_actors import DurableEngine, Schedule
@@ -76,7 +75,8 @@ class Schedule:
             once.
         name: identifies the schedule in the store. By default it is the flow's name.
         input: the input of each job. By default it is the scheduled time, as an aware `datetime`,
-            or nothing if the flow has no parameter. `Args()` keeps the function's defaults.
+            or nothing if the flow has no parameter. A parameter with a default gets the time only
+            if its hint takes one. `Args()` keeps the function's defaults in any case.
         timeout: the `timeout` of each job.
         catchup: which of the missed times get a job later: the "latest", "all", or none ("skip").
         overlap: whether to create a job while the previous one is unfinished and not paused.
@@ -137,6 +137,8 @@ class Schedule:
         self.tags = tuple(self._options.tags or ())
         self._times = _times_of(cron, every, _zone_name(tz))
         self._input = input
+        if not self._has_input and not isinstance(self.flow, str):
+            check_default_input(self.flow)
 
     @property
     def expression(self) -> str:
@@ -153,7 +155,10 @@ class Schedule:
         return self._input is not _Default.TIME
 
     def _input_at(self, time: int, flow: Flow[Any, Any]) -> Any:
-        return self._input if self._has_input else default_input(flow, self._times, time)
+        if self._has_input:
+            return self._input
+        check_default_input(flow)
+        return default_input(flow, self._times, time)
 
     def __repr__(self) -> str:
         return f"<schedule {self.name!r}: {self.expression} ({self.tz})>"

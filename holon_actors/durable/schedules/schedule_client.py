@@ -44,7 +44,6 @@ from holon_actors.durable.schedules.planning import replacing
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.durable.schedules.scheduled_jobs import (
     holds_up_schedule,
-    warn_if_time_replaces_default,
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
@@ -144,8 +143,6 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
                 error, f"The input of schedule {schedule.name!r} is its `input=`, or its time."
             )
             raise
-        if not schedule._has_input:
-            warn_if_time_replaces_default(schedule.name, flow, registry.warned_schedules)
         flow = job.head.flow
         module = job.given.module
         check_flow_name("Schedule(flow)", flow)
@@ -286,8 +283,6 @@ def declare(
         except FlowInputError as error:
             add_note(error, f"The input of schedule {name!r} is its `input=`, or its time.")
             raise
-        if not schedule._has_input:
-            warn_if_time_replaces_default(name, named.flow, registry.warned_schedules)
     return flows
 
 

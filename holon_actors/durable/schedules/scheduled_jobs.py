@@ -9,50 +9,82 @@ together. So no time gets two jobs, and a crash loses none.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
-from typing import Any, NamedTuple
+from datetime import date, datetime
+from types import UnionType
+from typing import Annotated, Any, NamedTuple, Union, get_args, get_origin
 
 from holon_actors.durable.client import NewJob, SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, Times, job_id_of, keys, moment_of
 from holon_actors.durable.schedules.planning import FiringPlan
-from holon_actors.flows import Flow
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Args, Flow
 from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Row, Write
+from holon_actors.typed_values.hints import without_aliases
 
 # The size of all inputs in one commit.
 BATCH_BYTES = 4 << 20
+# These classes of pydantic take a time, although they are no subclasses of `date`.
+_PYDANTIC_TIMES = frozenset(
+    {"AwareDatetime", "NaiveDatetime", "PastDatetime", "FutureDatetime", "PastDate", "FutureDate"}
+)
 
-_log = logging.getLogger("holon_actors.durable")
 
-
-def default_input(flow: Flow[Any, Any], times: Times, time: int) -> datetime | None:
-    """Return the input of a job whose schedule has none: its time, if the flow has a parameter."""
+def default_input(flow: Flow[Any, Any], times: Times, time: int) -> datetime | Args | None:
+    """Return the input of a job whose schedule has none: its time, if the flow takes one."""
     body = entry_of(flow).body
-    if isinstance(body, FunctionBody) and body.parameters.shape == "none":
-        return None
+    if isinstance(body, FunctionBody):
+        if body.parameters.shape == "none":
+            return None
+        name = _optional_input_of(body)
+        if name is not None and not _takes_time(body, name):
+            return Args()
     return moment_of(time, times.zone)
 
 
-def warn_if_time_replaces_default(schedule: str, flow: Flow[Any, Any], warned: set[str]) -> None:
-    """Warn about a schedule without input, unless its name is in `warned`, to which it is added."""
+def check_default_input(flow: Flow[Any, Any]) -> None:
+    """Raise `ConfigError` if nothing shows whether a flow wants its due time."""
     body = entry_of(flow).body
-    if schedule in warned or not isinstance(body, FunctionBody):
+    if not isinstance(body, FunctionBody):
         return
-    for name in {*body.parameters.positional[:1]} - body.parameters.required:
-        warned.add(schedule)
-        _log.warning(
-            "schedule %r has no input=, so its due time replaces the default of the parameter %r"
-            " of flow %r: pass input=Args() to keep the default",
-            schedule,
-            name,
-            flow.meta.name,
+    name = _optional_input_of(body)
+    if name is not None and name not in body.contract.hints and _takes_time(body, name):
+        raise ConfigError(
+            f"Schedule: the parameter {name!r} of flow {flow.meta.name!r} has no hint that can be"
+            " resolved, so it may or may not want the due time: give it the hint `datetime | None`,"
+            " or pass input=Args() to keep its default"
         )
+
+
+def _optional_input_of(body: FunctionBody) -> str | None:
+    """Return the name of the parameter that a single input fills, if it has a default."""
+    parameters = body.parameters
+    if parameters.positional and not parameters.required:
+        return parameters.positional[0]
+    return None
+
+
+def _takes_time(body: FunctionBody, name: str) -> bool:
+    """Return whether the due time replaces the default of a parameter."""
+    hint = without_aliases(body.contract.hints.get(name, Any))
+    if hint in (Any, object):
+        return body.contract.defaults.get(name) is None
+    return _is_time_hint(hint)
+
+
+def _is_time_hint(hint: Any) -> bool:
+    origin = get_origin(hint)
+    if origin is Annotated:
+        return _is_time_hint(get_args(hint)[0])
+    if origin in (Union, UnionType):
+        return any(map(_is_time_hint, get_args(hint)))
+    is_class = origin is None and isinstance(hint, type)
+    return is_class and (issubclass(hint, date) or hint.__name__ in _PYDANTIC_TIMES)
 
 
 def holds_up_schedule(head: Head) -> bool:

@@ -56,7 +56,6 @@ from holon_actors.durable.schedules.scheduled_jobs import (
     default_input,
     fire,
     holds_up_schedule,
-    warn_if_time_replaces_default,
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -368,8 +367,6 @@ class StoredScheduler:
 
         schedule = due.schedule
         name = schedule.name
-        if schedule.input_hash is None:
-            warn_if_time_replaces_default(name, due.flow, self._registry.warned_schedules)
         input_key = None if schedule.input_hash is None else schedule_rows.input_key(name)
         options = SubmitOptions(schedule.timeout_s, key=schedule.key, tags=schedule.tags or None)
         return Firing(name, due.plan, options, partial(_job, due), write_of, input_key)

@@ -19,6 +19,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from holon_actors.flows.runs import Run, context_with, current_run
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.disposition import without_blame
 from holon_actors.integrations.consuming.settings import CALL_HEADERS, ConsumerSettings
@@ -51,6 +52,16 @@ class _Stopwatch:
         if self.first is None:
             self.first = self.last
         return self.last
+
+
+class _RecordBatch(Batch):
+    """A batch whose messages each have their own idempotency keys."""
+
+    runs: list[Run]
+
+    def enter(self, index: int) -> None:
+        super().enter(index)
+        current_run.set(self.runs[index])
 
 
 class Batches:
@@ -90,7 +101,8 @@ class Batches:
     def start(self, pairs: Pairs) -> asyncio.Future[Any] | None:
         """Run the flow on the messages in turn. Return the execution, for cancelling it."""
         watch = _Stopwatch(self._clock)
-        batch = Batch([value for _, value in pairs], watch)
+        batch = _RecordBatch([value for _, value in pairs], watch)
+        batch.runs = [self._settings.run_of(message) for message, _ in pairs]
         batch.origins = [message.call_origin() for message, _ in pairs]
         call = Call(
             flow=self._settings.name,
@@ -99,7 +111,9 @@ class Batches:
             each=True,
             on_span=partial(_note_span, pairs),
         )
-        return self._server.begin(call, partial(self._ended, pairs, call, watch, self._clock()))
+        ended = partial(self._ended, pairs, call, watch, self._clock())
+        # A worker process gets one message at a time, and takes its run from the call's context.
+        return context_with(batch.runs[0]).run(self._server.begin, call, ended)
 
     def _ended(
         self, pairs: Pairs, call: Call, watch: _Stopwatch, started: float, answer: Answer

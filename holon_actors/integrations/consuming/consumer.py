@@ -50,7 +50,7 @@ _RESTARTS = OneForOne(max_restarts=1_000, window=3600.0, backoff=Backoff(initial
 @wire_named("holon_actors.integrations.consuming.consumer.ConsumerStuck")
 class ConsumerStuck(HolonError):
     """A consumer made no progress for a minute although its broker responds. The consumer restarts
-    its session.
+    its session. If the cause is a thread that has timed out, the consumer stops with this error.
     """
 
 
@@ -68,7 +68,8 @@ class Consumer(FlowServing):
         self._settings = settings
         self._engine = engine or Engine(max_concurrency=slots, queue_size=2 * slots)
         self._store = idempotency_store
-        self._jobs = None if store is None else durable.ServedJobs(store)
+        self._served_jobs = None if store is None else durable.ServedJobs(store)
+        self._jobs = self._served_jobs
         self._session: Session | None = None
         self._supervisor: ActorRef[Any] | None = None
         # Done once the first session has tried to connect. `start` waits for it.
@@ -96,6 +97,8 @@ class Consumer(FlowServing):
         if self._has_drained:  # `stop` was called while the engine started.
             await self._end_engine()
             return
+        if self._served_jobs is not None:
+            self._served_jobs.add_group(self._settings.flow, self._settings.group)
         loop = asyncio.get_running_loop()
         timeout = self._settings.timeout
         server = flow_server(
@@ -134,11 +137,16 @@ class Consumer(FlowServing):
             self.counts,
             clock=asyncio.get_running_loop().time,
             rng=new_rng(),  # for the jitter of retries
+            on_hang=self._stop_for_thread,
         )
         self._session.lost = lost
         if self._failure is not None:
             self._session.note_problem("read", self._failure)
         return self._session
+
+    def _stop_for_thread(self, reason: str) -> None:
+        cure = 'restart the process; isolation="process" or a timeout in the client would end it'
+        self._on_engine_closed(ConsumerStuck(f"{reason}: {cure}"))
 
     @property
     def lost(self) -> int:

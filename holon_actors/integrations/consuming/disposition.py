@@ -13,6 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from holon_actors.flows.errors import is_final
 from holon_actors.flows.retrying import RetryWait, asked_backoff
 from holon_actors.integrations.store_outages import is_store_outage
 from holon_actors.serving import Answer, Call, Code
@@ -38,6 +39,7 @@ class Disposition:
     stack: str = ""  # the traceback of the flow's error
     backoff: RetryWait | None = None  # the wait that the flow's error has asked for
     is_invalid: bool = False  # True if the flow has not run, because the input is invalid
+    is_final: bool = False  # True if the flow must not run again, even without a dead-letter queue
 
     @property
     def is_outage(self) -> bool:
@@ -65,6 +67,8 @@ def disposition_of(
             return Disposition("dead", reason_of(answer))
         case Code.REJECTED:
             return Disposition("dead", reason_of(answer))
+    if is_final(answer.error):
+        return Disposition("dead", reason_of(answer), is_final=True)
     if not runs_once and is_store_outage(answer.error):  # An outage is no fault of the message.
         return Disposition("again", reason_of(answer), counts=False)
     # A dead message needs the backoff too, because it is retried if there is no dead-letter queue.

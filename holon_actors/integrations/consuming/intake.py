@@ -290,6 +290,12 @@ class Intake:
         if source is not None and self._by_key and message.key is not None:
             source.free_key(message.key)
 
+    def is_key_awaited(self, message: Message) -> bool:
+        """Return whether a later message waits for the key that an ended message still holds."""
+        own_source = self.held.get(message)
+        sources = [*self._sources.values()] if self._replaying else filter(None, [own_source])
+        return any(other.key == message.key for source in sources for other in source.left())
+
     def set_backoff(self, message: Message, *, waits: bool = True) -> None:
         """Record whether a message in flight waits for its next attempt."""
         if waits:

@@ -33,7 +33,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from holon_actors.flows.clock import unix_time
-from holon_actors.flows.stages import is_durable
+from holon_actors.flows.runs import context_with
 from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
 from holon_actors.integrations.consuming.conversions import (
     Conversions,
@@ -74,10 +74,9 @@ UNSETTLED_MAX = 2_000  # Reading pauses while this many finished messages wait t
 T = TypeVar("T")
 _DISPOSED = object()  # in place of an input: the flow cannot run, and the message was dealt with
 _ABSENT = object()  # a default for lookups in `Session._running`, where None is a valid value
-_STILL_RUNS = (
-    "%s, %s: its flow has timed out and still runs, now beside later messages with its key;"
-    ' isolation="process" would end it'
-)
+# A consumer stops if a thread that has timed out holds up a later message for this many timeouts.
+HELD_TIMEOUTS_MAX = 10
+_STILL_RUNS = "%s: its flow has timed out and still runs, so later messages with its key wait"
 
 _logger = logging.getLogger("holon_actors")
 
@@ -94,9 +93,10 @@ class Session:
         *,
         clock: Callable[[], float],
         rng: RandomSource,
+        on_hang: Callable[[str], None] = lambda _: None,
     ) -> None:
         self.source = source
-        self.intake = Intake(settings.slots, by_key=not is_durable(settings.flow))
+        self.intake = Intake(settings.slots, by_key=settings.keeps_order)
         self.last_poll = clock()  # when the last poll ended, even if it failed
         self.last_read = clock()  # when a poll last succeeded, even without messages
         self.last_message = clock()  # when a poll last brought messages
@@ -113,6 +113,7 @@ class Session:
         self._counts = counts
         self._clock = clock
         self._rng = rng
+        self._on_hang = on_hang  # It stops the consumer, with a reason: see `_hold_key`.
         self._batches = Batches(server, settings, clock, self._on_results, self._restart)
         self._conversions = Conversions(settings, self._wait_out)
         self._converts_results = settings.converts_results
@@ -458,6 +459,12 @@ class Session:
         """
         settings = self._settings
         message.has_started = True
+        if message.is_for_other_group:
+            self._settle(Settled(message, outputs=()))
+            return _DISPOSED
+        if message.final_reason is not None:
+            self._dispose(message, Disposition("dead", message.final_reason), None)
+            return _DISPOSED
         if message.attempts > self._deliveries_max and self._keeps_dead_letter(message):
             reason = f"each of {message.attempts - 1} attempts has ended its process, or was lost"
             self._settle(Settled(message, reason=reason))
@@ -497,12 +504,13 @@ class Session:
             self._work(message, self._call(message, call))
             return
         self._running[message] = None
-        self._note_execution(
-            message, self._server.begin(call, partial(self._on_call_end, message, call))
-        )
+        ended = partial(self._on_call_end, message, call)
+        context = context_with(self._settings.run_of(message))
+        self._note_execution(message, context.run(self._server.begin, call, ended))
 
     def _needs_decoding(self, message: Message) -> bool:
-        if message.content is None or message.decoded is not NOT_DECODED:
+        has_content = message.content is not None and not message.is_for_other_group
+        if not has_content or message.decoded is not NOT_DECODED:
             return False
         # It may be `decode` that has crashed the earlier processes.
         return not (message.attempts > self._deliveries_max and self._keeps_dead_letter(message))
@@ -561,7 +569,8 @@ class Session:
         task.add_done_callback(end)
 
     async def _call(self, message: Message, call: Call) -> None:
-        answer = await steps_in(copy_context(), self._server.answer(call))
+        context = context_with(self._settings.run_of(message))
+        answer = await steps_in(context, self._server.answer(call))
         self._on_call_end(message, call, answer)
 
     def _on_call_end(self, message: Message, call: Call, answer: Answer) -> None:
@@ -634,6 +643,8 @@ class Session:
             self._settings.max_attempts,
             runs_once=self._settings.runs_once,
         )
+        if disposition.is_final:
+            message.final_reason = disposition.reason
         result = None
         if disposition.verdict == "done":
             if self._converts_results:
@@ -731,19 +742,32 @@ class Session:
     def _hold_key(self, message: Message) -> None:
         """Keep later messages with this key waiting while a thread that has timed out still runs.
 
-        The key is freed when that thread ends, or after the flow's time limit has passed once more.
+        Only the end of the process can end a thread that hangs, so the consumer finally stops.
         """
+        loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
+
+        def check(timeout_count: int) -> None:
+            nonlocal timer
+            timer = loop.call_later(self._settings.timeout, check, timeout_count + 1)
+            if not self.intake.is_key_awaited(message):
+                return
+            reason = _STILL_RUNS % message.place
+            self.report((message, "thread"), reason)
+            if timeout_count >= HELD_TIMEOUTS_MAX:
+                self._is_draining = True  # No message starts any more, so the key need not wait.
+                self._on_hang(f"{self.source.name}, {reason}")
+                free()
 
         def free() -> None:
             timer.cancel()
             message.on_last_run = None
-            if message.late_runs:
-                _logger.warning(_STILL_RUNS, self.source.name, message.place)
+            self.note_problem((message, "thread"), None)
             self.intake.free_key(message)
             self._changed.set()
             self._start_next()
 
-        timer = asyncio.get_running_loop().call_later(self._settings.timeout, free)
+        timer = loop.call_later(self._settings.timeout, check, 1)
         message.on_last_run = free
 
     def _forget(self, message: Message) -> None:

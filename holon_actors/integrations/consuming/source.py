@@ -33,7 +33,7 @@ else:
 
 # Headers that are about the flow's run. The others are passed on with its result.
 _NOT_PASSED_ON = frozenset(
-    {"idempotency-key", "request-timeout", "holon-letter", "holon-timestamp"}
+    {"idempotency-key", "request-timeout", "holon-letter", "holon-timestamp", "holon-replay-for"}
 )
 NOT_DECODED: Any = object()
 _FRAMING = 100  # about the bytes of a key and of the broker's own fields, in a record or entry
@@ -65,6 +65,9 @@ class Message(Generic[OriginT]):
     # True for a dead letter that was given back to its group. It comes from another topic, but must
     # not run at the same time as an original message with its key.
     is_replay: bool = False
+    is_for_other_group: bool = False  # True for such a replay that is meant for another group
+    # Why the flow must not run on the message again, although it cannot become a dead letter.
+    final_reason: str | None = None
     is_counted: bool = True  # False: the source has to store this attempt before it starts
     late_runs: int = 0  # failed attempts whose threads are still running
     on_last_run: Callable[[], object] | None = None  # called when `late_runs` falls to 0

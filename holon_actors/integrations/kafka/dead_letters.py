@@ -27,8 +27,10 @@ from holon_actors.integrations.kafka.clients import (
 )
 from holon_actors.integrations.kafka.letters import (
     LETTER_HEADERS,
+    REPLAY_FOR,
     SECRETS,
     TIMESTAMP,
+    is_for_other_group,
     original_key,
     retry_topic,
     texts_of,
@@ -191,7 +193,7 @@ class KafkaDeadLetters:
     async def _replay_record(self, letter: Any) -> None:
         left_out = LETTER_HEADERS - {TIMESTAMP}
         headers = [(name, value) for name, value in letter.headers if name not in left_out]
-        headers.append((_MARK, self._mark(letter)))
+        headers += [(_MARK, self._mark(letter)), (REPLAY_FOR, self._group.encode())]
         with permissions_named("Write", ConfigError, self._retries):
             producer = await self._clients.started_producer()
             await producer.send_and_wait(
@@ -241,16 +243,18 @@ class KafkaDeadLetters:
 
         # The mark of each replay, by its partition and offset in the retry topic.
         marks: dict[Any, dict[int, bytes | None]] = {}
+        kept_marks: set[bytes | None] = set()
         async for record in self._records(self._retries):
             partition = TopicPartition(self._retries, record.partition)
+            if is_for_other_group(record, self._group):  # That group may not have read it yet.
+                kept_marks.add(dict(record.headers).get(_MARK))
             marks.setdefault(partition, {})[record.offset] = dict(record.headers).get(_MARK)
         if not marks:
             return
-        existing_marks: set[bytes] = set()
         async for letter in self._records(self._letters):
-            existing_marks.update(self._marks(letter))
+            kept_marks.update(self._marks(letter))
         for partition, committed in (await self._clients.committed(list(marks))).items():
-            needed = [offset for offset, mark in marks[partition].items() if mark in existing_marks]
+            needed = [offset for offset, mark in marks[partition].items() if mark in kept_marks]
             end = min([committed.offset, *needed])
             if end > min(marks[partition]):
                 await self._clients.admin.delete_records({partition: RecordsToDelete(end)})

@@ -22,11 +22,14 @@ KEYLESS = "holon-keyless"
 SECRETS = "holon-secrets"  # see `DeadLetter.secrets`
 # This header has the time of the original record in milliseconds, in a dead letter and its replay.
 TIMESTAMP = "holon-timestamp"
+# This header of a replay names its group. The group "eu.billing" of the topic "orders" has the same
+# retry topic as the group "billing" of "orders.eu".
+REPLAY_FOR = "holon-replay-for"
 # The headers that Holon adds to a dead letter or to its replay.
 LETTER_HEADERS = frozenset(
     f"holon-{name}"
     for name in ("error", "stack", "attempts", "topic", "partition", "offset", "group", "letter")
-) | {KEYLESS, SECRETS, TIMESTAMP}
+) | {KEYLESS, REPLAY_FOR, SECRETS, TIMESTAMP}
 Headers = Sequence[tuple[str, bytes]]
 
 _REASON_MAX = 4_000  # bytes
@@ -39,6 +42,11 @@ _HEADER_OVERHEAD = 8
 def retry_topic(topic: str, group: str) -> str:
     """Return the name of the topic through which dead letters are replayed to one group."""
     return f"{topic}.{group}.retry"
+
+
+def is_for_other_group(replay: Any, group: str) -> bool:
+    """Return whether a record of a retry topic names a group other than this one."""
+    return dict(replay.headers).get(REPLAY_FOR) not in (None, group.encode())
 
 
 def letter_value(record: Any) -> bytes | None:

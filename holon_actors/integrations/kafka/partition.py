@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from holon_actors.integrations.consuming.source import Message, Settled, exact_key
 from holon_actors.integrations.consuming.write_window import WriteWindow
 from holon_actors.integrations.kafka.budget import size_of
-from holon_actors.integrations.kafka.letters import texts_of, timestamp_of
+from holon_actors.integrations.kafka.letters import is_for_other_group, texts_of, timestamp_of
 from holon_actors.integrations.kafka.progress import PartitionProgress, select_covered
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
 
@@ -52,6 +52,7 @@ class Partition:
     # These start after the next commit.
     due: list[Message[KafkaOrigin]] = field(default_factory=list)
     is_retry: bool = False  # whether the partition belongs to the retry topic
+    group: str = ""  # the consumer group, for a partition of the retry topic
     # True once no more records may start
     is_leaving: bool = False
     saved: tuple[int, str] = (-1, "")  # the offset and metadata that the broker has
@@ -215,6 +216,7 @@ class Partition:
             size=size_of(record),
             exact_key=key_with_all_bytes,
             is_replay=self.is_retry,
+            is_for_other_group=self.is_retry and is_for_other_group(record, self.group),
             timestamp_ms=timestamp_of(record, is_replay=self.is_retry),
         )
         self.progress.add(record.offset, message)

@@ -13,8 +13,9 @@ from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.serializers import Serializers
-from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName, warn_of_loops
+from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName, check_targets
 from holon_actors.integrations.kafka.clients import checked_settings, record_max
+from holon_actors.integrations.kafka.letters import retry_topic
 from holon_actors.integrations.kafka.source import KafkaSource
 from holon_actors.integrations.kafka.topics import Topics, check_member_settings
 from holon_actors.runtime import Engine, PriorityLevel
@@ -100,7 +101,7 @@ class KafkaRunner(Consumer):
             raise ConfigError(f"guarantee={guarantee!r}: must be at-least-once or exactly-once")
         if guarantee == "exactly-once" and output is None:
             raise ConfigError('guarantee="exactly-once" applies to results, so it requires output=')
-        warn_of_loops(topic, output, dlq)
+        check_targets([topic, retry_topic(topic, group)], output, dlq)
         settings = ConsumerSettings.of(
             flow,
             owner="KafkaRunner",

@@ -458,6 +458,7 @@ class KafkaSource:
         self._unsaved.pop(state.name, None)
         self._partitions[state.name] = state
         state.is_retry = state.name.topic != self._topics.source
+        state.group = self._topics.group
         if not state.is_retry:
             self._session.intake.know(state.name)
 

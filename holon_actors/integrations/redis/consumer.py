@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.consumer import Consumer
-from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName, warn_of_loops
+from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName, check_targets
 from holon_actors.integrations.redis.connection import connect
 from holon_actors.integrations.redis.source import Membership, RedisSource, StreamSettings
 from holon_actors.integrations.redis.stream import retry_stream
@@ -102,7 +102,7 @@ class RedisStreamConsumer(Consumer):
         check_seconds("min_idle", min_idle)
         _check_maxlen("output", output, output_maxlen)
         _check_maxlen("dlq", dlq, dlq_maxlen)
-        warn_of_loops(stream, output, dlq)
+        check_targets([stream], output, dlq)
         settings = ConsumerSettings.of(
             flow,
             owner="RedisStreamConsumer",

@@ -146,7 +146,7 @@ async def test_after_its_retention_nothing_is_left_of_a_job_but_a_paused_one_sta
     assert (await world.client.cancel(paused.id)).status == "cancelled"
 
 
-async def test_settings_that_a_durable_function_cannot_apply_are_not_dropped_in_silence(caplog):
+async def test_settings_that_a_durable_function_cannot_apply_are_not_dropped_in_silence():
     @flow(requires="gpu")
     async def train(): ...
 
@@ -156,9 +156,8 @@ async def test_settings_that_a_durable_function_cannot_apply_are_not_dropped_in_
 
     with pytest.raises(ConfigError, match="give the isolation to those"):
         DurableEngine(":memory:", [flow(job, durable=True, isolation="process")])
-    async with DurableEngine(":memory:", [durable := flow(job, durable=True)]) as engine:
-        await engine.execute(durable)
-    assert caplog.text.count("'train' requires gpu") == 1
+    with pytest.raises(ConfigError, match="'train' requires gpu"):
+        await DurableEngine(":memory:", [flow(job, durable=True)]).start()
 
 
 def test_a_caller_who_waits_for_a_job_that_no_engine_has_is_told_once(caplog):

@@ -228,7 +228,9 @@ async def test_the_timers_of_a_job_run_while_a_descendant_is_paused(world):
 @simulated
 async def test_a_cancellation_ends_a_paused_descendant_and_callers_see_no_more_of_the_pause(world):
     await Family().start(world)
-    assert (await world.client.cancel("job")).status == "cancelled"
+    await world.client.cancel("job")
+    with pytest.raises(JobCancelled):
+        await world.client.job("job")
     paused, *_ = await world.client.jobs()
     assert "without its cleanup" in paused.error
 

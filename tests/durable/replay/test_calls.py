@@ -1,6 +1,5 @@
 """Jobs with `Args`, and jobs without input."""
 
-import logging
 from datetime import datetime
 from functools import partial
 
@@ -110,25 +109,8 @@ async def test_a_durable_function_passes_args_to_children_and_submits(engine):
     assert [await engine.job(kept), await engine.job(purged)] == [30, [[2], True]]
 
 
-def warnings_in(caplog):
-    return [each for each in caplog.records if "input=Args()" in each.getMessage()]
-
-
-@pytest.mark.parametrize("target", [clean, "clean"])
 @pytest.mark.parametrize("is_stored", [False, True])
-def test_a_schedule_warns_once_if_its_time_replaces_a_default(caplog, target, is_stored):
-    caplog.set_level(logging.WARNING)
-    schedule = Schedule(target, every="1h")
-    with TestEngine([clean], schedules=[] if is_stored else [schedule]) as engine:
-        if is_stored:
-            engine.put_schedule(schedule)
-        engine.advance("3h")
-
-    assert len(warnings_in(caplog)) == 1
-
-
-@pytest.mark.parametrize("is_stored", [False, True])
-def test_a_schedule_with_empty_args_keeps_the_defaults(caplog, is_stored):
+def test_a_schedule_with_empty_args_keeps_the_defaults(is_stored):
     schedule = Schedule(keep, every="1h", input=Args())
     with TestEngine([keep], schedules=[] if is_stored else [schedule]) as engine:
         if is_stored:
@@ -136,7 +118,6 @@ def test_a_schedule_with_empty_args_keeps_the_defaults(caplog, is_stored):
         engine.advance("2h")
 
         assert [engine.job(each.id).result() for each in engine.jobs()] == [30, 30]
-    assert not warnings_in(caplog)
 
 
 @resource

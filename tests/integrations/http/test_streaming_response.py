@@ -262,7 +262,7 @@ async def test_an_upload_stays_open_for_the_stream(headers):
         assert (await send("POST /echo", data=BODY * 50_000, headers=headers)).body == BODY * 50_000
 
 
-async def test_a_resource_of_the_call_closes_first_with_one_warning(caplog):
+async def test_a_resource_of_the_call_stays_open_for_the_content_that_holds_it():
     @resource(scope="call")
     def session():
         states = ["open"]
@@ -275,8 +275,7 @@ async def test_a_resource_of_the_call_closes_first_with_one_warning(caplog):
 
     async with serving([export_states]) as send:
         for _ in range(2):
-            assert (await send("POST /export_states")).body == b"closed"
-    assert caplog.text.count("is read after its resources have closed") == 1
+            assert (await send("POST /export_states")).body == b"open"
 
 
 async def test_a_second_response_from_a_cache_is_an_error(caplog):

@@ -190,3 +190,34 @@ async def test_the_replay_of_a_letter_that_was_dropped_meanwhile_is_an_error(
         await letters.drop(found)
         with pytest.raises(LetterNotFound, match="already been dropped"):
             await letters.replay(found)
+
+
+async def test_a_replay_reaches_no_other_group_with_the_same_retry_topic(topics: Topics) -> None:
+    name = f"sold-{uuid4().hex[:6]}"
+    await topics.make(name, f"{name}.eu", f"{name}.dead", f"{name}.eu.dead", partitions=1)
+    await topics.fill(name, b"1")
+    ran = list[str]()
+
+    def place(topic: str, group: str) -> dict[str, Any]:
+        return {
+            "bootstrap": topics.bootstrap,
+            "topic": topic,
+            "group": group,
+            "dlq": f"{topic}.dead",
+        }
+
+    def fail_once(_: int) -> None:
+        ran.append("own")
+        if len(ran) == 1:
+            raise ValueError("not yet")
+
+    own = place(name, f"eu.{name}")
+    async with (
+        KafkaRunner(flow=fail_once, max_attempts=1, **own) as runner,
+        KafkaRunner(flow=lambda _: ran.append("other"), **place(f"{name}.eu", name)) as other,
+    ):
+        await until(lambda: runner.counts["dead"] == 1)
+        options = ["--kafka", topics.bootstrap, "--topic", name, "--group", own["group"]]
+        await asyncio.to_thread(dlq, "replay", [*options, "--dlq", own["dlq"]])
+        await until(lambda: runner.counts["done"] == other.counts["done"] == 1)
+    assert ran == ["own", "own"]

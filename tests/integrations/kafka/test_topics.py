@@ -18,9 +18,10 @@ async def test_a_retry_topic_that_the_broker_refuses_is_named(topics: Topics) ->
             pass
 
 
-def test_a_topic_that_takes_its_own_letters_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
-    KafkaRunner(bootstrap="127.0.0.1:1", topic="in", group="g", flow=str, dlq="in")
-    assert "dlq='in' is the source itself" in caplog.text
+@pytest.mark.parametrize("dlq", ["in", "in.g.retry"])
+def test_a_topic_that_takes_its_own_letters_is_refused(dlq: str) -> None:
+    with pytest.raises(ConfigError, match="is read by this consumer"):
+        KafkaRunner(bootstrap="127.0.0.1:1", topic="in", group="g", flow=str, dlq=dlq)
 
 
 def test_a_topic_that_takes_its_own_results_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:

@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner
 from redis.asyncio import Redis
 
-from holon_actors import flow
+from holon_actors import ConfigError, flow
 from holon_actors.cli.main import cli
 from holon_actors.integrations.consuming.letters import LetterNotFound
 from holon_actors.integrations.redis import RedisDeadLetters, RedisStreamConsumer
@@ -158,9 +158,9 @@ async def test_letters_are_dropped_on_a_terminal_only_after_a_yes_that_no_signal
     assert (bool(code), await client.xlen("asked.dead")) == (bool(left), left)
 
 
-def test_a_stream_that_takes_its_own_letters_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
-    RedisStreamConsumer(url="redis://127.0.0.1:1", stream="in", group="g", flow=str, dlq="in")
-    assert "dlq='in' is the source itself" in caplog.text
+def test_a_stream_that_takes_its_own_letters_is_refused() -> None:
+    with pytest.raises(ConfigError, match="dlq='in' is read by this consumer"):
+        RedisStreamConsumer(url="redis://127.0.0.1:1", stream="in", group="g", flow=str, dlq="in")
 
 
 def test_a_stream_that_takes_its_own_results_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
