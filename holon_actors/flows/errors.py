@@ -14,7 +14,6 @@ from holon_actors.util.user_errors import add_note as add_note  # noqa: PLC0414
 from holon_actors.util.wire_names import wire_named
 
 _PATH_KEY = "_holon_flow_path"
-
 _IS_FINAL = "holon_is_final"  # This attribute marks the errors of `final_error`.
 
 
