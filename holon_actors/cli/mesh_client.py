@@ -52,7 +52,7 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
         raise OutcomeUnknown(call.flow)
     error = rebuild(answered.error)
     if answered.code in (Code.FAILED.value, Code.REJECTED.value):
-        mark_in_flow(error)  # nodes before 0.4.0 do not mark their errors
+        mark_in_flow(error)  # An error that was stored under an idempotency key may lack the mark.
         raise FlowFailed(call.flow, error, endpoint) from error
     raise error
 

@@ -42,8 +42,7 @@ class CallFlow:
     baggage: str = ""  # W3C `baggage`
     # The identity of the caller. A node believes it, as it trusts the peers of its links.
     caller: str | None = None
-    # The node pauses a stream while its unread items have this many bytes. It is 0 from a reader
-    # that does not know `ConfirmItems`.
+    # The node pauses a stream while its unread items have this many bytes. 0 is no limit.
     ahead_bytes: int = 0
     named: bool = False  # see `serving.Call`
     no_input: bool = False  # `input` is None, but the caller has passed nothing
@@ -138,15 +137,11 @@ class Offer:
     idempotent: bool = False
     at_most_once: bool = False
     # The fields of `flows.inputs.Parameters`, in order, so that a router need not send invalid
-    # input. None if no single function gets the input. A node before 0.4.0 sends them only for a
-    # function with several parameters.
+    # input. None if no single function gets the input.
     parameters: list[Any] | None = None
-    # True if each call becomes a job. None from a node so old that it also ignores
-    # `CallFlow.caller`.
-    durable: bool | None = None
-    # A digest of the flow's types: nodes with equal offers reject the same inputs. None from a node
-    # before 0.4.0, which does not choose among its versions by the input.
-    types: int | None = None
+    durable: bool = False  # True if each call becomes a job
+    # A digest of the flow's types: nodes with equal offers reject the same inputs.
+    types: int = 0
 
 
 @message(name="holon.mesh.Offers")

@@ -137,13 +137,13 @@ class Service:
         for offer, parameters in self.offers[instance]:
             self.inputs[parameters] += 1
             self.at_most_once_offers += offer.at_most_once
-            self.durable += bool(offer.durable)
+            self.durable += offer.durable
 
     def discard(self, instance: str) -> None:
         """Forget what an instance offers."""
         for offer, parameters in self.offers.pop(instance, ()):
             self.at_most_once_offers -= offer.at_most_once
-            self.durable -= bool(offer.durable)
+            self.durable -= offer.durable
             self.inputs[parameters] -= 1
             if not self.inputs[parameters]:
                 del self.inputs[parameters]

@@ -158,18 +158,6 @@ def test_a_reader_that_has_stopped_holds_up_only_its_own_stream(size: int, ahead
     _run(scenario)
 
 
-def test_a_reader_of_an_older_release_gets_all_large_items(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(streams, "_AHEAD_BYTES", 0)
-    monkeypatch.setattr(streams, "ConfirmItems", type("Unknown", (), {}))
-
-    async def scenario(mesh: Mesh) -> None:
-        letters = Heard(mesh.client, DeadLetter)
-        assert len([piece async for piece in mesh.pieces([SIZE] * 70)]) == 70
-        assert not letters
-
-    _run(scenario)
-
-
 def test_a_generator_may_fill_the_same_array_again() -> None:
     async def scenario(mesh: Mesh) -> None:
         mesh.sim.network.partition_one_way({"node"}, {"client"})

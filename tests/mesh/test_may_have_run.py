@@ -7,19 +7,17 @@ from typing import Any
 
 import pytest
 
-from holon_actors import CodecError, MailboxFull, flow, message
-from holon_actors.actors.kernel.address import Address
+from holon_actors import CodecError, flow, message
 from holon_actors.actors.remote.error_codec import describe, rebuild
 from holon_actors.mesh import (
     MeshError,
     NoHealthyEndpoint,
-    OutcomeUnknown,
     Router,
     ServiceNotFound,
     ServiceOverloaded,
     StaticDiscovery,
 )
-from holon_actors.mesh.messages import Answered, CallFlow
+from holon_actors.mesh.messages import Answered
 from holon_actors.testing import Simulation
 from tests.mesh.scripted import LOST, OVERLOADED, Script, lose, run
 from tests.mesh.two_hops import serve
@@ -101,17 +99,6 @@ def test_a_hedge_that_was_rejected_does_not_hide_the_attempt_that_ran() -> None:
             await router.hedge("work")
 
     assert len(run(dict.fromkeys("ab", lambda _: late(*answers.pop(0))), scenario)) == 2
-
-
-def test_a_result_that_an_older_node_replaced_by_an_error_does_not_cause_a_second_run() -> None:
-    def replaced(_: CallFlow) -> Answered:
-        raise MailboxFull(Address("a", "/"), 100_000, "link")
-
-    async def scenario(_: Simulation, router: Router) -> None:
-        with pytest.raises(OutcomeUnknown):
-            await router.call("work")
-
-    assert len(run(dict.fromkeys("ab", replaced), scenario, at_most_once=True)) == 1
 
 
 @message

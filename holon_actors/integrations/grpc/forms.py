@@ -387,11 +387,6 @@ def is_repeated(field: FieldDescriptor) -> bool:
     return bool(field.label == field.LABEL_REPEATED)  # protobuf before 6.31
 
 
-def takes_any_value(field: FieldDescriptor) -> bool:
-    """Return whether a field holds one JSON value, which may be null."""
-    return field.message_type is not None and field.message_type.full_name == _VALUE
-
-
 def _field(
     field: FieldDescriptor,
     nullable: Container[str] | None,

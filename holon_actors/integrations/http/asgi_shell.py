@@ -86,7 +86,7 @@ class _Exchange:
         scope = self._scope
         root = scope.get("root_path", "")
         peer, *_ = scope.get("client") or ("",)
-        query = scope.get("query_string", b"").decode("latin-1")
+        query = scope.get("query_string", b"").decode("utf-8", "surrogateescape")
         request = self._request = Request(
             method=scope["method"],
             path=scope["path"],

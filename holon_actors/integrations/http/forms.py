@@ -11,31 +11,29 @@ mostly one of the alternative schemas of a union.
 from __future__ import annotations
 
 import re
-from base64 import b64decode
-from binascii import a2b_qp
 from collections import Counter
 from collections.abc import Collection, Mapping
 from contextlib import ExitStack
 from typing import Any
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import parse_qsl, unquote_to_bytes
 
 from python_multipart import MultipartParser
+from python_multipart.decoders import Base64Decoder, QuotedPrintableDecoder
+from python_multipart.exceptions import FormParserError
+from python_multipart.multipart import parse_options_header
 
 from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.content import NOT_TEXT, text_value
 from holon_actors.typed_values.files import BINARY, UploadFile
 
 _FIELDS_MAX = 1_000
-_HEAD_MAX = 16_384  # bytes in the headers of one part
 # This error handler keeps bytes that are not UTF-8 until the type of their parameter is known.
 _KEEP_BYTES = "surrogateescape"
-_BOUNDARY = re.compile(r';\s*boundary=(?:"([^"]{1,70})"|([^\s;"]{1,70}))', re.IGNORECASE)
-_CHARSET = re.compile(r';\s*charset="?(?P<name>iso-8859-15?|windows-125[0-8])\b', re.IGNORECASE)
-# A `name=` or `filename=` of a `Content-Disposition`. The groups are the parameter's name, its
-# value if that is quoted, and its value if not.
-_PARAMETER = re.compile(
-    r';\s*(name|filename\*?)\s*=\s*(?:"((?:\\"(?!\s*(?:;|$))|[^"])*)"|([^\s;"]+))', re.IGNORECASE
-)
+_CHARSET = re.compile(r"iso-8859-15?|windows-125[0-8]", re.IGNORECASE)
+# `parse_options_header` ignores this parameter (RFC 8187), but it is the only standard way to send
+# a name that is not ASCII with a body that is the file itself.
+_ENCODED_FILENAME = re.compile(r";\s*filename\*=(utf-8|iso-8859-1)'[^']*'([^\s;]*)", re.IGNORECASE)
+_DECODERS = {b"base64": Base64Decoder, b"quoted-printable": QuotedPrintableDecoder}
 _FORM_START = re.compile(rb'[^\s={\["]{1,500}=')
 
 Schemas = Mapping[str, Mapping[str, Any]]
@@ -81,58 +79,38 @@ class MultipartForm:
     """
 
     def __init__(self, content_type: str, uploads: Collection[str], files: ExitStack) -> None:
-        match = _BOUNDARY.search(content_type)
-        if match is None:
-            raise ContentError("the form is malformed: its Content-Type has no boundary")
         self._uploads = uploads
         self._files = files
         self._pairs: list[tuple[str, Any]] = []  # the name and the value of each finished part
-        self._head = bytearray()  # the headers of the current part, so far
-        self._name = ""  # the field name of the current part
-        self._filename: str | None = None
-        self._content: UploadFile | bytearray = bytearray()
-        self._encoding = ""  # the current part's Content-Transfer-Encoding, if any
-        self._encoded = b""  # the end of the last piece, which cannot be decoded yet
         self._charsets: dict[str, str] = {}  # the declared character sets, by field name
-        # True after the closing boundary
-        self._is_complete = False
-        quoted, unquoted = match.groups()
-        boundary = (quoted or unquoted).encode("latin-1", "replace")
-        # The first boundary, or None once it was found. Any text before it is skipped.
-        self._start: bytes | None = b"--" + boundary
-        # The end of the skipped text, in which the first boundary may already have begun.
-        self._preamble = b""
+        self._header_name = b""
+        self._header_value = b""
+        self._headers: dict[bytes, bytes] = {}  # those of the current part
+        self._part: _Part
+        self._is_complete = False  # True after the closing boundary
+        _, options = parse_options_header(_bytes_of(content_type))
+        if not options.get(b"boundary"):
+            raise ContentError("the form is malformed: its Content-Type has no boundary")
         callbacks: Any = {
-            "on_header_field": self._on_head,
-            "on_header_value": self._on_value,
+            "on_header_field": self._on_header_name,
+            "on_header_value": self._on_header_value,
             "on_header_end": self._on_header_end,
             "on_headers_finished": self._on_content_start,
             "on_part_data": self._on_content,
             "on_part_end": self._on_content_end,
             "on_end": self._on_end,
         }
-        # True once the value of the current header has started
-        self._is_in_value = False
-        self._parser = MultipartParser(boundary, callbacks)
+        try:
+            self._parser = MultipartParser(options[b"boundary"], callbacks)
+        except FormParserError as error:
+            raise ContentError(f"the form is malformed: {error}") from None
 
     def take(self, chunk: bytes) -> None:
         """Parse the next piece of the body."""
-        if self._start is not None:
-            chunk = self._preamble + chunk
-            position = chunk.find(self._start)
-            if position < 0:
-                self._preamble = chunk[-len(self._start) :]
-                return
-            chunk = chunk[position:]
-            self._start = None
         try:
-            if not self._is_complete:
-                self._parser.write(chunk)
-        except ContentError:
-            raise
-        except ValueError as error:
-            if not self._is_complete:  # An error in the text after the form does not matter.
-                raise ContentError(f"the form is malformed: {error}") from None
+            self._parser.write(chunk)
+        except FormParserError as error:
+            raise ContentError(f"the form is malformed: {error}") from None
 
     def fields(self, schemas: Schemas) -> FormFields:
         """Return the fields, once the whole body has been taken."""
@@ -140,112 +118,112 @@ class MultipartForm:
             raise ContentError("the form is incomplete")
         return _by_name(self._pairs, schemas, self._charsets)
 
-    def _on_head(self, data: bytes, start: int, end: int) -> None:
-        self._head += data[start:end]
-        if len(self._head) > _HEAD_MAX:
-            raise ContentError(f"field {len(self._pairs)} of the form has too many headers")
+    def _on_header_name(self, data: bytes, start: int, end: int) -> None:
+        self._header_name += data[start:end]
 
-    def _on_value(self, data: bytes, start: int, end: int) -> None:
-        if not self._is_in_value:
-            self._head += b":"
-            self._is_in_value = True
-        self._on_head(data, start, end)
+    def _on_header_value(self, data: bytes, start: int, end: int) -> None:
+        self._header_value += data[start:end]
 
     def _on_header_end(self) -> None:
-        self._head += b"\r\n"
-        self._is_in_value = False
+        self._headers[self._header_name.lower()] = self._header_value.strip()
+        self._header_name = b""
+        self._header_value = b""
 
     def _on_content_start(self) -> None:
-        """Parse the headers of a part, and prepare to collect its content."""
+        """Read the headers of a part, and prepare to collect its content."""
         if len(self._pairs) >= _FIELDS_MAX:
             raise ContentError("the form has too many fields")
-        lines = (line.partition(":") for line in self._head.decode(errors="replace").split("\r\n"))
-        headers = {name.strip().lower(): value.strip() for name, _, value in lines}
-        self._head.clear()
-        disposition = headers.get("content-disposition", "")
-        name = _parameters_in(disposition).get("name")
+        headers, self._headers = self._headers, {}
+        disposition = headers.get(b"content-disposition", b"")
+        name = _name_in(disposition, b"name")
         if name is None:
             raise ContentError(f"field {len(self._pairs)} of the form has no name")
-        self._name = name
-        self._filename = filename_in(disposition)
-        self._content = bytearray()
-        self._encoding = headers.get("content-transfer-encoding", "").lower()
-        charset = _CHARSET.search(headers.get("content-type", ""))
-        if charset:
-            self._charsets[name] = charset["name"]
+        filename = filename_in(disposition)
+        content_type = headers.get(b"content-type", b"").decode("latin-1")
+        _, options = parse_options_header(content_type)
+        charset = options.get(b"charset", b"").decode("latin-1")
+        if _CHARSET.fullmatch(charset):
+            self._charsets[name] = charset
+        upload = None
         if name in self._uploads:
-            kind = headers.get("content-type") or BINARY
-            self._content = UploadFile(filename=self._filename or "", content_type=kind)
-            self._files.callback(self._content.close)
+            upload = UploadFile(filename=filename or "", content_type=content_type or BINARY)
+            self._files.callback(upload.close)
+        encoding = headers.get(b"content-transfer-encoding", b"").lower()
+        self._part = _Part(name, filename, upload, encoding)
 
     def _on_content(self, data: bytes, start: int, end: int) -> None:
-        """Add a piece to the current part, after undoing its transfer encoding."""
-        piece = data[start:end]
-        if self._encoding == "base64":
-            piece = self._encoded + b"".join(piece.split())
-            # Base64 is decoded in groups of four characters.
-            decodable = len(piece) // 4 * 4
-            self._encoded = piece[decodable:]
-            piece = b64decode(piece[:decodable], validate=True)
-        elif self._encoding == "quoted-printable":
-            piece = self._encoded + piece
-            # An "=" among the last two bytes starts an escape that continues in the next piece.
-            escape_start = piece.find(b"=", -2)
-            decodable = len(piece) if escape_start < 0 else escape_start
-            self._encoded = piece[decodable:]
-            piece = a2b_qp(piece[:decodable])
-        if isinstance(self._content, UploadFile):
-            self._content._append(piece)
-        else:
-            self._content += piece
+        self._part.take(data[start:end])
 
     def _on_content_end(self) -> None:
-        """Finish the current part, and add its value to `_pairs`."""
-        rest, self._encoded = self._encoded, b""
-        is_soft_line_break = self._encoding != "base64" and rest in (b"=", b"=\n")
-        if rest and not is_soft_line_break:
-            raise ContentError(f"the field {self._name!r} is not valid {self._encoding}")
-        content = self._content
-        value: UploadFile | bytes | str | None
-        if isinstance(content, UploadFile):
-            content.file.seek(0)
-            value = content
-            is_empty = not content.size
-        elif self._filename is None:
-            value = content.decode("utf-8", _KEEP_BYTES)
-            is_empty = False
-        else:
-            value = bytes(content)
-            is_empty = not content
-        # A browser sends a file without a name and without content if none was chosen.
-        if is_empty and not self._filename:
-            value = None
-        self._pairs.append((self._name, value))
+        self._pairs.append((self._part.name, self._part.finish()))
 
     def _on_end(self) -> None:
         self._is_complete = True
 
 
-def _parameters_in(disposition: str) -> dict[str, str]:
-    parameters = {}
-    for match in _PARAMETER.finditer(disposition):
-        name, quoted, unquoted = match.groups()
-        text = unquoted if quoted is None else quoted.replace('\\"', '"')
-        # Browsers percent-encode these three characters, and no others.
-        parameters[name.lower()] = text.replace("%22", '"').replace("%0D", "").replace("%0A", "")
-    return parameters
+class _Part:
+    """Collects the content of one part of a form, in `upload` if it has one."""
+
+    def __init__(
+        self, name: str, filename: str | None, upload: UploadFile | None, encoding: bytes
+    ) -> None:
+        self.name = name
+        self._filename = filename
+        self._upload = upload
+        self._content = bytearray()
+        self._decoder = _DECODERS[encoding](self) if encoding in _DECODERS else None
+
+    def take(self, piece: bytes) -> None:
+        """Add a piece in the part's transfer encoding."""
+        if isinstance(self._decoder, Base64Decoder):
+            # The decoder would count line breaks into its groups of four characters.
+            piece = b"".join(piece.split())
+        (self._decoder or self).write(piece)
+
+    def write(self, piece: bytes) -> None:
+        """Add a decoded piece."""
+        if self._upload is None:
+            self._content += piece
+        else:
+            self._upload._append(piece)
+
+    def finish(self) -> UploadFile | bytes | str | None:
+        """Return the value of the part, or None if it stands for no file."""
+        if self._decoder is not None:
+            self._decoder.finalize()
+        # A browser sends a file without a name and without content if none was chosen.
+        if self._upload is not None:
+            self._upload.file.seek(0)
+            return self._upload if self._upload.size or self._filename else None
+        if self._filename is None:
+            return self._content.decode("utf-8", _KEEP_BYTES)
+        return bytes(self._content) if self._content or self._filename else None
 
 
-def filename_in(disposition: str) -> str | None:
-    """Return the name of the file in a `Content-Disposition` header, or None."""
-    parameters = _parameters_in(disposition)
-    if "filename*" in parameters:
-        # The value is CHARSET'LANGUAGE'NAME.
-        charset, _, rest = parameters["filename*"].partition("'")
-        _, _, name = rest.partition("'")
-        encoding = "latin-1" if charset.lower() == "iso-8859-1" else "utf-8"
-        return unquote(name, encoding, "replace")
-    return parameters.get("filename")
+def _name_in(disposition: bytes, parameter: bytes) -> str | None:
+    """Return a parameter of a `Content-Disposition`, or None. Raises `ContentError`."""
+    _, options = parse_options_header(disposition)
+    if parameter not in options:
+        return None
+    name = _decoded(options[parameter], f"a {parameter.decode()} in the request")
+    # Browsers percent-encode these three characters, and no others.
+    return name.replace("%22", '"').replace("%0D", "").replace("%0A", "")
+
+
+def filename_in(disposition: bytes) -> str | None:
+    """Return the name of the file in a `Content-Disposition`, or None. Raises `ContentError`."""
+    encoded = _ENCODED_FILENAME.search(disposition.decode("latin-1"))
+    if encoded is None:
+        return _name_in(disposition, b"filename")
+    charset, name = encoded.groups()
+    return _decoded(unquote_to_bytes(name), "a filename in the request", charset)
+
+
+def _decoded(data: bytes, what: str, charset: str = "UTF-8") -> str:
+    try:
+        return data.decode(charset)
+    except UnicodeDecodeError:
+        raise ContentError(f"{what} is not {charset}: send it as UTF-8") from None
 
 
 def _by_name(
@@ -259,8 +237,9 @@ def _by_name(
     lists: dict[str, list[Any]] = {}  # the values of each name, in their order
     arrays: dict[str, Mapping[str, Any] | None] = {}  # by name: its list schema, or None
     counts = Counter(name for name, _ in pairs)
-    for sent_name, sent in pairs:
-        name = sent_name if sent_name.isascii() else _bytes_of(sent_name).decode(errors="replace")
+    for name, sent in pairs:
+        if not name.isascii():
+            _decoded(_bytes_of(name), "the name of a field")  # This call only checks the name.
         parameter_schema = schemas.get(name) or {}
         if name not in arrays:
             arrays[name] = _schema_of_list(parameter_schema)
@@ -269,9 +248,11 @@ def _by_name(
         schema = resolved(parameter_schema if item_schema is None else item_schema, definitions)
         is_blank = isinstance(sent, str) and not sent and not _takes_blank(schema)
         if sent is not None and not is_blank:
-            value = _value_of(sent, schema, charsets.get(name)) if isinstance(sent, str) else sent
+            value = sent
+            if isinstance(sent, str):
+                value = _value_of(name, sent, schema, charsets.get(name, "UTF-8"))
             lists.setdefault(name, []).append(value)
-        elif item_schema is not None and counts[sent_name] > 1 and _is_nullable(schema):
+        elif item_schema is not None and counts[name] > 1 and _is_nullable(schema):
             # A blank item becomes None, so that later items keep their places.
             lists.setdefault(name, []).append(None)
         elif _is_nullable(parameter_schema):
@@ -318,8 +299,8 @@ def _takes_blank(schema: Mapping[str, Any]) -> bool:
     return not is_number and any(map(takes, kinds))
 
 
-def _value_of(sent: str, schema: Mapping[str, Any], charset: str | None) -> Any:
-    """Return the value of a field that is no file.
+def _value_of(name: str, sent: str, schema: Mapping[str, Any], charset: str) -> Any:
+    """Return the value of a field that is no file. Raises `ContentError`.
 
     If the field is not UTF-8, a parameter of type bytes gets it as it is, and any other gets it
     decoded with `charset`. Valid UTF-8 wins over `charset`, because clients also declare one for
@@ -327,12 +308,15 @@ def _value_of(sent: str, schema: Mapping[str, Any], charset: str | None) -> Any:
     """
     if sent.isascii():
         return text_value(sent, schema)
-    text = _bytes_of(sent).decode(errors="replace")
-    if text != sent and charset is not None:
-        text = _bytes_of(sent).decode(charset, "replace")
-    kinds = (schema, *schema.get("anyOf", ()))
-    takes_bytes = any(kind.get("format") == "binary" for kind in kinds)
-    return _bytes_of(sent) if takes_bytes and text != sent else text_value(text, schema)
+    data = _bytes_of(sent)
+    try:
+        text = data.decode()
+    except UnicodeDecodeError:
+        kinds = (schema, *schema.get("anyOf", ()))
+        if any(kind.get("format") == "binary" for kind in kinds):
+            return data
+        text = _decoded(data, f"the field {name!r}", charset)
+    return text_value(text, schema)
 
 
 def _bytes_of(text: str) -> bytes:

@@ -2,8 +2,7 @@
 
 This is the inverse of `binding`. It works from the server's OpenAPI document, in which an
 *operation* describes a flow at a method and a path, and lists the flow's parameters under
-`PARAMETERS_KEY`. To a server that lacks that key, only arguments with one possible meaning are
-sent.
+`PARAMETERS_KEY`. A server that lacks that key can get only a plain input.
 
 A path or a query holds only text. So each value is read back with the server's own code, and is
 rejected if it would arrive changed.
@@ -25,7 +24,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from holon_actors.flows.errors import FlowInputError
-from holon_actors.flows.inputs import NO_INPUT, Args, Parameters
+from holon_actors.flows.inputs import NO_INPUT, Args
 from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.content import with_text
 from holon_actors.integrations.http.forms import is_file, read_path, read_query, resolved
@@ -43,7 +42,6 @@ PARAMETERS_KEY = "x-holon-parameters-1"
 ALSO_BYTES = "x-holon-also-bytes-1"
 
 _FIELD = re.compile(r"\{(\w+)(?::path)?\}")
-_UNNAMED = "body"  # stands for the body's parameter if the document does not name it
 _JSON_TYPES: dict[type, str] = {list: "array", bytes: "string"}
 _MESSAGE = "a {} cannot hold this value so that the server reads it as it is"
 
@@ -127,16 +125,11 @@ class Operation:
         self._body = _schema_in(described.get("requestBody", {}))  # the schema of the body
         kinds = described.get("requestBody", {}).get("content", {})
         self._is_form = [*kinds] == ["multipart/form-data"]
-        self._needs_body = described.get("requestBody", {}).get("required", False)
-        # None if the server is too old to list the flow's parameters.
+        # None if the operation is no flow, but belongs to another kind of server.
         self._flow_parameters = described.get(PARAMETERS_KEY)
-        # A server of 0.3.0 would take a msgpack body for the uploaded file.
-        self.needs_json = self._is_form and self._flow_parameters is None
         self._body_parameter: str | None = None  # the parameter that is the whole body
         if self._flow_parameters is not None:
             self._body_parameter = self._flow_parameters["body"]
-        elif self._has_body and "properties" not in self._body:
-            self._body_parameter = _UNNAMED
 
     def with_needed_unset(self, sent: Any) -> Any:
         """Return the JSON values of an input, with the unset fields that this flow needs."""
@@ -239,11 +232,14 @@ class Operation:
 
     def place(self, call: Args) -> Placed:
         """Return the request for a call. Raises `FlowInputError` and `ResultNotJson`."""
+        if self._flow_parameters is None:
+            reason = "the server's schema does not describe a flow; pass its input without Args"
+            raise FlowInputError(self._path, None, reason)
         args, kwargs = self.with_needed_unset(json_input([call.args, call.kwargs]))
         call = Args(*args, **kwargs)
-        parameters = self._parameters(call)
-        if parameters is None:
-            is_empty = self._flow_parameters is not None and call == Args()
+        parameters = parameters_from_list(self._flow_parameters["parameters"])
+        if parameters is None:  # The flow has one input, without a name.
+            is_empty = call == Args()
             can_be_sent = is_empty or self._has_body
             if not can_be_sent or self._fields:
                 raise FlowInputError(self._path, None, "the server's schema has no parameters")
@@ -272,32 +268,6 @@ class Operation:
         for name, value in named.items():
             query += self._query(name, value)
         return Placed(target, query, body)
-
-    def _parameters(self, call: Args) -> Parameters | None:
-        """Return the flow's parameters, or None if it has one input without a name.
-
-        If the server does not list them, they are inferred from the fields and the body. Raises
-        `FlowInputError` if `call` is ambiguous then.
-        """
-        if self._flow_parameters is not None:
-            return parameters_from_list(self._flow_parameters["parameters"])
-        # A body without a schema can be left out if it is optional.
-        if self._body_parameter is not None and not self._body:
-            field_names = frozenset(self._fields)
-            return (
-                None if self._needs_body else Parameters((), frozenset(), keyword_only=field_names)
-            )
-        if self._body_parameter is not None and call.kwargs.keys() - self._fields.keys():
-            reason = "the server's schema has no name for the body; pass it by position"
-            raise FlowInputError(self._path, None, reason)
-        in_body = (
-            [self._body_parameter] if self._body_parameter else [*self._body.get("properties", ())]
-        )
-        names = (*self._fields, *in_body)
-        if call.args and self._fields and len(names) > 1:
-            reason = "the server's schema lacks the order of its parameters; use their names"
-            raise FlowInputError(self._path, None, reason)
-        return Parameters(names, frozenset())
 
     def _target(self, named: dict[str, Any]) -> str:
         """Return the path, and take its fields out of `named`."""

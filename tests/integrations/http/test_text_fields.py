@@ -92,6 +92,41 @@ async def test_text_in_a_form_is_read_in_its_charset(
     assert (await browser.send("POST", "/show", body, content_type=kind))[1] == repr(expected)
 
 
+def part(disposition: bytes, content: bytes) -> tuple[bytes, str]:
+    body = b"--b\r\nContent-Disposition: form-data; %b\r\n\r\n%b\r\n--b--" % (disposition, content)
+    return body, "multipart/form-data; boundary=b"
+
+
+@pytest.mark.parametrize(
+    ("query", "body", "kind"),
+    [
+        ("?note=J%FCrgen", b"", "application/json"),
+        ("", b"note=J%FCrgen", "application/x-www-form-urlencoded"),
+        ("", b"note=J\xfcrgen", "application/x-www-form-urlencoded"),
+        ("", b"n%F6te=Ada", "application/x-www-form-urlencoded"),
+        ("", *part(b'name="note"', b"J\xfcrgen")),
+        ("", *part(b'name="n\xf6te"', b"Ada")),
+        ("", *part(b'name="data"; filename="J\xfcrgen.txt"', b"Ada")),
+    ],
+)
+async def test_text_that_is_not_utf8_is_a_400(
+    browser: Browser, query: str, body: bytes, kind: str
+) -> None:
+    status, problem, *_ = await browser.send("POST", f"/show{query}", body, content_type=kind)
+    assert status == 400
+    assert "is not UTF-8" in problem["detail"]
+
+
+@pytest.mark.parametrize("size", [1, 1_000])
+def test_text_before_and_after_the_parts_of_a_form_is_ignored(size):
+    body, kind = part(b'name="note"', b"tea")
+    body = b"This is a form.\r\n%b\r\nThat was it." % body
+    form = MultipartForm(kind, (), ExitStack())
+    for at in range(0, len(body), size):
+        form.take(body[at : at + size])
+    assert form.fields({}) == {"note": "tea"}
+
+
 @pytest.mark.parametrize(
     ("encoding", "sent"), [(b"base64", b"Y2Fm\r\nw6k="), (b"quoted-printable", b"ca=\r\nf=C3=A9")]
 )

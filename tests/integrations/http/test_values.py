@@ -110,7 +110,7 @@ async def test_half_a_surrogate_pair_is_refused_and_may_be_returned(browser: Bro
         ("name=123&ids=1&ids=2", ["123", [1, 2], 5]),
         ("ids=1", [None, [1], 5]),
         ("ids=[1,2]&most=7", [None, [1, 2], 7]),
-        ("name=a%20b%ff", ["a b\ufffd", None, 5]),
+        ("name=a%20b%C3%BC", ["a bü", None, 5]),
     ],
 )
 async def test_a_query_is_read_by_the_types_of_the_flow(
@@ -128,7 +128,7 @@ async def test_bytes_in_a_query_or_a_field_of_a_form_arrive_as_they_are(browser:
     body = b'--b\r\nContent-Disposition: form-data; name="data"\r\n\r\n\xff\x00\r\n--b--'
     kind = "multipart/form-data; boundary=b"
     assert (await browser.send("POST", "/in_hex", body, content_type=kind))[1] == "ff 00"
-    assert (await browser.send("GET", "/in_hex?data=a&%ff=1"))[0] == 422
+    assert (await browser.send("GET", "/in_hex?data=a&%ff=1"))[0] == 400
 
 
 async def test_an_only_parameter_takes_the_field_of_its_name(browser: Browser) -> None:
