@@ -44,8 +44,8 @@ class FlowMeta:
     at_most_once: bool = False
     # How many calls of the flow may run at once on one engine. None for no limit.
     max_concurrency: int | None = None
-    # The flow's HTTP route. None for `POST /name`, and False to keep the flow off HTTP.
-    http: Route | str | Literal[False] | None = None
+    # The flow's HTTP route. None or True for `POST /name`, and False to keep the flow off HTTP.
+    http: Route | str | bool | None = None
     # The labels that a worker of a cluster must have to run the flow. An engine ignores them.
     requires: tuple[str, ...] = ()
     # With a store, the flow is a job, and the flows that it calls are recorded as its steps.
@@ -105,7 +105,7 @@ def _is_rate(value: object) -> bool:
 
 
 def _is_route(value: object) -> bool:
-    return value is None or value is False or isinstance(value, str | Route)
+    return value is None or isinstance(value, bool | str | Route)
 
 
 def _is_bool(value: object) -> bool:
@@ -123,7 +123,7 @@ _FACTS: dict[str, tuple[Callable[[Any], bool], str]] = {
     "idempotent": (_is_bool, "True or False"),
     "at_most_once": (_is_bool, "True or False"),
     "max_concurrency": (_is_limit, "an integer of at least 1"),
-    "http": (_is_route, 'a route such as "GET /documents/{id}", a Route, or False'),
+    "http": (_is_route, 'a route such as "GET /documents/{id}", a Route, True or False'),
     "requires": (_are_labels, 'a label such as "gpu", without spaces or commas, or a list of them'),
     "durable": (_is_bool, "True or False"),
     "global_concurrency": (_is_limit, "an integer of at least 1"),

@@ -27,7 +27,7 @@ class Segment(NamedTuple):
     before: str
     field: str = ""
     after: str = ""
-    takes_rest: bool = False  # the field has the rest of the path, with its slashes
+    takes_rest: bool = False  # The field takes slashes, and at the end the rest of the path.
 
 
 @wire_named("holon.Route")
@@ -36,7 +36,8 @@ class Route:
     """An HTTP route with options, for `flow(http=...)` and as a key of `HttpServer(flows=...)`.
 
     - `pattern`: a method and a path, such as "GET /documents/{id}". A field in braces fills the
-      parameter of its name. `{name:path}`, at the end, also takes slashes.
+      parameter of its name. Only `{name:path}` takes slashes: at the end it takes the rest of the
+      path, and elsewhere one segment, in which a slash is `%2F`. No field takes the segment `..`.
     - `status`: the status of a successful response, from 200 to 299.
     - `max_body`: the maximum size of a request body, in bytes or as a string such as "50MB". By
       default the server's.
@@ -61,8 +62,6 @@ class Route:
             raise self._invalid('the path must start with "/", and have no space and no query')
         if len(set(self.fields)) < len(self.fields):
             raise self._invalid("two fields have the same name")
-        if any(segment.takes_rest for segment in self.segments[:-1]):
-            raise self._invalid("a {name:path} field must be the last one")
         if type(self.status) is bool or self.status not in range(200, 300):
             raise self._invalid(f"status={self.status!r}: expected a number from 200 to 299")
         if self.max_body is not None:

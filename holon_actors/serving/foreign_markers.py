@@ -17,7 +17,6 @@ from holon_actors.flows import Flow
 from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.requirements import stages_of
-from holon_actors.util.flow_warnings import warn_once
 
 _NEEDS = 'needs(...) with a @resource(scope="call"), or authenticate= and current_call().caller'
 _HEADERS = "current_call().headers"
@@ -38,10 +37,10 @@ _PASSING = frozenset({"tap", "validate", "filter", "sleep"})
 
 
 def reject_foreign_markers(flow: Flow[Any, Any]) -> None:
-    """Raise `ConfigError` if a function that gets the caller's input has a marker.
+    """Raise `ConfigError` if a function of a flow has a marker.
 
-    A later stage gets its input from another stage. It is only warned about, if a marker is on one
-    of its further parameters with a default.
+    The exception is a parameter of a later stage that the stage before it fills. No caller can send
+    that value, so the function can be shared with the other framework.
     """
     receivers = set(_input_receivers(flow))
     for stage in stages_of(flow):
@@ -50,14 +49,11 @@ def reject_foreign_markers(flow: Flow[Any, Any]) -> None:
             continue
         filled = {*body.parameters.required, *body.parameters.inputs[:1]}
         for name, marker, equivalent in _markers_of(body):
-            text = (
-                f"flow {stage.meta.name!r}: parameter {name!r} has {type(marker).__name__}(...),"
-                f" which Holon does not act on; use {equivalent}"
-            )
-            if stage in receivers:
-                raise ConfigError(text)
-            if name not in filled:
-                warn_once("%s", text)
+            if stage in receivers or name not in filled:
+                raise ConfigError(
+                    f"flow {stage.meta.name!r}: parameter {name!r} has"
+                    f" {type(marker).__name__}(...), which Holon does not act on; use {equivalent}"
+                )
 
 
 def _input_receivers(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:

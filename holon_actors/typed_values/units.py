@@ -2,8 +2,8 @@
 
 Python code passes plain numbers (bytes, seconds); files and command lines pass text. Decimal
 prefixes are powers of 1000, binary ones (`KiB`, `MiB`, ...) powers of 1024; the "B" may be left
-out. Text that could mean two things ("1,500", "1:30", "1h30", "P1M") and any other text raises a
-`ConfigError` that quotes it and explains what was expected, as a guess could set a wrong limit.
+out. Text that could mean two things ("1,500", "1:30", "1h30", "3M", "P1M") and any other text
+raises a `ConfigError` that quotes it and says what was expected. A guess could set a wrong limit.
 """
 
 from __future__ import annotations
@@ -55,10 +55,6 @@ _SECONDS = {
 _SIZES = 'a size such as "512MB" or "1GiB"'
 _TIMES = 'a duration such as "5s", "250ms" or "1h30m"'
 
-# A duration may come from a client, so the set of texts that were warned about is limited.
-_WARNINGS_MAX = 100
-_warned: set[tuple[str, str]] = set()
-
 
 def parse_size(size: str | int, what: str = "size") -> int:
     """Return a size in bytes, from a number of bytes or a string such as "512MB", "1 GiB" and
@@ -103,32 +99,12 @@ def parse_duration(duration: str | float | timedelta, what: str = "duration") ->
     error names.
     """
     if isinstance(duration, str):
-        seconds = _seconds(duration, what)
-        if may_mean_months(duration):
-            _warn_of_minutes(what, " ".join(duration.split()))
-        return seconds
+        return _seconds(duration, what)
     if isinstance(duration, timedelta):
         duration = duration.total_seconds()
     if isinstance(duration, bool) or not isinstance(duration, int | float):
         raise ConfigError(f'{what}={duration!r}: expected seconds, or a string such as "250ms"')
     return check_finite_seconds(what, duration, zero=True)
-
-
-def may_mean_months(text: str) -> bool:
-    """Return whether a duration has the unit "M". In the "PT6M" of ISO 8601, that is clear."""
-    return bool(_PARTS.fullmatch(text)) and any(unit == "M" for _, unit in _PART.findall(text))
-
-
-def _warn_of_minutes(setting: str, text: str) -> None:
-    import logging  # noqa: PLC0415  # slow to import
-
-    if (setting, text) not in _warned and len(_warned) < _WARNINGS_MAX:
-        _warned.add((setting, text))
-        logging.getLogger("holon_actors").warning(
-            '%s: "M" in %r means minutes, not months: write "m", or days such as "30d"',
-            setting,
-            text,
-        )
 
 
 def starts_with_unit(text: str) -> bool:
@@ -151,6 +127,9 @@ def _seconds(text: str, setting: str) -> float:
             raise _rejected(text, setting, _TIMES)
         return _sum(list(zip(iso.groups("0"), ("week", "day", "h", "min", "s"), strict=True)))
 
+    if [unit for _, unit in parts] == ["M"]:
+        advice = 'write "m" for minutes, or days such as "30d"'
+        raise ConfigError(f'{setting}={text!r}: "M" could mean minutes or months; {advice}')
     # An unknown unit has the size 0. Only the last part may have a fraction.
     sizes = [_SECONDS.get(unit.lower(), 0.0) for _, unit in parts]
     from_large_to_small = all(one > other for one, other in itertools.pairwise(sizes))

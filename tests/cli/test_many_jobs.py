@@ -412,14 +412,14 @@ def _read(terminal, until=None):
     return text
 
 
-@pytest.mark.parametrize("words", ["delete --until 6M", "cancel --since 1M", "resume --until 1d2M"])
-def test_an_uppercase_m_is_an_error_where_jobs_change_and_else_a_warning(holon, words):
+@pytest.mark.parametrize("words", ["delete --until 6M", "cancel --since 1M", "resume --until 2.5M"])
+def test_an_uppercase_m_alone_is_an_error(holon, words):
     store = Store(holon, "jobs.db")
     store.submit("a")
     verb, *option = words.split()
     changed = holon("jobs", verb, *option, "--store", "jobs.db")
     assert (changed.code, "minutes or months" in changed.err) == (2, True)
     counted = holon("jobs", "count", *option, "--store", "jobs.db")
-    assert (counted.code, "read as minutes" in counted.err) == (0, True)
-    for clear in ("6m", "PT6M", "6MIN"):
+    assert (counted.code, "minutes or months" in counted.err) == (2, True)
+    for clear in ("6m", "PT6M", "6MIN", "1d2M"):
         assert holon("jobs", verb, "--until", clear, "--store", "jobs.db").code == 0

@@ -1,7 +1,5 @@
 """A command does not print a password that it rejects, and warns if its tokens are missing."""
 
-import signal
-
 import httpx
 import pytest
 
@@ -29,14 +27,13 @@ def test_a_rejected_address_is_not_repeated(
 
 
 @pytest.mark.system
-def test_a_server_warns_if_the_name_of_its_token_file_is_empty(
+def test_a_server_does_not_start_if_the_name_of_its_token_file_is_empty(
     start_holon, flows_file, environment
 ):
     environment["HOLON_TOKENS_FILE"] = ""
     server = start_holon("serve", flows_file, "--http", 0, "--json")
-    server.stdout.readline()
-    server.send_signal(signal.SIGTERM)
-    assert "the server is open to every client" in str(server.communicate()[1])
+    assert "HOLON_TOKENS_FILE is empty" in str(server.communicate()[1])
+    assert server.returncode == 2
 
 
 @pytest.mark.system

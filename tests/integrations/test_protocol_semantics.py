@@ -107,15 +107,11 @@ async def test_a_full_server_is_a_503_and_says_when_to_return(
     await asyncio.wait(calls)
 
 
-async def test_a_deadline_is_a_504_and_a_caller_that_leaves_ends_the_flow(
+async def test_a_deadline_is_a_504(
     web: aiohttp.ClientSession,
 ) -> None:
     status, problem, _ = await post(web, "/wait", "late", request_timeout="50ms")
     assert (status, problem["title"]) == (504, "Gateway Timeout")
-    leaving = asyncio.ensure_future(post(web, "/wait", "left"))
-    await until(lambda: "left" in seen)
-    leaving.cancel()
-    await until(lambda: "left cancelled" in seen)
 
 
 @pytest.mark.parametrize(

@@ -232,6 +232,9 @@ async def test_the_proto_of_the_flows_is_printed(tmp_path: Path) -> None:
     file = tmp_path / "sums.py"
     file.write_text(FLOWS)
     code, out, errors = await holon("serve", file, "--proto")
+    assert (code, out) == (2, "")
+    assert "holon.lock, and commit that file" in errors
+    code, out, errors = await holon("serve", file, "--proto", "--proto-lock", tmp_path / "a.lock")
     assert (code, errors) == (0, "")
     assert "rpc add(addRequest) returns (addReply);" in out
     assert "optional int64 y = 2;" in out

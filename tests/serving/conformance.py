@@ -69,6 +69,7 @@ async def surroundings() -> dict[str, Any]:
 FLOWS = {
     "add": add,
     "wait": wait_for,
+    "poll": flow(wait_for.body.function, idempotent=True),
     "fail": fail,
     "cancel": cancel_itself,
     "surroundings": surroundings,
@@ -183,9 +184,9 @@ class Conformance(FlowConformance):
         assert "'ad'" in str(answer.error)
         assert "add" in str(answer.error)
 
-    async def test_a_caller_that_gives_up_ends_the_flow(self, serving: Serving) -> None:
+    async def test_a_caller_that_gives_up_ends_an_idempotent_flow(self, serving: Serving) -> None:
         way = await serving()
-        calling = asyncio.ensure_future(way.call(Call(flow="wait", input="cancel")))
+        calling = asyncio.ensure_future(way.call(Call(flow="poll", input="cancel")))
         await began("cancel")
         calling.cancel()
         await until(lambda: ran["cancel cancelled"])

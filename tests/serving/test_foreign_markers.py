@@ -54,7 +54,6 @@ async def test_a_query_and_a_marker_that_holon_replaces_are_served():
         assert (await http.post("/b", json=1)).json() == "bob"
 
 
-def test_a_guard_of_a_later_stage_is_warned_about(caplog):
-    HttpServer(flows={"it": flow(abs) | guarded})
-
-    assert "parameter 'who' has Depends" in caplog.text
+def test_a_guard_of_a_later_stage_is_refused():
+    with pytest.raises(ConfigError, match="parameter 'who' has Depends"):
+        HttpServer(flows={"it": flow(abs) | guarded})

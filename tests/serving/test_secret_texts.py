@@ -5,7 +5,15 @@ from contextvars import copy_context
 
 import pytest
 
-from holon_actors import ActorSystem, Credentials, Engine, HttpServer, current_call, flow
+from holon_actors import (
+    ActorSystem,
+    ConfigError,
+    Credentials,
+    Engine,
+    HttpServer,
+    current_call,
+    flow,
+)
 from holon_actors.cli.formats.yaml_text import parse_yaml
 from holon_actors.distributed import Coordinator
 from holon_actors.errors import HolonError
@@ -128,16 +136,8 @@ def test_a_password_of_redis_arrives_as_it_is_written(form, password):
 
 
 @pytest.mark.parametrize("server", [HttpServer, GrpcServer])
-@pytest.mark.parametrize(
-    ("options", "warns"),
-    [
-        ({"tokens": []}, True),
-        ({"tokens": ()}, True),
-        ({}, False),
-        ({"tokens": ["tea"]}, False),
-        ({"tokens": [], "authenticate": lambda credentials: "ada"}, False),
-    ],
-)
-def test_a_server_warns_if_empty_tokens_leave_it_open(server, options, warns, caplog):
-    server(flows=[double], **options)
-    assert ("is open to every client" in caplog.text) is warns
+def test_empty_tokens_are_refused_unless_the_server_has_another_guard(server):
+    for tokens in [], (), {}:
+        with pytest.raises(ConfigError, match="leave tokens= out"):
+            server(flows=[double], tokens=tokens)
+    server(flows=[double], tokens=[], authenticate=lambda credentials: "ada")

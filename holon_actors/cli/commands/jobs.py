@@ -392,7 +392,7 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
     if verb == "send":
         value = data_of(options["source"], options["max_input"], options["input_format"])
         return lambda jobs: jobs.send(first, rest[1], value, options["job_key"])
-    selected = filter_in(options, changes_jobs="dry_run" in _VERBS[verb].options)
+    selected = filter_in(options)
     selection = Selection(selected, dry_run, wait_timeout_s)
     has_all_groups = options["as_json"] and not is_chosen("limit")
     by_filter: dict[str, _Action] = {

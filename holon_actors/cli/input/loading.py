@@ -60,6 +60,12 @@ def load_public(target: str) -> dict[str, Any]:
     return {name: value for name, value in vars(module).items() if not name.startswith("_")}
 
 
+def load_file_name(target: str) -> str | None:
+    """Return the path of the module of `target`, if it has one. Raises FlowLoadError."""
+    with _importing(target):
+        return getattr(_load(_source_of(target)), "__file__", None)
+
+
 def public_values(target: str | None, packages: Iterable[str] = ()) -> list[Any]:
     """Return the values of `load_public` for a file, and for all modules of packages."""
     public = [] if target is None else [*load_public(target).values()]

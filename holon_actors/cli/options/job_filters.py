@@ -39,8 +39,6 @@ FILTERS = (
 FILTER_FLAGS = "--status, --flow, --key, --tag, --error and others"
 
 _EXAMPLES = "such as 2027-01-04T07:00Z or 2027-01-04T08:00+01:00"
-# The key in click's `ctx.meta` for the warning that a duration such as "6M" is ambiguous.
-_MONTHS = "holon.months"
 
 
 class _DelayType(TimeType):
@@ -70,17 +68,12 @@ class _PastType(_DelayType):
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> datetime:
-        from holon_actors.typed_values.units import may_mean_months  # noqa: PLC0415  # keeps startup fast
-
-        # Only note the doubt here. `filter_in` knows whether it calls for a warning or an error.
-        if ctx is not None and param is not None and may_mean_months(str(value)):
-            ctx.meta[_MONTHS] = f'"M" in {param.opts[0]} {value} could mean minutes or months'
-            value = str(value).lower()
         try:
             parsed = super().convert(value, param, ctx)
         except click.BadParameter:
-            # A value that starts like a date keeps its own error.
-            if str(value).strip()[4:5] == "-":
+            # A value that starts like a date, or that may mean months, keeps its own error.
+            text = str(value).strip()
+            if text[4:5] == "-" or text.endswith("M"):
                 raise
             parsed = None
         if isinstance(parsed, datetime):
@@ -157,16 +150,10 @@ def _flag_of(name: str) -> str:
     return "--" + name.removeprefix("job_").replace("_", "-")
 
 
-def filter_in(options: dict[str, Any], *, changes_jobs: bool) -> JobFilter:
+def filter_in(options: dict[str, Any]) -> JobFilter:
     """Return the filter for the values of `only_value`. Raises `ConfigError` and UsageError."""
     from holon_actors.durable import client  # noqa: PLC0415  # only with a store
 
-    doubt = click.get_current_context().meta.get(_MONTHS)
-    if doubt is not None:
-        advice = 'write "m" for minutes, or days such as 180d'
-        if changes_jobs:
-            raise click.UsageError(f"{doubt}: {advice}")
-        click.echo(f"warning: {doubt}, and is read as minutes: {advice}", err=True)
     for since, until in (("since", "until"), ("finished_since", "finished_until")):
         if options[since] and options[until] and options[since] > options[until]:
             raise ConfigError(

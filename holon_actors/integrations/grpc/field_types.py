@@ -144,7 +144,7 @@ class FieldTypes:
             return _VALUE
         default = _UNKNOWN if is_required else schema.get("default", _UNKNOWN)
         if field_type.many:
-            # An unknown default comes from a factory, which is most often `list`.
+            # An unknown default comes from a factory, which validation calls for an omitted field.
             is_unambiguous = not is_nullable and (default is _UNKNOWN or _is_empty(default))
         else:
             is_unambiguous = not is_nullable or default is _UNKNOWN or default is None

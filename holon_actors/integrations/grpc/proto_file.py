@@ -25,9 +25,8 @@ def proto_of(
     Inside a `Value`, integers are exact up to `2**53`. Elsewhere they have 64 bits. Bytes inside a
     `Value` are a UTF-8 string in a request, and base64 in a response.
 
-    If a client omits a list, dict or nullable field that has a `default_factory`, your flow
-    receives an empty value or `None`, whatever the factory would return. The same applies to a
-    non-required `TypedDict` key of such a type.
+    An omitted field gets its default, also from a `default_factory`. Protobuf sends an empty list
+    or dict like an omitted one, and only `GrpcClient` marks the difference.
 
     If you serve several versions of a flow, the one added last has the flow's name. The others have
     names such as `price_1_0`. An excluded field keeps its number, as a reserved one.
@@ -40,7 +39,7 @@ def proto_of(
     - Change a field's type: the server refuses to start.
 
     Without a lock, add new fields only at the end. Even that renumbers pydantic's computed fields,
-    so the server warns about them.
+    so the server warns about them. `holon serve --proto` requires a lock.
     """
     try:
         from holon_actors.integrations.grpc import descriptors, proto_text  # noqa: PLC0415

@@ -24,7 +24,7 @@ from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.problems import problem, problem_of
 from holon_actors.serving import Answer, Code
 from holon_actors.serving.errors import ServerDraining, TooManyStreams
-from holon_actors.serving.jobs import Jobs, StreamUpdate
+from holon_actors.serving.jobs import Jobs, StreamUpdate, Viewer
 from holon_actors.serving.lifecycle import observing_signals
 from holon_actors.serving.server import DRAIN_RETRY_S, OpenStreams
 
@@ -59,7 +59,7 @@ class JobEvents:
         for stream in self._open:
             stream.interrupt()
 
-    async def answer(self, job_id: str, request: Request) -> Response:
+    async def answer(self, job_id: str, request: Request, viewer: Viewer) -> Response:
         """Return the response to a GET or HEAD request for the stream of a job."""
         try:
             after = _last_id(request)
@@ -76,7 +76,7 @@ class JobEvents:
         with ExitStack() as unsent:
             stream = self._add(request)
             unsent.callback(self._remove, stream)
-            answer = await stream.open(self._jobs.follow(job_id, request.caller, after))
+            answer = await stream.open(self._jobs.follow(job_id, viewer, after))
             if answer.code is not Code.OK:
                 return _rejection(answer, request)
             response = events.event_response()

@@ -28,7 +28,7 @@ from holon_actors.integrations.http.problems import new_instance, other_method, 
 from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.jobs import FINISHED
 from holon_actors.serving import Code
-from holon_actors.serving.jobs import Jobs, JobState
+from holon_actors.serving.jobs import Jobs, JobState, Viewer
 from holon_actors.serving.large_results import is_large
 
 JOBS = "/jobs/"
@@ -62,7 +62,9 @@ async def accepted(state: JobState, request: Request, writing: Format) -> Respon
     return response
 
 
-async def respond_about_job(jobs: Jobs, streams: JobEvents, request: Request) -> Response:
+async def respond_about_job(
+    jobs: Jobs, streams: JobEvents, request: Request, viewer: Viewer
+) -> Response:
     """Return the response to a request for a path below `/jobs/`."""
     _, _, below_jobs = request.raw_path.removeprefix("/").partition("/")
     is_stream = below_jobs.endswith(_STREAM)
@@ -72,12 +74,12 @@ async def respond_about_job(jobs: Jobs, streams: JobEvents, request: Request) ->
         rule = "the stream of a job accepts GET" if is_stream else "a job accepts GET and DELETE"
         return other_method(request.method, methods, rule)
     if is_stream:
-        return await streams.answer(job_id, request)
+        return await streams.answer(job_id, request, viewer)
     writing = wanted_format(request.headers.get("accept", ""), JSON)
     if writing is None:
         return problem(406, "the response can only be application/json or application/msgpack")
     cancel = request.method == "DELETE"
-    answer = await jobs.find(job_id, request.caller, cancel=cancel)
+    answer = await jobs.find(job_id, viewer, cancel=cancel)
     if answer.code is not Code.OK:
         return problem_of(answer, "jobs")
     state: JobState = answer.value

@@ -13,11 +13,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from holon_transports import CodecError
 
-from holon_actors import Engine, flow, flows
+from holon_actors import ConfigError, Engine, flow, flows
 from holon_actors.cli.output.job_views import time_text
 from holon_actors.durable import DurableEngine, Entity, Schedule
 from holon_actors.durable.rows import Head, keys
-from holon_actors.errors import ConfigError
 from holon_actors.jobs import JobNotFound
 from tests.durable.kit import all_rows, durable, simulated
 
@@ -228,8 +227,8 @@ async def test_a_huge_error_is_logged_without_its_middle(caplog, place):
     assert [part for part in parts if part not in caplog.text] == []
 
 
-def test_a_setting_with_an_uppercase_m_is_minutes_with_one_warning(caplog):
-    for retention in ("617M", "617M", "617m", "PT617M"):
+def test_a_setting_whose_only_unit_is_an_uppercase_m_is_refused():
+    for retention in ("617m", "PT617M", "1H30M", "3MIN"):
         DurableEngine(":memory:", retention=retention)
-    (record,) = caplog.records
-    assert record.getMessage().startswith("DurableEngine(retention): \"M\" in '617M' means minutes")
+    with pytest.raises(ConfigError, match=r"retention.*minutes or months"):
+        DurableEngine(":memory:", retention="617M")

@@ -100,8 +100,8 @@ def test_the_command_names_the_extra_in_one_line(tmp_path: Path) -> None:
     file = tmp_path / "flows.py"
     file.write_text("from holon_actors import flow\n\n@flow\ndef one() -> int:\n    return 1\n")
     code = WITHOUT_GRPC + "from holon_actors.cli.main import main; main()"
-    for option in ("--grpc=0", "--proto"):
-        command = [sys.executable, "-c", code, "serve", str(file), option]
+    for option in (["--grpc=0"], ["--proto", f"--proto-lock={tmp_path / 'holon.lock'}"]):
+        command = [sys.executable, "-c", code, "serve", str(file), *option]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         assert done.returncode == 1
         assert 'pip install "holon-actors[grpc]"' in done.stderr

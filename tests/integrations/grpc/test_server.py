@@ -53,7 +53,7 @@ async def left() -> float | None:
     return time_remaining(asyncio.get_running_loop().time())
 
 
-@flow
+@flow(idempotent=True)
 async def sleep() -> None:
     seen.append("began")
     try:

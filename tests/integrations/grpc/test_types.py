@@ -275,3 +275,18 @@ def test_names_that_grpc_cannot_have_are_refused_at_once() -> None:
         GrpcServer(flows=[single], service="Flows")
     with pytest.raises(ConfigError, match="rename"):
         GrpcServer(flows={"say-it": single})
+
+
+async def test_an_omitted_list_gets_the_value_of_its_factory() -> None:
+    @dataclass
+    class Member:
+        name: str
+        groups: list[str] = field(default_factory=lambda: ["all"])
+
+    def groups(member: Member) -> list[str]:
+        return member.groups
+
+    groups.__annotations__["member"] = Member
+    async with GrpcServer(flows=[groups]) as server, GrpcClient(server.address) as client:
+        assert await client.call("groups", {"name": "ada"}) == ["all"]
+        assert await client.call("groups", {"name": "ada", "groups": []}) == []

@@ -35,7 +35,7 @@ from tests.support.waiting import until
 FORM = {"Content-Type": "multipart/form-data; boundary=B"}
 
 
-@flow(http=Route("POST /files/{folder}", max_body="50MB"))
+@flow(http=Route("POST /files/{folder:path}", max_body="50MB"))
 def store(folder: str, file: UploadFile, note: str = "") -> list[Any]:
     digest = hashlib.file_digest(file.file, "sha256").hexdigest()
     return [folder, note, file.filename, file.content_type, file.size, digest]
@@ -346,11 +346,13 @@ async def test_an_upload_is_closed_when_a_thread_that_outlives_its_call_returns(
         "plain": stage,
         "stage": flow(pass_on) | stage,
         "shared": flow(pass_on) | flows.debounce(stage, 0.001),
-        "stream": items,
+        "stream": flow(items),
     }
     async with (
         Engine() as engine,
-        HttpServer(flows={"f": served[form_of_flow]}, engine=engine) as server,
+        HttpServer(
+            flows={"f": served[form_of_flow].with_meta(idempotent=True)}, engine=engine
+        ) as server,
     ):
         _, writer = await asyncio.open_connection("127.0.0.1", server.port)
         writer.write(b"POST /f HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\nabc")

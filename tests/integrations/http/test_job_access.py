@@ -78,8 +78,30 @@ async def test_a_job_of_a_flow_that_only_the_engine_has_is_not_found(engine):
 
 async def test_a_job_is_found_under_each_name_of_a_served_flow(engine):
     async with serving({"monthly": report}, store=engine) as send:
-        await engine.submit("report", id="a")
-        assert (await send("GET /jobs/a")).status == 200
+        job = await engine.submit("report")
+        assert (await send(f"GET /jobs/{job.id}")).status == 200
+
+
+@pytest.mark.parametrize(
+    ("job_id", "is_visible"),
+    [
+        ("payslip-ada", False),
+        ("17", False),
+        ("3f2b8c1e9d4a", False),
+        ("3f2b8c1e-9d4a-4e57-8b6f-0a1c2d3e4f5a", True),
+        ("3F2B8C1E-9D4A-4E57-8B6F-0A1C2D3E4F5A", True),
+        ("bill-3f2b8c1e9d4a4e578b6f0a1c2d3e4f5a", True),
+    ],
+)
+async def test_an_open_server_shows_only_jobs_with_a_uuid(engine, job_id, is_visible, caplog):
+    await engine.submit(audit, id=job_id)
+    async with serving([audit], store=engine, tokens=["ann"]) as send:
+        assert (await send(f"GET /jobs/{job_id}", headers=ANN)).status == 200
+    async with serving([audit], store=engine) as send:
+        lines = f"GET /jobs/{job_id}", f"HEAD /jobs/{job_id}/stream", f"DELETE /jobs/{job_id}"
+        statuses = [(await send(line, headers=ANN)).status for line in lines]
+    assert statuses == ([200, 200, 202] if is_visible else [404, 404, 404])
+    assert caplog.text.count("anyone could guess its id") == (not is_visible)
 
 
 async def test_a_caller_finds_its_job_whose_id_has_a_time(engine):
@@ -87,9 +109,11 @@ async def test_a_caller_finds_its_job_whose_id_has_a_time(engine):
         await submit(engine, "ann", report, "desk@2030-01-02T03:04:05Z")
         assert (await send("GET /jobs/desk@2030-01-02T03:04:05Z", headers=ANN)).status == 200
         assert (await send("GET /jobs/desk@2030-01-02T03:04:05Z", headers=BOB)).status == 404
-    async with serving([report], store=engine) as send:
+    async with serving([report], store=engine, tokens=["ann"]) as send:
         await engine.submit(report, id="desk@2030-01-02T03:04Z")  # no schedule omits the seconds
-        assert (await send("GET /jobs/desk@2030-01-02T03:04Z")).status == 200
+        assert (await send("GET /jobs/desk@2030-01-02T03:04Z", headers=ANN)).status == 200
+        await engine.submit(report, id="desk@2030-01-02T03:04:06Z")
+        assert (await send("GET /jobs/desk@2030-01-02T03:04:06Z", headers=ANN)).status == 404
 
 
 async def test_an_idempotency_key_never_attaches_to_the_job_of_another_caller(engine):

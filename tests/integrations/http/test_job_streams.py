@@ -20,11 +20,13 @@ from holon_actors import Engine, as_caller, current_call, flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.connection import periodic_tasks, store_connection
 from holon_actors.integrations.http import HttpServer, events
+from holon_actors.serving.jobs import Viewer
 from holon_actors.storage.store import StoreFailure
 from holon_actors.testing import Simulation
 from tests.integrations.http.kit import serving
 from tests.support.waiting import until
 
+JOB = "0f" * 16  # An open server shows only the jobs whose ids contain a UUID.
 EVENTS = {"Accept": "text/event-stream"}
 
 
@@ -159,16 +161,16 @@ async def test_a_stream_has_the_output_the_progress_and_the_end(in_each_shell, s
 
 @pytest.mark.parametrize(("to", "status"), [(13, "failed"), (7, "paused")])
 async def test_the_end_has_the_status_and_not_the_error(in_each_shell, engine, to, status):
-    await engine.submit(counting, to, id="a")
+    await engine.submit(counting, to, id=JOB)
     async with in_each_shell([counting], store=engine) as http:
-        body = (await http.get("/jobs/a/stream")).content
+        body = (await http.get(f"/jobs/{JOB}/stream")).content
     assert parsed(body)[-1] == ended(status)
     assert b"secret" not in body
 
 
 async def test_a_stream_continues_after_the_last_id(in_each_shell, engine):
-    await engine.execute(counting, 3, id="a/stream")
-    path = "/jobs/a%2Fstream/stream"
+    await engine.execute(counting, 3, id=f"{JOB}/stream")
+    path = f"/jobs/{JOB}%2Fstream/stream"
     async with in_each_shell([counting], store=engine) as http:
         first, second, last = (each.id for each in parsed((await http.get(path)).content)[:3])
 
@@ -184,18 +186,18 @@ async def test_a_stream_continues_after_the_last_id(in_each_shell, engine):
         assert await after(first) == await after("", first) == [1, 2]
         assert await after(second, first) == [2]
         assert await after(last) == await after("9" * 18) == []
-        assert (await http.get("/jobs/a%2Fstream")).json()["id"] == "a/stream"
+        assert (await http.get(f"/jobs/{JOB}%2Fstream")).json()["id"] == f"{JOB}/stream"
 
 
 async def test_an_invalid_last_id_is_a_400(in_each_shell, engine):
-    await engine.execute(counting, 1, id="a")
+    await engine.execute(counting, 1, id=JOB)
     async with in_each_shell([counting], store=engine) as http:
         for text in ("abc", "-1", "+1", "1.5", "1_0", "1, 2", "٣", "9" * 5000):
             headers = {b"Last-Event-ID": text.encode(), b"Accept": b"text/event-stream"}
-            response = await http.get("/jobs/a/stream", headers=headers)
+            response = await http.get(f"/jobs/{JOB}/stream", headers=headers)
             assert response.status_code == 400
             assert response.json()["detail"].startswith("Last-Event-ID must be the id of an output")
-        assert "after must be" in (await http.get("/jobs/a/stream?after=x")).json()["detail"]
+        assert "after must be" in (await http.get(f"/jobs/{JOB}/stream?after=x")).json()["detail"]
 
 
 class Customer(BaseModel):
@@ -250,22 +252,22 @@ async def test_only_its_caller_reads_the_stream_of_a_job(in_each_shell, engine):
 
 
 async def test_a_stream_has_its_methods_cors_and_a_description(in_each_shell, engine):
-    await engine.submit(waiting, id="a")
+    await engine.submit(waiting, id=JOB)
     origin = {"Origin": "https://app.example"}
     async with in_each_shell([waiting], store=engine, cors=[*origin.values()]) as http:
-        head = await http.head("/jobs/a/stream")
+        head = await http.head(f"/jobs/{JOB}/stream")
         assert (head.status_code, head.headers["Content-Type"]) == (200, "text/event-stream")
-        deleted = await http.delete("/jobs/a/stream")
+        deleted = await http.delete(f"/jobs/{JOB}/stream")
         assert (deleted.status_code, deleted.headers["Allow"]) == (405, "GET, HEAD, OPTIONS")
-        assert (await http.get("/jobs/a")).json()["progress"] is None
+        assert (await http.get(f"/jobs/{JOB}")).json()["progress"] is None
         asked = {
             "Access-Control-Request-Method": "GET",
             "Access-Control-Request-Headers": "last-event-id",
         }
-        allowed = await http.options("/jobs/a/stream", headers=origin | asked)
+        allowed = await http.options(f"/jobs/{JOB}/stream", headers=origin | asked)
         assert allowed.headers["Access-Control-Allow-Headers"] == "last-event-id"
-        await finish(engine, "a")
-        streamed = await http.get("/jobs/a/stream", headers=origin)
+        await finish(engine, JOB)
+        streamed = await http.get(f"/jobs/{JOB}/stream", headers=origin)
         assert streamed.headers["Access-Control-Allow-Origin"] == origin["Origin"]
         document = (await http.get("/openapi.json")).json()
     operation = document["paths"]["/jobs/{id}/stream"]["get"]
@@ -278,13 +280,13 @@ async def test_a_stream_has_its_methods_cors_and_a_description(in_each_shell, en
 
 
 async def test_a_reader_gets_changes_as_they_happen_and_the_end_of_a_cancelled_job(engine):
-    await engine.submit(waiting, id="a")
+    await engine.submit(waiting, id=JOB)
     async with asgi_server(engine) as server:
-        reader = Reader(server, "/jobs/a/stream")
+        reader = Reader(server, f"/jobs/{JOB}/stream")
         await reader.read_until(b"before")
-        await engine.send_event("a", "progress", 0.5)
+        await engine.send_event(JOB, "progress", 0.5)
         await reader.read_until(b"progress")
-        await engine.cancel("a")
+        await engine.cancel(JOB)
         await reader.task
     assert parsed(reader.body)[1:] == [Event("progress", 0.5), ended("cancelled")]
 
@@ -295,11 +297,11 @@ def test_an_idle_stream_gets_comments_and_has_no_time_limit():
             DurableEngine(sim.store(), [waiting]) as engine,
             asgi_server(engine, timeout="1s", max_timeout="1s") as server,
         ):
-            await engine.submit(waiting, id="a")
-            reader = Reader(server, "/jobs/a/stream")
+            await engine.submit(waiting, id=JOB)
+            reader = Reader(server, f"/jobs/{JOB}/stream")
             await asyncio.sleep(3600)
             assert reader.body.count(events.COMMENT) >= 3600 / 15
-            await finish(engine, "a")
+            await finish(engine, JOB)
             await reader.task
         assert values_in(reader.body) == ["before", "after"]
 
@@ -312,7 +314,7 @@ def test_a_thousand_idle_readers_cause_no_more_queries_than_ten(monkeypatch):
         store = sim.store()
         async with DurableEngine(store, [waiting]) as engine:
             for number in range(100):
-                await engine.submit(waiting, id=str(number))
+                await engine.submit(waiting, id=f"{JOB}-{number}")
             await asyncio.sleep(1)
         queries = []
         read = store_connection.StoreConnection.read
@@ -329,7 +331,9 @@ def test_a_thousand_idle_readers_cause_no_more_queries_than_ten(monkeypatch):
         async with DurableEngine(store) as client, asgi_server(client) as server:
             for total in (10, 1000):
                 added = range(len(readers), total)
-                readers += [Reader(server, f"/jobs/{number % 100}/stream") for number in added]
+                readers += [
+                    Reader(server, f"/jobs/{JOB}-{number % 100}/stream") for number in added
+                ]
                 for reader in readers:
                     await reader.read_until(b"before")
                 await asyncio.sleep(1)
@@ -343,31 +347,31 @@ def test_a_thousand_idle_readers_cause_no_more_queries_than_ten(monkeypatch):
 
 @pytest.mark.system
 async def test_idle_streams_take_no_slots_and_a_client_that_leaves_frees_its_stream(engine):
-    job = await engine.submit(waiting, id="a")
+    job = await engine.submit(waiting, id=JOB)
     options = {"store": engine, "engine": Engine(max_concurrency=1), "max_streams": 3}
     async with serving([waiting, len], **options) as send, AsyncExitStack() as responses:
-        url = f"{send.server.address}/jobs/a/stream"
+        url = f"{send.server.address}/jobs/{JOB}/stream"
         opened = [await responses.enter_async_context(send.http.get(url)) for _ in range(3)]
         assert (await send("POST /len", json=[1, 2])).body == 2
-        rejected = await send("GET /jobs/a/stream")
+        rejected = await send(f"GET /jobs/{JOB}/stream")
         assert (rejected.status, "Retry-After" in rejected.headers) == (503, True)
         assert "limit of 3 open streams" in rejected.body["detail"]
         opened[0].close()
         await until(lambda: len(send.server._job_events._open) == 2)
-        await finish(engine, "a")
+        await finish(engine, JOB)
         await job
-        assert values_in((await send("GET /jobs/a/stream")).body) == ["before", "after"]
+        assert values_in((await send(f"GET /jobs/{JOB}/stream")).body) == ["before", "after"]
 
 
 async def test_an_asgi_client_that_leaves_stops_its_reader_and_not_the_job(engine):
-    job = await engine.submit(waiting, id="a")
+    job = await engine.submit(waiting, id=JOB)
     async with asgi_server(engine, max_streams=1) as server:
         for _ in range(2):
-            reader = Reader(server, "/jobs/a/stream")
+            reader = Reader(server, f"/jobs/{JOB}/stream")
             await reader.read_until(b"before")
             await reader.leave()
         await until(lambda: not engine._jobs.streams._polls._waiters.futures)
-        await finish(engine, "a")
+        await finish(engine, JOB)
         await job
 
 
@@ -400,13 +404,13 @@ async def stalled_reader(server, path):
 async def test_a_reader_that_stalls_holds_up_no_job_no_memory_and_no_shutdown(tmp_path):
     engine = DurableEngine(tmp_path / "jobs.db")
     async with serving([flooding], store=engine) as send:
-        job = await engine.submit(flooding, 40, id="a")
-        async with stalled_reader(send.server, "/jobs/a/stream"):
+        job = await engine.submit(flooding, 40, id=JOB)
+        async with stalled_reader(send.server, f"/jobs/{JOB}/stream"):
             tracemalloc.start()
             try:
-                await engine.send_event("a", "start")
+                await engine.send_event(JOB, "start")
                 await job
-                async with send.http.get(f"{send.server.address}/jobs/a/stream") as fast:
+                async with send.http.get(f"{send.server.address}/jobs/{JOB}/stream") as fast:
                     size = sum([len(part) async for part in fast.content.iter_any()])
                 gc.collect()
                 held, _ = tracemalloc.get_traced_memory()
@@ -425,18 +429,18 @@ async def test_a_reader_that_stalls_holds_up_no_job_no_memory_and_no_shutdown(tm
 async def test_a_shutdown_closes_a_stream_at_once_and_another_server_continues_it(store_url):
     engine = DurableEngine(store_url)
     async with serving([waiting], store=engine) as send:
-        await engine.submit(waiting, id="a")
-        async with send.http.get(f"{send.server.address}/jobs/a/stream") as response:
+        await engine.submit(waiting, id=JOB)
+        async with send.http.get(f"{send.server.address}/jobs/{JOB}/stream") as response:
             body = await response.content.readuntil(b"}\n\n")
             assert await send.server.drain("1h") == 0
             (first,) = parsed(body + await response.content.read())
-        assert (await send("GET /jobs/a/stream")).status == 503
-        of_browser = await send("GET /jobs/a/stream", headers=EVENTS)
+        assert (await send(f"GET /jobs/{JOB}/stream")).status == 503
+        of_browser = await send(f"GET /jobs/{JOB}/stream", headers=EVENTS)
         assert of_browser[:2] == (200, b": the server is shutting down\n\n")
     engine = DurableEngine(store_url)
     async with serving([waiting], store=engine) as send:
-        await finish(engine, "a")
-        rest = await send("GET /jobs/a/stream", headers={"Last-Event-ID": first.id})
+        await finish(engine, JOB)
+        rest = await send(f"GET /jobs/{JOB}/stream", headers={"Last-Event-ID": first.id})
     assert (values_in(rest.body), parsed(rest.body)[-1]) == (["after"], ended("done"))
 
 
@@ -446,12 +450,12 @@ def test_a_stream_that_opens_during_the_drain_delay_is_served_until_that_ends():
             DurableEngine(sim.store(), [waiting]) as engine,
             asgi_server(engine, drain_delay="10s") as server,
         ):
-            await engine.submit(waiting, id="a")
-            early = Reader(server, "/jobs/a/stream")
+            await engine.submit(waiting, id=JOB)
+            early = Reader(server, f"/jobs/{JOB}/stream")
             await early.read_until(b"before")
             draining = asyncio.ensure_future(server.drain())
             await asyncio.wait_for(early.task, 1)
-            late = Reader(server, "/jobs/a/stream")
+            late = Reader(server, f"/jobs/{JOB}/stream")
             await asyncio.gather(draining, late.task)
         assert [each.name for each in parsed(early.body + late.body)] == ["output", "output"]
 
@@ -464,11 +468,11 @@ async def test_the_signal_for_an_asgi_server_closes_streams_and_still_reaches_th
     def of_server(number, _frame):
         received.append(number)
 
-    await engine.submit(waiting, id="a")
+    await engine.submit(waiting, id=JOB)
     previous = signal.signal(signal.SIGTERM, of_server)
     try:
         async with asgi_server(engine) as server:
-            reader = Reader(server, "/jobs/a/stream")
+            reader = Reader(server, f"/jobs/{JOB}/stream")
             await reader.read_until(b"before")
             signal.raise_signal(signal.SIGTERM)
             await reader.task
@@ -481,31 +485,31 @@ async def test_the_signal_for_an_asgi_server_closes_streams_and_still_reaches_th
 
 async def test_an_outage_never_ends_a_stream(in_each_shell, engine, monkeypatch):
     monkeypatch.setattr(events, "ALIVE_S", 0.01)
-    await engine.submit(waiting, id="a")
+    await engine.submit(waiting, id=JOB)
     async with in_each_shell([waiting], store=engine) as http:
-        reader = Reader(http.server, "/jobs/a/stream")
+        reader = Reader(http.server, f"/jobs/{JOB}/stream")
         await reader.read_until(b"before")
         with monkeypatch.context() as patch:
             patch.setattr(store_connection, "UNAVAILABLE_S", 0.05)
             patch.setattr(type(engine._store), "read", fail)
-            assert (await http.get("/jobs/a/stream")).status_code == 503
-            of_browser = await http.get("/jobs/a/stream", headers=EVENTS)
+            assert (await http.get(f"/jobs/{JOB}/stream")).status_code == 503
+            of_browser = await http.get(f"/jobs/{JOB}/stream", headers=EVENTS)
             assert (of_browser.status_code, parsed(of_browser.content)) == (200, [])
             await until(lambda: not http.server.ready)
             await reader.read_until(reader.body + events.COMMENT)
-        await finish(engine, "a")
+        await finish(engine, JOB)
         await reader.task
     assert (values_in(reader.body), parsed(reader.body)[-1]) == (["before", "after"], ended("done"))
 
 
 async def test_a_shutdown_does_not_wait_for_a_request_that_waits_for_the_store(engine, monkeypatch):
-    await engine.submit(waiting, id="a")
+    await engine.submit(waiting, id=JOB)
     async with asgi_server(engine) as server:
         await Reader(server, "/healthz").task
         with monkeypatch.context() as patch:
             patch.setattr(store_connection, "UNAVAILABLE_S", 3600)
             patch.setattr(type(engine._store), "read", fail)
-            reader = Reader(server, "/jobs/a/stream")
+            reader = Reader(server, f"/jobs/{JOB}/stream")
             await until(lambda: server._job_events._open)
             await server.drain()
             await reader.task
@@ -513,11 +517,11 @@ async def test_a_shutdown_does_not_wait_for_a_request_that_waits_for_the_store(e
 
 
 async def test_a_reader_gets_nothing_of_a_later_job_with_the_same_id(engine):
-    await engine.execute(counting, 1, id="a")
+    await engine.execute(counting, 1, id=JOB)
     async with asgi_server(engine) as server:
         await Reader(server, "/healthz").task
-        next_update = (await server._jobs.follow("a", None, 0)).value
-        await engine.delete("a")
+        next_update = (await server._jobs.follow(JOB, Viewer(None), 0)).value
+        await engine.delete(JOB)
         with as_caller("bob"):
-            await engine.execute(counting, 3, id="a")
+            await engine.execute(counting, 3, id=JOB)
         assert await next_update() is None

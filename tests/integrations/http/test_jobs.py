@@ -109,9 +109,10 @@ async def test_only_its_caller_sees_and_cancels_a_job():
 async def test_a_running_engine_gets_the_flows_and_outlives_the_server():
     async with DurableEngine(":memory:", [charge]) as engine:
         async with serving([order], store=engine) as send:
-            await engine.submit(order, 13, id="a/b ü?")
-            job = await ended(send, "/jobs/a%2Fb%20%C3%BC%3F")
-            assert (job["id"], job["status"]) == ("a/b ü?", "failed")
+            token = "0f" * 16
+            await engine.submit(order, 13, id=f"a/b ü?{token}")
+            job = await ended(send, f"/jobs/a%2Fb%20%C3%BC%3F{token}")
+            assert (job["id"], job["status"]) == (f"a/b ü?{token}", "failed")
             assert "secret" not in str(job)
             await engine.submit(order, 1, id="report@2026-03-29T01:00:00Z")
             assert (await send("GET /jobs/report@2026-03-29T01:00:00Z")).status == 404

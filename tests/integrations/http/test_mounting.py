@@ -129,10 +129,10 @@ async def test_flows_answer_within_an_application_of_aiohttp() -> None:
     await server.stop()
 
 
-async def test_a_caller_of_an_asgi_server_that_leaves_ends_the_flow() -> None:
+async def test_a_caller_of_an_asgi_server_that_leaves_ends_an_idempotent_flow() -> None:
     seen: list[str] = []
 
-    @flow
+    @flow(idempotent=True)
     async def wait(_: None) -> None:
         seen.append("begun")
         try:

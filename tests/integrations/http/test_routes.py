@@ -98,8 +98,8 @@ AS_JSON = {"Content-Type": "application/json"}
             200,
             ["a", "b", "0.10"],
         ),
-        ("PATCH /users/a%2Fb", {"json": {"to": "c"}}, 200, ["a/b", "c", "0"]),
-        ("PATCH /users/%2E%2E?to=%252F", {}, 200, ["..", "%2F", "0"]),
+        ("PATCH /users/a%20b", {"json": {"to": "c"}}, 200, ["a b", "c", "0"]),
+        ("PATCH /users/a%2E%2E?to=%252F", {}, 200, ["a..", "%2F", "0"]),
         ("PATCH /users/%E6%9D%B1%E4%BA%AC+1?to=x", {}, 200, ["東京+1", "x", "0"]),
         ("GET /files/007/b.txt", {}, 200, "007/b.txt"),
         ("GET /files/7", {}, 200, "7"),
@@ -316,7 +316,7 @@ async def test_only_a_trusted_proxy_can_name_the_client(trusted, headers, expect
 async def test_a_server_below_a_root_path_works_whether_or_not_the_proxy_removes_it() -> None:
     async with serving(FLOWS, root_path="/api/v1") as send:
         for prefix in ("", "/api/v1"):
-            assert (await send(f"PATCH {prefix}/users/a%2Fb?to=c")).body[0] == "a/b"
+            assert (await send(f"PATCH {prefix}/users/a%252Fb?to=c")).body[0] == "a%2Fb"
             assert (await send(f"GET {prefix}/openapi.json")).body["servers"] == [
                 {"url": "/api/v1"}
             ]
@@ -347,3 +347,36 @@ def test_a_parameter_that_no_request_can_fill_is_reported_at_the_start(caplog) -
         HttpServer(flows={"POST /count": count})
     HttpServer(flows=[count])
     assert "no request can fill the parameter 'db'" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("/branches/v1..v2", "v1..v2"),
+        ("/branches/a%2Fb", None),
+        ("/branches/..%2fsettings.env", None),
+        ("/branches/%2E%2E", None),
+        ("/branches/..%5Csettings.env", None),
+        ("/branches/main%2Fprotection", None),
+        ("/branches/main/protection", "protection"),
+        ("/files/a/b%2Fc", "a/b/c"),
+        ("/files/a/../b", None),
+        ("/files/a%2F..%2Fb", None),
+        ("/refunds/a%2Fb/approval", "a/b"),
+        ("/refunds/a/b/approval", None),
+        ("/refunds/..%2Fb/approval", None),
+    ],
+)
+async def test_only_a_path_field_that_says_so_takes_a_slash_and_none_leads_up(path, expected):
+    def echo(name: str) -> str:
+        return name
+
+    routes = {
+        "GET /branches/{name}": echo,
+        "GET /branches/main/protection": lambda: "protection",
+        "GET /files/{name:path}": echo,
+        "GET /refunds/{name:path}/approval": echo,
+    }
+    async with serving(routes) as send:
+        reply = await send(f"GET {path}")
+    assert (reply.status, reply.body if expected else None) == (200 if expected else 404, expected)
