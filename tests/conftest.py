@@ -16,11 +16,8 @@ from tests.hosts.network import Network, missing, refused
 from tests.support.fork_server import end_fork_server
 from tests.support.last_release import (
     PREVIOUS,
+    TOO_OLD,
     WITHOUT_ARGS,
-    WITHOUT_CLIENTS,
-    WITHOUT_KEYS,
-    WITHOUT_NON_VOTERS,
-    WITHOUT_STORED_ACTORS,
     Release,
     unpack_release,
 )
@@ -91,35 +88,11 @@ def release_0_3_0(
 
 
 @pytest.fixture(scope="session")
-def release_0_10_0(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Release:
-    """The last release without non-voters."""
-    return _unpacked(request, tmp_path_factory, WITHOUT_NON_VOTERS)
-
-
-@pytest.fixture(scope="session")
-def release_0_11_0(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Release:
-    """The last release without keyed actors."""
-    return _unpacked(request, tmp_path_factory, WITHOUT_KEYS)
-
-
-@pytest.fixture(scope="session")
-def release_0_12_0(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Release:
-    """The last release without stored actors."""
-    return _unpacked(request, tmp_path_factory, WITHOUT_STORED_ACTORS)
-
-
-@pytest.fixture(scope="session")
 def release_0_13_0(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Release:
-    """The last release without `ClusterClient`."""
-    return _unpacked(request, tmp_path_factory, WITHOUT_CLIENTS)
+    """The last release that this version refuses as a peer."""
+    return _unpacked(request, tmp_path_factory, TOO_OLD)
 
 
 @pytest.fixture(scope="session")

@@ -93,13 +93,13 @@ class DescribeJobs:
     """Ask for the newest jobs. The reply is a list of `JobInfo`, the newest first.
 
     With `offset` it is a search, which also finds the last jobs that were not submitted, and the
-    reply is a `JobPage`. A coordinator of an earlier release still replies with the list.
+    reply is a `JobPage`.
     """
 
     most: int = 1_000
     offset: int | None = None
     text: str = ""  # a part of the id or of the flow's name, in any case
-    status: str = ""  # A coordinator before 0.3.0 applies this only in a search.
+    status: str = ""
 
 
 @message(name="holon.work.DescribeWorkers")

@@ -43,9 +43,6 @@ CASES = {
     "a deposed rival": ([("a", 5, OLD), ("b", 2, NEW), ("c", 1, NEW), "b", "a"], "aaaa-"),
     "a rival with a successor": ([("a", 5, OLD), ("b", 1, NEW), ("c", 2, NEW), "a"], "aaac"),
     "an old leader that wakes up": ([("b", 1, NEW), ("a", 5, OLD), "a"], "bab"),
-    "a deposed leader of an older release": ([("a", 2, OLD), "a", ("b", 1, None)], "a--"),
-    "a deposed leader beside an older release": ([("a", 2, None), "a", ("b", 1, OLD)], "a--"),
-    "a successor of an older release": ([("a", 1, OLD), ("b", 2, None)], "ab"),
 }
 
 

@@ -51,13 +51,6 @@ def test_a_value_of_2_gib_passes_and_a_larger_one_raises_with_its_size() -> None
         pack([mebibyte] * 2_100)
 
 
-def test_a_moderate_value_has_no_more_buffers_than_older_nodes_pass_on() -> None:
-    value = [bytes(16_384)] * 1_000
-    packed = pack(value)
-    assert len(packed.buffers or ()) < 900
-    assert unpack(packed) == value
-
-
 def test_a_detached_value_does_not_change_with_its_array() -> None:
     array = np.zeros(10_000)
     packed = detached(pack([array]))

@@ -132,7 +132,7 @@ def test_a_submitted_composition_retries_on_the_worker_and_other_clients_read_it
 @pytest.mark.parametrize("items", [[], [3], [3, 4]])
 def test_submitted_items_give_a_list_after_an_older_coordinator_has_stored_them(items, monkeypatch):
     def without_each(opened, *rest):
-        return JobAccepted(replace(opened, each=False), *rest)
+        return JobAccepted(replace(opened, each=False, reduce="each"), *rest)
 
     monkeypatch.setattr(job_runner, "JobAccepted", without_each)
 

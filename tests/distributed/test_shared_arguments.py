@@ -1,13 +1,11 @@
 """A worker receives the large arguments of a job's slices once, and each slice gets a copy."""
 
 import asyncio
-from dataclasses import replace
 
 import numpy as np
 import pytest
 
 from holon_actors import flow
-from holon_actors.distributed.worker.offers import Offers
 from tests.distributed.kit import run_cluster
 from tests.support.slow_links import count_bytes
 
@@ -45,18 +43,6 @@ def test_each_worker_gets_the_arguments_once_and_drops_them_at_the_end():
         assert sent_bytes.total() // MODEL_BYTES == 2
         await asyncio.sleep(1)
         assert [count_kept_arguments(sim, worker) for worker in ("w1", "w2")] == [0, 0]
-
-    run_cluster(scenario, [score], slots=1)
-
-
-def test_a_worker_of_an_older_release_gets_them_with_each_batch(monkeypatch):
-    ready = Offers.ready
-    monkeypatch.setattr(Offers, "ready", lambda offers: replace(ready(offers), keeps_others=False))
-
-    async def scenario(sim, cluster):
-        sent_bytes = count_bytes(sim)
-        await run_job(cluster)
-        assert sent_bytes.total() // MODEL_BYTES >= len(ROWS)
 
     run_cluster(scenario, [score], slots=1)
 

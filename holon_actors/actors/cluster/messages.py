@@ -26,7 +26,7 @@ class Addressee(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Addressed:
-    # None if the sender knows no member at the address, or runs release 0.3.0 or older.
+    # None if the sender knows no member at the address.
     to: Addressee | None = field(default=None, kw_only=True, compare=False, repr=False)
 
 

@@ -3,9 +3,8 @@
 Data from a peer is checked for types, ranges, sizes and normal form before any part is used, and
 the core relies on these checks. `unpack` is the reverse of `pack` and `pack_versions`.
 
-The members' versions are sent beside the body, not in its member states: 0.1.0 rejects a state with
-a ninth item, but ignores a message field that has a default. The addressee, `Message.to`, is sent
-beside the body for the same reason.
+The members' versions and the addressee, `Message.to`, are sent beside the body, where the previous
+release expects them.
 """
 
 from __future__ import annotations
@@ -84,8 +83,8 @@ def unpack(
 ) -> messages.Message:
     """Return the message that `plain`, received from `source`, encodes.
 
-    Lists may have up to `members_max` items. `versions` is empty if the sender runs 0.1.0. Raises
-    `InvalidGossip` if the data is not a valid message.
+    Lists may have up to `members_max` items. Raises `InvalidGossip` if the data is not a valid
+    message.
     """
     try:
         return _unpack(source, plain, members_max, versions, to)

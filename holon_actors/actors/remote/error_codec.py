@@ -72,7 +72,7 @@ def register_error(cls: E) -> E:
 
 def describe(error: BaseException) -> list[Any]:
     """Return an exception as a value for the wire: name, type, text, args, attributes and
-    traceback. A class with `__holon_sent_as__` is sent as that base class, which older nodes know.
+    traceback. A class with `__holon_sent_as__` is sent as that base class, which all nodes know.
     """
     error = without_secrets(error)
     cls = _sent_class(error)

@@ -2,7 +2,7 @@
 
 The client compares the digests, not the coordinator. If a job is submitted with a known id, the
 coordinator returns the `OpenJob` message that it has stored for that id. That message has the
-digests of the first input, unless an older release of Holon has handled the job.
+digests of the first input, unless an older release of Holon has stored the job.
 
 The one rule: equal inputs are never reported as different. So the digests ignore the order of keys,
 the kind of a sequence and the type of a number, and an input that they cannot describe has none.

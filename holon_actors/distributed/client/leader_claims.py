@@ -24,15 +24,14 @@ class LeaderClaims(Generic[Ref]):
     def __init__(self) -> None:
         self.followed = Leading(0)  # This claim stays here when its leader is gone.
         self.rivals: dict[Ref, Leading] = {}
-        self._highest_epochs: dict[int | None, int] = {}  # by history
+        self._highest_epochs: dict[int, int] = {}  # by history
 
     def accept(self, claim: Leading, claimant: Ref, leader: Ref | None) -> bool:
         """Record a claim, and return whether to follow it. `leader` is the coordinator that the
         client follows now, if any.
         """
         followed = self.followed
-        # An older release sends no history, so its claims are compared with those of any history.
-        is_comparable = claim.history in (None, followed.history) or followed.history is None
+        is_comparable = claim.history == followed.history
         highest = followed.epoch if is_comparable else self._highest_epochs.get(claim.history, 0)
         if claim.epoch < highest:
             return False

@@ -43,7 +43,6 @@ async def send_job(
         check.items([data], 0)
     if data is NO_INPUT:
         job.opened = replace(job.opened, no_input=True)
-        # An older worker fails on `Args`, which is better than silently passing None for a default.
         data = Args() if check is not None and check.needs_defaults else None
     ((value, _),) = packed_items([data], 0, job, any_class=check is None)
     job_with_id = await _open(contact, job)

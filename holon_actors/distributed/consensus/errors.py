@@ -232,7 +232,7 @@ class FolderMismatch(RaftError, ValueError):
 @wire_named("holon_actors.distributed.consensus.errors.NewerFormat")
 class NewerFormat(FolderMismatch):
     """A newer version of holon-actors has written a file. The data directory was not changed.
-    `needed` is the requirement to pass to `pip install`, such as "holon-actors>=0.2.0".
+    `needed` is the requirement to pass to `pip install`, such as "holon-actors>=1.2.0".
 
     `found` is the file's format version, and `wanted` the newest that this installation supports.
     """

@@ -18,7 +18,7 @@ from holon_actors.distributed.consensus.apply.snapshot_codec import check_readab
 from holon_actors.distributed.consensus.errors import RaftError
 from holon_actors.distributed.consensus.metrics import read_log
 from holon_actors.distributed.consensus.storage import LogStore
-from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.errors import ConfigError
 from holon_actors.storage import Disk, OsDisk
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.util.user_errors import add_note
@@ -89,7 +89,7 @@ class RaftHost:
         """Add the path of the data directory to errors about its contents."""
         try:
             yield
-        except (RaftError, MissingExtra) as error:
+        except RaftError as error:
             if self._data_dir is not None:
                 add_note(error, f"the data directory is {Path(self._data_dir).absolute()}")
             raise

@@ -76,8 +76,7 @@ class Change:
 class JobForgotten:
     """The results of a job are not needed any more.
 
-    With `input_of`, that job only drops its input, and `job` is empty. So a coordinator of release
-    0.7.0, which would fail on a new kind of change, ignores this one.
+    With `input_of`, that job only drops its input, and `job` is empty.
     """
 
     job: str

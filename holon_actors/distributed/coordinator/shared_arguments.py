@@ -30,7 +30,7 @@ class SharedArguments:
 
     def shorten(self, batch: RunBatch, job: str, worker: str, ready: WorkerReady) -> RunBatch:
         """Return what to send for a batch: with a key, and without what the worker has already."""
-        if batch.others is None or not ready.keeps_others or size_of(batch.others) < _BYTES_MIN:
+        if batch.others is None or size_of(batch.others) < _BYTES_MIN:
             return batch
         keys = self._keys.setdefault(worker, {})
         if job in keys:

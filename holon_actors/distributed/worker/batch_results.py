@@ -24,8 +24,8 @@ from holon_transports import CodecError
 from holon_transports.codec.adapters import refusing_torch
 from holon_transports.codec.lists import ListEncoder
 
+from holon_actors.actors.remote.sending.large_messages import VALUE_LIMITS
 from holon_actors.distributed.packed import (
-    FEW_BUFFERS,
     PART_BYTES,
     Packed,
     detached,
@@ -37,10 +37,6 @@ from holon_actors.flows import Err
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.util.values.item_copies import IMMUTABLE, is_flat
 from holon_actors.util.values.secret_errors import without_secrets
-
-# A part ends once it has this many buffers. With those of its last result, which `FEW_BUFFERS`
-# limits, that is still few enough for a node of an older release.
-_PART_BUFFERS = 64
 
 
 class _EncodedResult(NamedTuple):
@@ -89,8 +85,8 @@ class BatchResults:
                 return result
             if part is None and type(result) is dict and is_flat(result):
                 return result.copy()
-            if part is None or part.size >= PART_BYTES or len(part.buffers) >= _PART_BUFFERS:
-                part = ListEncoder(FEW_BUFFERS, role="value")
+            if part is None or part.size >= PART_BYTES:
+                part = ListEncoder(VALUE_LIMITS, role="value")
             return self._encode(result, part)
 
         return keep

@@ -67,7 +67,7 @@ def main():
     asyncio.run(stay_a_member(sys.argv[1]))
 
 
-async def test_a_node_of_an_older_release_stays_a_member_and_logs_nothing(previous_release):
+async def test_a_node_of_the_previous_release_stays_a_member_and_logs_nothing(previous_release):
     async with ActorSystem("one", **NODE) as one:
         first = one.spawn(Printer)
         command = previous_release.command(__name__, f"tcp://{one.endpoint}")

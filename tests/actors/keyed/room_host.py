@@ -1,4 +1,4 @@
-"""The file for `holon node` that makes a host of plain keyed actors, in 0.12.0 and later."""
+"""The file for `holon node` that makes a host of plain keyed actors."""
 
 from holon_actors import Actor, handler
 

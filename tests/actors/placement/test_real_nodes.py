@@ -323,7 +323,7 @@ async def test_the_endpoint_of_a_system_names_it_as_a_host() -> None:
         assert await ref.ask(Work(0)) == "host"
 
 
-def test_an_endpoint_is_kept_as_the_url_that_older_hosts_expect() -> None:
+def test_an_endpoint_is_kept_as_a_url() -> None:
     spec = Remote("127.0.0.1:7400", "[::1]:7400", "ipc:%2Frun%2Fa.sock", "sim:a")
     assert spec.nodes == (
         "tcp://127.0.0.1:7400",

@@ -70,8 +70,7 @@ async def test_resets_in_the_middle_of_messages_lose_nothing(
 
         numbers = await send_values()
         for rejections in (0, 2):
-            # A caller of an older release ends its session at an aborted handshake.
-            proxy.rejections = 0 if older == "caller" else rejections
+            proxy.rejections = rejections
             proxy.reset_after(5.5 * VALUE_BYTES)
             numbers += await send_values()
         await until(lambda: proxy.connections == 3)

@@ -11,12 +11,14 @@ from typing import Any
 import pytest
 
 import holon_actors
-from holon_actors import ActorSystem
+from holon_actors import ActorSystem, NodeUnreachable
 from tests.actors.remote import visitor
 from tests.support.last_release import THIS_VERSION, Release
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
+
+DIALLER = "tests.actors.remote.dialler"
 
 
 class Other:
@@ -131,3 +133,14 @@ async def test_nodes_that_meet_through_the_other_node_learn_all_versions_without
         assert await other.ask("problems") == []
         assert problems == ([], [])
         assert not caplog.records
+
+
+async def test_an_older_release_gets_one_refusal_whichever_side_dials(
+    here: ActorSystem, release_0_13_0: Release
+) -> None:
+    refusal = "runs Holon 0.13.0 or older: upgrade it to 0.14.0 first"
+    async with _running(release_0_13_0) as old:
+        with pytest.raises(NodeUnreachable, match=refusal):
+            await here.connect(old.url, 60)
+    printed = await asyncio.to_thread(release_0_13_0.run, DIALLER, f"tcp://{here.endpoint}")
+    assert refusal in printed

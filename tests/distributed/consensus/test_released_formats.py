@@ -15,7 +15,6 @@ TEXTS = {f"text/{number}": f"grüße {number} " * 20 for number in range(1, 12)}
 
 @pytest.mark.parametrize("release", ["release_0_1_0"])
 async def test_a_folder_of_a_release_opens_whole(release: str, tmp_path: Path) -> None:
-    pytest.importorskip("zstandard")
     folder = shutil.copytree(STORED / release, tmp_path / "a")
     assert await contents(folder) == {
         "items": {"alive": "a", "price": Price(5), **TEXTS},

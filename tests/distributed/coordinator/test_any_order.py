@@ -76,7 +76,7 @@ class Cluster:
     def tell(self, ref, message):
         if isinstance(message, RunBatch):
             if self.is_faulty and self.rng.random() < 0.03:
-                raise CodecError("too large for a worker of an older release")
+                raise CodecError("too large for a message")
             self.batches.append(message)
         elif isinstance(message, Results):
             seen = self.results[message.job]

@@ -19,8 +19,7 @@ _COUNT_BYTES = 4
 # `identity[CHANNEL_PART]` is the same for all connections of a channel.
 CHANNEL_PART = slice(-_COUNT_BYTES)
 
-# The identity of a listener that knows the count. Up to release 0.7.0, a listener has no identity,
-# and a dialled channel has random bytes in place of the count, which never change.
+# The identity of a listener that knows the count. A dialled channel counts only for such a one.
 LISTENER_IDENTITY = "holon2"
 
 

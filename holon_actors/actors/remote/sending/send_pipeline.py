@@ -62,7 +62,7 @@ class SendPipeline:
 
     def accepted(self, sender: object, row: int, free_slots: object) -> None:
         """Note that `send` returns after waiting for a reply. `row` is the number of sends in the
-        row so far. `free_slots` is the reply, which is None if the peer has no pipelines.
+        row so far. `free_slots` is the reply that the peer has sent.
         """
         self.sender = sender
         self._row = row

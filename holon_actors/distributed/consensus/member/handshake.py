@@ -40,6 +40,7 @@ from holon_actors.distributed.consensus.member.peers import Peers
 from holon_actors.distributed.consensus.wire.message_fields import can_be_name
 from holon_actors.distributed.consensus.wire.peer_messages import (
     LOST_LOG,
+    OLDEST_PROTOCOL,
     OTHER_LOG,
     PROTOCOL,
     Greeted,
@@ -86,11 +87,11 @@ class Handshake:
 
     def protocol(self, name: str) -> int:
         """Return the newest protocol that this member and member `name` speak."""
-        return self._protocols.get(name, _OLDEST_PROTOCOL)
+        return self._protocols.get(name, OLDEST_PROTOCOL)
 
     def _agree_on_protocol(self, message: MemberHandshake | Greeted) -> None:
         if type(message.protocol) is int:
-            self._protocols[message.node] = max(_OLDEST_PROTOCOL, min(message.protocol, PROTOCOL))
+            self._protocols[message.node] = max(OLDEST_PROTOCOL, min(message.protocol, PROTOCOL))
 
     def prepare(self, effects: Effects, configuration: Configuration) -> None:
         """Write to the log what a change of members, or a snapshot to restore, means for the known
@@ -329,7 +330,6 @@ class Handshake:
 
 _CONFIGURATION = EntryKind.CONFIGURATION
 _NUMBERS = range(2**63)
-_OLDEST_PROTOCOL = 1  # the protocol of members that have not reported theirs
 # No group has this many members. The limit is for unknown nodes and made-up names.
 _SENDERS_MAX = 1_000
 _RESTARTED_WITHOUT_US = (

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import NamedTuple, TypeAlias
 
@@ -24,9 +24,9 @@ from holon_actors.distributed.consensus.storage.snapshot_file import (
 )
 from holon_actors.storage import Disk, FileMissing, StorageError
 
-# Checks, step by step, what a snapshot contains, which this package does not know. Takes a function
-# that reads at an offset, and the snapshot's size.
-ContentCheck: TypeAlias = Callable[[Callable[[int, int], bytes], int], Iterator[None]]
+# Checks what a snapshot contains, which this package does not know. Takes a function that
+# reads at an offset, and the snapshot's size.
+ContentCheck: TypeAlias = Callable[[Callable[[int, int], bytes], int], None]
 
 _NAME = re.compile(r"snapshot(-\d+){4}-[0-9a-f]{16}|partial-\d+-\d+")
 
@@ -106,8 +106,7 @@ class Snapshots:
             await reader.check()
             with naming(self.name(meta)):
                 if check_content is not None:
-                    for _ in check_content(reader.read, meta.size):
-                        await asyncio.sleep(0)
+                    check_content(reader.read, meta.size)
         finally:
             reader.close()
         self._durable[self.name(meta)] = meta

@@ -5,10 +5,8 @@ are one blob in the array, packed once for all followers and for the log. Incomi
 trusted: `MalformedMessage` is raised for anything that no member would send.
 
 Members of several releases work together. Each handshake contains the newest protocol that its
-sender speaks, and a member sends to another what the older protocol of the two has:
-
-- Protocol 1, of release 0.1.0, rejects a message with more fields than it knows.
-- Protocol 2 skips fields at the end that it does not know.
+sender speaks, and a member sends to another what the older protocol of the two has. A receiver
+skips fields at the end that it does not know, and gives those that are missing their defaults.
 
 So a message may get new fields at its end, with defaults, if a member may do without them. What a
 member has to understand needs a new kind of message, and a new protocol.
@@ -42,6 +40,7 @@ from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
 PROTOCOL: Final = 2  # the newest that this version speaks
+OLDEST_PROTOCOL: Final = 2  # All members speak this, so it serves until a handshake.
 
 # The objections to a handshake.
 OTHER_LOG = "other-log"
@@ -103,7 +102,7 @@ class MemberHandshake:
     has_log: bool
     origin: int
     asks: bool
-    protocol: int = 1  # release 0.1.0 does not send it
+    protocol: int = 1
 
 
 @message(name="holon.raft.Greeted")
@@ -120,7 +119,7 @@ class Greeted:
     origin: int
     objection: str
     leads: int
-    protocol: int = 1  # release 0.1.0 does not send it
+    protocol: int = 1
 
 
 class Blobs:
@@ -166,17 +165,14 @@ class Blobs:
 
 
 class PeerMessage(NamedTuple):
-    """A kind of message: its class, the number of its fields in protocol 1, and the first protocol
-    that has it.
-    """
+    """A kind of message: its class, and the first protocol that has it."""
 
     cls: type[Any]
-    first_fields: int
-    since: int = 1
+    since: int = OLDEST_PROTOCOL
 
 
 class _Encoder(NamedTuple):
-    """How messages of one class are packed for receivers that know its first fields."""
+    """How messages of one class are packed."""
 
     kind: int
     values_of: Callable[[Any], tuple[Any, ...]]
@@ -202,17 +198,16 @@ class PeerCodec:
         fields = {kind.cls: dataclasses.fields(kind.cls) for kind in kinds}
         # By kind number: the class, the readers of its fields, and how many fields are required.
         self._decoders: list[tuple[type[Any], list[FieldCodec], int]] = []
-        for cls, _, _ in kinds:
+        for cls, _ in kinds:
             readers = [reader_of(field) for field in fields[cls]]
             required = sum(map(is_required, fields[cls]))
             self._decoders.append((cls, readers, required))
         self._encoders: dict[int, dict[type[Any], _Encoder]] = {}
-        for protocol in range(1, newest + 1):
+        for protocol in range(OLDEST_PROTOCOL, newest + 1):
             encoders = self._encoders[protocol] = {}
-            for number, (cls, first_fields, since) in enumerate(kinds):
+            for number, (cls, since) in enumerate(kinds):
                 if since <= protocol:
-                    sent_fields = fields[cls][:first_fields] if protocol == 1 else fields[cls]
-                    encoders[cls] = _Encoder.of(number, sent_fields)
+                    encoders[cls] = _Encoder.of(number, fields[cls])
 
     def encode(
         self, group_id: int, sent: Message, blobs: Blobs, protocol: int = PROTOCOL
@@ -266,21 +261,21 @@ def unpack(received: Packed) -> list[Any]:
     return fields
 
 
-# New kinds go at the end, with `since`. The numbers of fields stay when a message gets new ones.
+# New kinds go at the end, with `since`.
 KINDS: Final = (
-    PeerMessage(core.VoteRequest, 7),
-    PeerMessage(core.VoteReply, 5),
-    PeerMessage(core.AppendRequest, 7),
-    PeerMessage(core.AppendReply, 7),
-    PeerMessage(core.Heartbeat, 5),
-    PeerMessage(core.HeartbeatReply, 4),
-    PeerMessage(core.SnapshotChunk, 6),
-    PeerMessage(core.SnapshotReply, 7),
-    PeerMessage(core.TimeoutNow, 3),
-    PeerMessage(core.ProposalRequest, 4),
-    PeerMessage(core.ProposalReply, 5),
-    PeerMessage(core.ReadRequest, 4),
-    PeerMessage(core.ReadReply, 6),
+    PeerMessage(core.VoteRequest),
+    PeerMessage(core.VoteReply),
+    PeerMessage(core.AppendRequest),
+    PeerMessage(core.AppendReply),
+    PeerMessage(core.Heartbeat),
+    PeerMessage(core.HeartbeatReply),
+    PeerMessage(core.SnapshotChunk),
+    PeerMessage(core.SnapshotReply),
+    PeerMessage(core.TimeoutNow),
+    PeerMessage(core.ProposalRequest),
+    PeerMessage(core.ProposalReply),
+    PeerMessage(core.ReadRequest),
+    PeerMessage(core.ReadReply),
 )
 
 _CODEC = PeerCodec(KINDS, PROTOCOL)

@@ -95,9 +95,7 @@ class Describe(Request[Any]):
 
 @message(name="holon.raft.IsReplicating")
 class IsReplicating(Request[bool]):
-    """Asks whether the member's calls are slow because data is moving between the members. Only a
-    node with the capability `SLOW_LINKS` knows this request.
-    """
+    """Asks whether the member's calls are slow because data is moving between the members."""
 
 
 @message(name="holon.raft.ChangeMembers")

@@ -16,6 +16,7 @@ from holon_actors.distributed.consensus.core.entries import Entry, SnapshotMeta
 from holon_actors.distributed.consensus.wire.packing import unpack_entries
 from holon_actors.distributed.consensus.wire.peer_messages import (
     KINDS,
+    OLDEST_PROTOCOL,
     PROTOCOL,
     Blobs,
     MalformedMessage,
@@ -215,7 +216,7 @@ LATER_CLASSES = {core.VoteReply: LaterVoteReply, core.SnapshotChunk: LaterChunk}
 LATER = PeerCodec(
     [
         *(kind._replace(cls=LATER_CLASSES.get(kind.cls, kind.cls)) for kind in KINDS),
-        PeerMessage(Resign, 3, since=PROTOCOL + 1),
+        PeerMessage(Resign, since=PROTOCOL + 1),
     ],
     PROTOCOL + 1,
 )
@@ -224,7 +225,7 @@ META = SnapshotMeta(1, 1, Configuration(("a",)), 100, 5)
 
 def test_fields_that_only_a_later_version_has_are_skipped() -> None:
     reply: Any = LaterVoteReply("a", "b", 3, True, False, "why", 9)
-    for protocol in range(1, PROTOCOL + 1):
+    for protocol in range(OLDEST_PROTOCOL, PROTOCOL + 1):
         packed = LATER.encode(1, reply, Blobs(), protocol)
         assert decode(unpack(packed), Blobs()) == core.VoteReply("a", "b", 3, True)
     chunk: Any = LaterChunk("a", "b", 1, META, 0, b"data")
@@ -240,19 +241,9 @@ def test_fields_that_an_earlier_version_does_not_have_take_their_defaults() -> N
     assert received == LaterChunk("a", "b", 1, META, 0, memoryview(b"data"))
 
 
-def test_release_0_1_gets_the_fields_that_it_knows_and_no_others() -> None:
-    reply: Any = LaterVoteReply("a", "b", 3, True)
-    assert LATER.encode(1, reply, Blobs(), 1) == encode(
-        1, core.VoteReply("a", "b", 3, True), Blobs()
-    )
-    for cls, first_fields, since in KINDS:
-        assert since == 1
-        assert len(dataclasses.fields(cls)) >= first_fields
-
-
 def test_a_kind_of_message_goes_only_to_who_knows_it() -> None:
     resign: Any = Resign("a", "b", 3)
-    for protocol in range(1, PROTOCOL + 1):
+    for protocol in range(OLDEST_PROTOCOL, PROTOCOL + 1):
         with pytest.raises(UnknownToReceiver, match="Resign"):
             LATER.encode(1, resign, Blobs(), protocol)
     sent = LATER.encode(1, resign, Blobs(), PROTOCOL + 1)
