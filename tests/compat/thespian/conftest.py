@@ -8,6 +8,9 @@ import pytest
 
 from holon_actors.compat.thespian import ActorSystem
 
+# The process of the tests has threads, so it must not be forked.
+SPAWN = {"Process Startup Method": "spawn"}
+
 
 @pytest.fixture
 def simple() -> Iterator[ActorSystem]:
@@ -18,13 +21,13 @@ def simple() -> Iterator[ActorSystem]:
 
 @pytest.fixture(params=["simpleSystemBase", "multiprocTCPBase"])
 def either(request: pytest.FixtureRequest) -> Iterator[ActorSystem]:
-    system = ActorSystem(request.param, transientUnique=True)
+    system = ActorSystem(request.param, SPAWN, transientUnique=True)
     yield system
     system.shutdown()
 
 
 @pytest.fixture
 def processes() -> Iterator[ActorSystem]:
-    system = ActorSystem("multiprocTCPBase", transientUnique=True)
+    system = ActorSystem("multiprocTCPBase", SPAWN, transientUnique=True)
     yield system
     system.shutdown()

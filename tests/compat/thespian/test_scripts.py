@@ -21,6 +21,7 @@ import asyncio, dataclasses, enum, logging, multiprocessing, os, signal, sys, th
 from holon_actors.compat.thespian import *
 
 FORK = {"Process Startup Method": "fork"}
+SPAWN = {"Process Startup Method": "spawn"}
 
 class Caller(Actor):
     def receiveMessage(self, msg, sender):
@@ -29,7 +30,7 @@ class Caller(Actor):
         elif isinstance(msg, ActorExitRequest):
             open("exited", "w").close()
 
-def start(capabilities=None, **options):
+def start(capabilities=SPAWN, **options):
     system = ActorSystem("multiprocTCPBase", capabilities, **options)
     actor = system.createActor(Caller)
     return lambda message: system.ask(actor, message, 30)
@@ -130,11 +131,27 @@ def test_an_actor_passes_on_the_programs_changes_of_a_class_but_not_its_own(tmp_
             def receiveMsg_tuple(self, reply, sender):
                 self.send(self.asker, reply)
 
-        system = ActorSystem("multiprocTCPBase")
+        system = ActorSystem("multiprocTCPBase", SPAWN)
         relay = system.createActor(Relay)
         for rate in (1, 2, 3, 1):
             Quote.rate = rate
             assert system.ask(relay, Quote(), 30) == (rate, 0)
+    """
+    run(tmp_path, code)
+
+
+@pytest.mark.parametrize("method", [None, "fork", "spawn", "forkserver"])
+def test_the_default_is_the_start_method_of_multiprocessing(
+    tmp_path: Path, method: str | None
+) -> None:
+    (tmp_path / "settings.py").write_text("mode = 'default'")
+    code = f"""
+        import settings
+
+        multiprocessing.set_start_method({method!r})
+        settings.mode = "set"
+        mode = start(None)(lambda: settings.mode)
+        assert (mode == "set") == (multiprocessing.get_start_method() == "fork")
     """
     run(tmp_path, code)
 
