@@ -73,6 +73,16 @@ class CancelCall:
     number: int
 
 
+@message(name="holon.mesh.HasKey")
+class HasKey:
+    """The reply is whether the node has an idempotency key in its memory. Only a node whose
+    `Offers` have `ready_s` knows this message.
+    """
+
+    key: str
+    caller: str | None = None
+
+
 @message(name="holon.mesh.Item")
 class Item:
     """An item of a stream. One that the reader cannot decode leaves a gap in the numbers."""
@@ -155,3 +165,6 @@ class Offers:
     removed: tuple[tuple[str, str | None], ...] = ()  # names and versions
     complete: bool = False  # True if `added` lists all offers of the node
     health_failure: str | None = None  # why the health check of a node that is not ready fails
+    # For how long the node has taken calls without a break, if it keeps idempotency keys in its own
+    # memory: see `moved_keys`.
+    ready_s: float | None = None

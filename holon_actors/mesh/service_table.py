@@ -77,6 +77,7 @@ class KnownNode:
     ready: bool = False
     health_failure: str | None = None
     connected: bool = False
+    joined_at: float | None = None  # on the router's clock; see `Offers.ready_s`
     ref: ActorRef[Any] | None = None  # the node's actor, once its link is up
     link: ActorRef[Any] | None = None  # the router's `NodeLink` for the node
     # by flow, then by version
@@ -215,6 +216,10 @@ class ServiceTable:
         node.instance = change.instance
         node.ready = change.ready
         node.health_failure = change.health_failure
+        if change.ready_s is not None:
+            node.joined_at = now - change.ready_s
+        elif change.complete:
+            node.joined_at = None
         self.nodes[node.instance] = node
         changed = set(node.offers) if change.complete else {flow for flow, _ in change.removed}
         replaces_offers = change.complete and bool(node.offers)

@@ -5,19 +5,22 @@ resource has closed, it would write the field unmasked. So a field that has not 
 first encoding.
 
 The *parts* of a value are its items or attributes, as they are stored. A field of an encoding that
-has no such part is *computed*, like a property. It is taken from the second encoding if anything in
-its object has changed, because nothing declares what it depends on.
+has no such part is *computed*, like a property. Nothing declares what it depends on, so a
+*control* is encoded too: a copy of the result with its earlier parts. A field in which the control
+differs from the first encoding depends on a closed resource, and keeps its first encoding.
 """
 
 from __future__ import annotations
 
-from collections import UserList, defaultdict
+from collections import UserList, defaultdict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from copy import copy
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
 from itertools import chain
 from operator import is_
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 from typing import Any, Literal, NamedTuple
 
 from holon_actors.flows.read_once.hints import SCALARS, allows_extra_fields, is_simple
@@ -208,6 +211,45 @@ def _are_same_parts(old: dict[Any, Any], new: dict[Any, Any]) -> bool:
     return list(old) == list(new) and all(map(_is_same, old.values(), new.values()))
 
 
+def _computed(first: Any, second: Any, control: Any) -> Any:
+    """Return the second encoding of a value, unless the control shows that it needs a resource."""
+    return second if control is first or control == first else first
+
+
+def _copy_with(value: Any, parts: dict[Any, Any]) -> Any:
+    """Return a copy of a value that has other parts, or the value if it cannot be copied.
+
+    A computed field that reads such a value then keeps its first encoding, which is the safe one.
+    """
+    cls: Any = type(value)
+    match _shape_of(cls):
+        case "mapping":
+            return parts
+        case "named tuple" if issubclass(cls, tuple):
+            return tuple.__new__(cls, parts.values())
+        case "items":
+            return (cls if cls in (tuple, set, frozenset, deque) else list)(parts.values())
+        case "model":
+            model = copy(value)
+            for stored in vars(model), model.__pydantic_extra__, model.__pydantic_private__:
+                for name in list(stored or ()):
+                    if name in parts:
+                        stored[name] = parts[name]
+                    else:
+                        del stored[name]
+            return model
+        case "object" if cls is SimpleNamespace:
+            return SimpleNamespace(**parts)
+        # A copy of a row would share the ORM's state, and one with `__del__` would be finalized.
+        case "object" if not (is_mapped(cls) or hasattr(cls, "__del__")):
+            with suppress(TypeError, AttributeError):  # It is an instance of a built-in class.
+                instance = object.__new__(cls)
+                for name, part in parts.items():
+                    object.__setattr__(instance, name, part)
+                return instance
+    return value
+
+
 class Changes:
     """The difference between two snapshots of a result.
 
@@ -219,6 +261,7 @@ class Changes:
         self._after = after
         # The ids of the values that have changed, and of all that hold one of those.
         self._changed: set[int] = set()
+        self._uncopied: set[int] = set()  # Of those, the ones that the control has as they are now.
         pending = list(map(id, flushed))
         holders = defaultdict(list)
         for value_id, parts in after.parts.items():
@@ -232,50 +275,89 @@ class Changes:
             self._changed.add(value_id)
             pending += holders.pop(value_id, ())
 
-    def merge(self, first: EncodedResult, second: EncodedResult) -> EncodedResult:
-        """Return the second encoding, with each unchanged field as it is in the first."""
+    def merge(
+        self,
+        first: EncodedResult,
+        second: EncodedResult,
+        encode_control: Callable[[Any], EncodedResult] | None = None,
+    ) -> EncodedResult:
+        """Return the second encoding, with each unchanged field as it is in the first. Pass
+        `encode_control` if resources have closed between the two.
+        """
         if first.sent == second.sent:
             return first
         result = self._after.result
         second_values = second.read()
-        merged = self._merged(result, result, first.read(), second_values)
+        first_values = control = first.read()
+        if encode_control is not None:
+            control = encode_control(self._restored(result, {})).read()
+        merged = self._merged(result, result, first_values, second_values, control)
         if merged == second_values:
             return second
         return EncodedResult(second.write(merged), lambda: merged, second.write)
 
+    def _restored(self, value: Any, copies: dict[int, Any]) -> Any:
+        """Return a value with the parts that it had before. Only what has changed is copied."""
+        old_parts = self._before.parts.get(id(value))
+        is_dropped = id(value) not in self._after.parts  # It may have changed unnoticed.
+        if old_parts is None or not (id(value) in self._changed or is_dropped):
+            return value
+        if id(value) not in copies:
+            copies[id(value)] = value  # A value may contain itself.
+            parts = {key: self._restored(part, copies) for key, part in old_parts.items()}
+            copies[id(value)] = _copy_with(value, parts)
+            if copies[id(value)] is value:
+                self._uncopied.add(id(value))
+        return copies[id(value)]
+
     def _is_unchanged(self, old: Any, new: Any) -> bool:
         return _is_same(old, new) and id(new) not in self._changed
 
-    def _merged(self, old: Any, new: Any, first: Any, second: Any) -> Any:
-        """Merge `first`, which was encoded from `old`, with `second`, encoded from `new`."""
+    def _merged(self, old: Any, new: Any, first: Any, second: Any, control: Any) -> Any:
+        """Merge `first` and `control`, which were encoded from `old`, with `second` from `new`."""
         if self._is_unchanged(old, new):
             return first
         old_parts = self._before.parts.get(id(old))
         new_parts = self._after.parts.get(id(new))
         cls: Any = type(new)
         if old_parts is None or new_parts is None or type(old) is not cls:
-            return second
+            return _computed(first, second, control)
         if cls is Response or getattr(cls, "__pydantic_root_model__", False):
             name = "value" if cls is Response else "root"
-            return self._merged(old_parts[name], new_parts[name], first, second)
-        if type(first) is dict and type(second) is dict:
-            return self._merged_fields(cls, old_parts, new_parts, first, second)
-        if type(first) is list and type(second) is list and issubclass(cls, Sequence):
-            return self._merged_items([*old_parts.values()], [*new_parts.values()], first, second)
-        return second
+            return self._merged(old_parts[name], new_parts[name], first, second, control)
+        if type(first) is type(second) is type(control) is dict:
+            if id(old) in self._uncopied:  # The control shows nothing about its stored fields.
+                keys = set(map(json_key, new_parts))
+                stored = [name for name in first if self._sources_of(cls, name) & keys]
+                control = control | {name: first[name] for name in stored}
+            return self._merged_fields(cls, old_parts, new_parts, first, second, control)
+        if type(first) is type(second) is list and issubclass(cls, Sequence):
+            old_items = [*old_parts.values()]
+            return self._merged_items(old_items, [*new_parts.values()], first, second, control)
+        return _computed(first, second, control)
 
     def _merged_items(
-        self, old_items: list[Any], new_items: list[Any], first: list[Any], second: list[Any]
+        self,
+        old_items: list[Any],
+        new_items: list[Any],
+        first: list[Any],
+        second: list[Any],
+        control: Any,
     ) -> list[Any]:
         if len(first) != len(old_items) or len(second) != len(new_items):
-            return second  # A serializer has computed another list.
+            # A serializer has computed another list.
+            return first if control != first else second
+        if type(control) is not list or len(control) != len(first):
+            return first
         old_positions = {id(item): position for position, item in enumerate(old_items)}
         merged = []
         for position, (item, encoded) in enumerate(zip(new_items, second, strict=True)):
             has_stayed = position < len(old_items) and old_items[position] is item
             origin = position if has_stayed else old_positions.get(id(item), position)
             if origin < len(old_items):
-                encoded = self._merged(old_items[origin], item, first[origin], encoded)
+                encoded = self._merged(
+                    old_items[origin], item, first[origin], encoded, control[origin]
+                )
             merged.append(encoded)
         return merged
 
@@ -286,18 +368,18 @@ class Changes:
         new_parts: dict[Any, Any],
         first: dict[str, Any],
         second: dict[str, Any],
+        control: dict[str, Any],
     ) -> dict[str, Any]:
         keys = {json_key(key): key for key in old_parts | new_parts}
         merged = {}
         for name in second | first:
-            encoded = second.get(name, _ABSENT)
+            encodings = [fields.get(name, _ABSENT) for fields in (first, second, control)]
+            encoded = _computed(*encodings)
             # Classes may share an alias. If any of its sources has changed, that one decides.
             for source in sorted(self._sources_of(cls, name) & keys.keys()):
                 old = old_parts.get(keys[source], _ABSENT)
                 new = new_parts.get(keys[source], _ABSENT)
-                encoded = self._merged(
-                    old, new, first.get(name, _ABSENT), second.get(name, _ABSENT)
-                )
+                encoded = self._merged(old, new, *encodings)
                 if not self._is_unchanged(old, new):
                     break
             if encoded is not _ABSENT:

@@ -126,6 +126,13 @@ class MemoryStore:
         """See `IdempotencyStore`."""
         self._drop(key)
 
+    def _has(self, key: str) -> bool:
+        """Return whether a key has a record, without claiming it."""
+        if key not in self._records:
+            return False
+        record, ends_at = self._records[key]
+        return record.state == "running" or self._clock() < ends_at
+
     def _store(self, key: str, record: Record, ends_at: float) -> None:
         self._drop(key)
         self._records[key] = (record, ends_at)

@@ -2,7 +2,8 @@
 
 A flow that is declared `-> User` may return a dict, a row or an object of another class. This
 module copies the declared fields of such a value into a `User`. It rejects nothing: a missing field
-stays missing, and a part that has nothing in common with its type stays as it is.
+stays missing, and a part that has nothing in common with its type stays as it is. Whether such
+a part may be sent is for `result_misfits` to decide.
 
 A *struct* is a model, a dataclass or a typed dict. A *score* is a tuple that says how well a value
 fits a member of a union. The highest score wins, and its first number is one of the ranks below.
@@ -39,6 +40,7 @@ _IS_INSTANCE = 4
 
 _NO_STRUCTS = (str, bytes, int, float, list, set, frozenset, Enum, BaseException, type(None))
 _STRUCTS = frozenset({"model", "dataclass", "typed-dict"})
+_SCALARS = frozenset({"str", "int", "float", "bool"})
 _CONTAINERS = {"set": set, "frozenset": frozenset, "tuple": tuple, "deque": deque}
 # Schemas that stand for another one in a serializer, with the key of that one.
 _INNER = {
@@ -97,8 +99,21 @@ class ResultFitting:
             else:
                 return schema
 
+    def layers_of(self, schema: Schema) -> Iterator[Schema]:
+        """Yield a schema, and each that it stands for, down to the `innermost` one."""
+        yield schema
+        kind = schema["type"]
+        if kind == "definition-ref":
+            yield from self.layers_of(self._definitions[schema["schema_ref"]])
+        elif kind == "chain":
+            yield from self.layers_of(schema["steps"][-1])
+        elif kind in _INNER:
+            yield from self.layers_of(schema[_INNER[kind]])
+
     def _part(self, schema: Schema, value: Any) -> Any:
         """Fit a part of a result. A part that does not fit stays as it is."""
+        if schema["type"] in _SCALARS:  # A shortcut for most fields.
+            return value
         fitted = self._fit(schema, value)
         return value if fitted is MISFIT else fitted
 
@@ -321,11 +336,16 @@ def _along(value: Any, path: list[Any]) -> Any:
     return value
 
 
+def allows_extras(struct: Schema) -> bool:
+    """Return whether a struct declares that it takes further fields."""
+    extra = struct.get("extra_behavior") or struct.get("config", {}).get("extra_fields_behavior")
+    return bool(extra == "allow")
+
+
 def _extras(struct: Schema, fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
     """Return the further fields of a value, if its type declares that it takes any."""
-    extra = struct.get("extra_behavior") or struct.get("config", {}).get("extra_fields_behavior")
     entries = value if isinstance(value, Mapping) else getattr(value, "__pydantic_extra__", None)
-    if extra != "allow" or not entries:
+    if not entries or not allows_extras(struct):
         return {}
     declared = {path[0] for name, field in fields.items() for path in _paths_of(name, field)}
     return {key: part for key, part in entries.items() if key not in declared}

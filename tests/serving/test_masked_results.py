@@ -175,3 +175,33 @@ async def test_an_unchanged_result_is_encoded_once_although_it_refers_to_its_res
 
     assert (await post(page)).json() == {"role": "guest"}
     assert roles == roles_of_one_encoding
+
+
+class Statement(BaseModel):
+    id: int | None = None
+    full: str = Field("1234", exclude=True)
+
+    @computed_field
+    def number(self) -> str:
+        return f"**{self.full[2:]}" if guests else self.full
+
+    @computed_field
+    def url(self) -> str:
+        return f"/statements/{self.id}"
+
+
+STATEMENT = {"id": 7, "number": "**34", "url": "/statements/7"}
+
+
+@pytest.mark.parametrize(
+    ("hint", "wrap", "expected"),
+    [
+        (Statement, lambda value: value, STATEMENT),
+        (Response[Statement], Response, STATEMENT),
+        (RootModel[Statement], RootModel[Statement], STATEMENT),
+        (list[Statement], lambda value: [value], [STATEMENT]),
+        (dict, lambda value: {"a": (value,)}, {"a": [STATEMENT]}),
+    ],
+)
+async def test_a_computed_field_keeps_its_mask_and_another_gets_the_new_id(hint, wrap, expected):
+    assert (await post(issuing(hint, wrap, Statement), 1, {})).json() == expected

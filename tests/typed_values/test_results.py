@@ -14,10 +14,19 @@ from typing import Annotated, Any, Literal, NotRequired
 import numpy as np
 import pytest
 from numpy.typing import NDArray
-from pydantic import AliasPath, BaseModel, ConfigDict, Field, RootModel, SecretStr, computed_field
+from pydantic import (
+    AliasPath,
+    BaseModel,
+    ConfigDict,
+    Field,
+    PlainSerializer,
+    RootModel,
+    SecretStr,
+    computed_field,
+)
 from typing_extensions import TypedDict
 
-from holon_actors import FlowInputError, coerce_input, flow, flows
+from holon_actors import Engine, FlowInputError, coerce_input, flow, flows
 from holon_actors.errors import ResultNotJson
 from holon_actors.flows.signatures.result_type import result_encoder, result_hint
 from holon_actors.typed_values.result_encoder import ResultEncoder
@@ -104,17 +113,123 @@ def test_values_keep_the_numbers_that_json_lacks(hint: Any, container: Any) -> N
     [
         (User, "text"),
         (User, None),
-        (User, {"error": NOON}),
-        (User, [1, timedelta(seconds=2)]),
-        (list[User], {"error": "none"}),
         (list[User], [1, None]),
-        (TypedDict("Named", {"name": str}), {"error": "none"}),
-        (User | Account, {"error": NOON}),
+        (User, []),
+        (list[User], {}),
+        (int, [1, timedelta(seconds=2)]),
+        (dict, User(name="Ada")),
+        (dict[str, Any], {"a": [ROW]}),
+        (list, [ROW]),
+        (list[str] | list[dict[str, str]], [ROW]),
+        (User | dict, {"error": "none"}),
+        (object, ROW),
         (int, "text"),
     ],
 )
-def test_a_result_that_does_not_fit_its_type_keeps_its_own_form(hint: Any, value: Any) -> None:
+def test_a_result_that_shows_no_undeclared_field_keeps_its_own_form(hint: Any, value: Any) -> None:
     assert sent(hint, value) == sent(Any, value)
+
+
+class Team(BaseModel):
+    lead: str
+    members: list[User] = []
+
+
+ACCOUNT = Account(**ROW)
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (User, {"error": "none"}),
+        (User, (ACCOUNT, True)),
+        (User, ("Ada", "secret")),
+        (User, [ACCOUNT, True]),
+        (User | None, {"user": ACCOUNT}),
+        (User | Account, {"error": NOON}),
+        (list[User], {"items": [ACCOUNT], "total": 1}),
+        (list[User], [(ACCOUNT, 3)]),
+        (dict[str, User], {"page": {"first": ACCOUNT}}),
+        (dict[str, User], [ACCOUNT]),
+        (TypedDict("Named", {"name": str}), {"user": ACCOUNT}),
+        (tuple[User, bool], (ACCOUNT, True, ACCOUNT)),
+        (Team, {"lead": ACCOUNT}),
+        (Team, Team.model_construct(lead=ACCOUNT)),
+        (Team, {"lead": "Ada", "members": {"first": ACCOUNT}}),
+        (bool, ACCOUNT),
+        (type(None), ROW),
+        (str | None, ROW),
+        (list[str], ["Ada", ACCOUNT]),
+        (list[float], [ROW]),
+        (dict[str, int], {"a": ROW}),
+    ],
+)
+def test_a_result_that_contradicts_its_type_is_not_sent(hint: Any, value: Any) -> None:
+    encoder = ResultEncoder(hint)
+    for encode in encoder.json, encoder.values:
+        with pytest.raises(ResultNotJson, match="contradicts the return hint") as raised:
+            encode(value)
+        assert "secret" not in str(raised.value)
+
+
+def test_a_serializer_of_the_user_may_take_any_value() -> None:
+    class Post(BaseModel):
+        author: Annotated[str, PlainSerializer(lambda user: user.name)]
+
+    assert sent(Post, {"author": ACCOUNT}) == {"author": "Ada"}
+
+
+def rows_of(names: list[str]) -> list[dict[str, str]]:
+    return [{"name": name} for name in names]
+
+
+def row_of(name: str) -> dict[str, str]:
+    return {"name": name}
+
+
+def each_name(name: str) -> Iterator[str]:
+    yield name
+
+
+def upper(name: str) -> str:
+    return name.upper()
+
+
+def add_row(rows: dict[str, Any], row: dict[str, str]) -> dict[str, Any]:
+    return rows | row
+
+
+@pytest.mark.parametrize(
+    "composition",
+    [
+        flows.batch(rows_of, 1, 0.001),
+        flows.memoize(row_of),
+        flows.retry(row_of).result(),
+        flow(row_of) | flows.tap(str),
+        flow(upper) | flows.when(bool, row_of),
+        flow(upper) | flows.when(str.islower, row_of),
+        flow(each_name) | flows.map(row_of),
+        flow(each_name) | flows.map(row_of) | flows.filter(bool),
+        flow(list) | rows_of | flows.reduce(add_row, {}),
+        flow(row_of) | flows.map(upper),
+        flows.parallel([upper, row_of]),
+        flows.parallel(a=upper, b=row_of),
+        flows.race([row_of, row_of]),
+        flows.repeat(row_of, 1),
+    ],
+    ids=repr,
+)
+async def test_no_combinator_makes_a_right_result_contradict_its_type(composition: Any) -> None:
+    async with Engine() as engine:
+        result = await engine.submit(composition, "Ada")
+    assert result_encoder(composition).values(result) == sent(Any, result)
+
+
+def test_a_stream_without_a_type_of_its_items_may_yield_anything() -> None:
+    def answer() -> str | Iterator[Any]:
+        yield ROW
+
+    assert result_encoder(flow(answer)).values(ROW) == ROW
 
 
 def test_a_result_without_a_json_form_is_refused() -> None:

@@ -102,7 +102,9 @@ def _values_named_by(function: FunctionType) -> Iterator[Any]:
     """Yield the global and enclosed values that a function uses. Of a table such as a dict of
     steps, yield the entries.
     """
-    values = [function.__globals__.get(name) for name in _global_names_in(function.__code__)]
+    values: list[Any] = [
+        function.__globals__.get(name) for name in _global_names_in(function.__code__)
+    ]
     for cell in function.__closure__ or ():
         with suppress(ValueError):  # The variable has not been assigned yet.
             values.append(cell.cell_contents)

@@ -33,7 +33,10 @@ _CHARSET = re.compile(r"iso-8859-15?|windows-125[0-8]", re.IGNORECASE)
 # `parse_options_header` ignores this parameter (RFC 8187), but it is the only standard way to send
 # a name that is not ASCII with a body that is the file itself.
 _ENCODED_FILENAME = re.compile(r";\s*filename\*=(utf-8|iso-8859-1)'[^']*'([^\s;]*)", re.IGNORECASE)
-_DECODERS = {b"base64": Base64Decoder, b"quoted-printable": QuotedPrintableDecoder}
+_DECODERS: dict[bytes, type[Base64Decoder | QuotedPrintableDecoder]] = {
+    b"base64": Base64Decoder,
+    b"quoted-printable": QuotedPrintableDecoder,
+}
 _FORM_START = re.compile(rb'[^\s={\["]{1,500}=')
 
 Schemas = Mapping[str, Mapping[str, Any]]

@@ -69,6 +69,14 @@ class PoolRing:
                 place += 1
             yield member
 
+    def successors(self, key: str) -> Iterator[PoolMember]:
+        """Yield all members: the owner of a key, its owner without that member, and so on."""
+        passed: set[PoolMember] = set()
+        while len(passed) < len(self._members):
+            member = next(self.walk(key, passed))
+            passed.add(member)
+            yield member
+
     def walk_all(self, key: str, without: Container[PoolMember] = ()) -> Iterator[PoolMember]:
         """Like `walk`, but then yield all members, in the order of weighted rendezvous hashing."""
         yield from self.walk(key, without)
