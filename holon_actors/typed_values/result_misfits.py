@@ -46,9 +46,25 @@ class MisfitSearch:
     def __init__(self, fitting: ResultFitting) -> None:
         self._fitting = fitting
         self._decisive: dict[int, Schema] = {}  # see `_decisive_part`, by the id of a schema
+        root = fitting.innermost(fitting.root)
+        classes = {
+            "dict": dict,
+            "list": list,
+            "model": root.get("cls"),
+            "dataclass": root.get("cls"),
+        }
+        self._root_class = classes.get(root["type"])
 
     def check(self, value: Any, schema: Schema | None = None) -> None:
         """Raise `ResultNotJson` if a value contradicts the schema, or the given part of it."""
+        cls = type(value)
+        if schema is None and cls is self._root_class:  # A shortcut for a result of scalars.
+            if cls is list:
+                parts = value
+            else:
+                parts = (value if cls is dict else getattr(value, "__dict__", {})).values()
+            if parts and _SCALARS.issuperset(map(type, parts)):
+                return
         try:
             misfit = self._find(schema or self._fitting.root, value)
         except RecursionError:  # The encoder reports a value that contains itself.

@@ -3,17 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 import time
 from contextlib import asynccontextmanager
 
+import grpc
 import pytest
 
 from holon_actors import Actor, ActorSystem, Engine, Rejected, flow, handler
-from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer, methods
+from holon_actors.integrations.grpc import (
+    GrpcCallError,
+    GrpcClient,
+    GrpcServer,
+    methods,
+    server_credentials,
+)
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer, Response
 from holon_actors.serving import Code, MemoryStore, abandoned_calls
 from holon_actors.serving import server as flow_server
 from holon_actors.serving.authentication import subject_of
+from tests.integrations.grpc.certificates import issue_certificate, make_certificates
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
@@ -171,3 +180,42 @@ def test_a_certificate_without_a_common_name_is_known_by_its_alternative_names()
     unnamed = "organizationName", "SPIRE"
     assert subject(named, "a") == subject(named, "b") != subject(("commonName", "south"), "a")
     assert subject(unnamed, "spiffe://north") != subject(unnamed, "spiffe://south")
+
+
+async def test_a_stored_response_goes_only_to_the_subject_that_made_the_call(protocol, tmp_path):
+    server_class, _ = protocol
+    runs = []
+    make_certificates(tmp_path)
+    authority = tmp_path / "ca.pem"
+
+    def files_of(name):
+        return tmp_path / f"{name}.pem", tmp_path / f"{name}.key"
+
+    def context_for(protocol_side, name):
+        context = ssl.SSLContext(protocol_side)
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_verify_locations(authority)
+        context.load_cert_chain(*files_of(name))
+        return context
+
+    async def pay_as(subject):
+        issue_certificate(tmp_path, "shop", subject)
+        if server_class is GrpcServer:
+            certificate, key = (file.read_bytes() for file in files_of("shop"))
+            credentials = grpc.ssl_channel_credentials(authority.read_bytes(), key, certificate)
+            client = GrpcClient(server.address, credentials=credentials)
+        else:
+            client = HttpClient(server.address, tls=context_for(ssl.PROTOCOL_TLS_CLIENT, "shop"))
+        async with client:
+            await client.call("pay", 7, idempotency_key="k")
+
+    if server_class is GrpcServer:
+        options = {"credentials": server_credentials(*files_of("server"), authority)}
+    else:
+        options = {"tls": context_for(ssl.PROTOCOL_TLS_SERVER, "server")}
+    async with server_class(flows={"pay": runs.append}, **options) as server:
+        await pay_as("/O=north/CN=shop")
+        await pay_as("/O=north/CN=shop")  # This certificate is a renewal.
+        with pytest.raises(CALL_ERRORS) as raised:
+            await pay_as("/O=south/CN=shop")
+    assert (raised.value.code, runs) == (Code.KEY_REUSED, [7])

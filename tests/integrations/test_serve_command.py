@@ -238,3 +238,13 @@ async def test_the_proto_of_the_flows_is_printed(tmp_path: Path) -> None:
     assert (code, errors) == (0, "")
     assert "rpc add(addRequest) returns (addReply);" in out
     assert "optional int64 y = 2;" in out
+
+
+async def test_a_server_keeps_the_field_numbers_of_the_lock_beside_its_file(tmp_path: Path) -> None:
+    file = tmp_path / "sums.py"
+    file.write_text(FLOWS)
+    await holon("serve", file, "--proto", "--proto-lock", tmp_path / "holon.lock")
+    file.write_text(FLOWS.replace("y: int", "y: str"))
+    code, _, errors = await holon("serve", file, "--grpc", "0")
+    assert code != 0
+    assert "has changed its type" in errors

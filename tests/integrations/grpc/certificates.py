@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-__all__ = ["make_certificates"]
+__all__ = ["issue_certificate", "make_certificates"]
 
 
 def make_certificates(folder: Path) -> None:
@@ -16,10 +16,14 @@ def make_certificates(folder: Path) -> None:
     if shutil.which("openssl") is None:
         pytest.skip("needs openssl")
     _request(folder, "ca", "-subj", "/CN=test authority")
+    issue_certificate(folder, "server", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1")
+    issue_certificate(folder, "client", "/CN=caller")
+
+
+def issue_certificate(folder: Path, name: str, subject: str, *options: str) -> None:
+    """Write `NAME.pem` and `NAME.key`, signed by the authority in the folder."""
     issued_by = "-CA", str(folder / "ca.pem"), "-CAkey", str(folder / "ca.key")
-    local = "-addext", "subjectAltName=IP:127.0.0.1"
-    _request(folder, "server", "-subj", "/CN=localhost", *local, *issued_by)
-    _request(folder, "client", "-subj", "/CN=caller", *issued_by)
+    _request(folder, name, "-subj", subject, *options, *issued_by)
 
 
 def _request(folder: Path, name: str, *options: str) -> None:

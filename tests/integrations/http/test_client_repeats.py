@@ -97,7 +97,7 @@ async def test_a_dict_fills_the_query_and_the_path_exactly_or_is_rejected():
         for ids, rows in [([], [[1]]), ([1, None], [[]]), ([1], [[1], [2, 3]])]:
             fields = {"ids": ids, "rows": rows}
             assert await client.call("GET /echo/a", fields) == {"name": "a", **fields}
-        assert (await client.call("GET /echo/{name}", {"name": "b/c"}))["name"] == "b/c"
+        assert (await client.call("GET /echo/{name}", {"name": "b?c"}))["name"] == "b?c"
         for path in ("GET /echo/{name}", "GET /echo/../echo/a"):
             with pytest.raises(HttpCallError, match="path"):
                 await client.call(path)
