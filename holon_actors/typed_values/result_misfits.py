@@ -120,7 +120,8 @@ class MisfitSearch:
 
     def _in_struct(self, schema: Schema, value: Any) -> Misfit | None:
         is_dict = schema["type"] == "typed-dict"
-        if not isinstance(value, dict if is_dict else schema["cls"]):
+        cls: Any = dict if is_dict else schema["cls"]
+        if not isinstance(value, cls):
             if type(value) is list and all(map(_has_fields, value)):  # Each one has been fitted.
                 return self._in_all(schema, value)
             # A tuple here is a row, whose values are fields without their names.
