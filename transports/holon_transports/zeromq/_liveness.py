@@ -25,7 +25,7 @@ from typing import NamedTuple
 import zmq
 
 from holon_transports.endpoints import Endpoint, TcpEndpoint
-from holon_transports.zeromq._local_users import find_peer_user
+from holon_transports.zeromq._local_users import connect_to_self, find_peer_user
 from holon_transports.zeromq.settings import ZmqSettings
 
 # Three fields of `struct tcp_info`: tcpi_state, tcpi_last_data_recv (ms) and tcpi_bytes_received.
@@ -178,10 +178,7 @@ def _kernel_counts_bytes() -> bool:
     if sys.platform != "linux":
         return False
     try:
-        with socket.socket() as connection:
-            connection.settimeout(1.0)
-            connection.bind(("127.0.0.1", 0))
-            connection.connect(connection.getsockname())  # TCP lets a socket connect to itself
+        with connect_to_self() as connection:
             connection.sendall(b"\0")
             connection.recv(1)
             return _read(connection).received_bytes > 0

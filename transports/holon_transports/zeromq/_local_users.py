@@ -10,6 +10,8 @@ import functools
 import socket
 import struct
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 _NETLINK_SOCK_DIAG = 4
@@ -40,13 +42,20 @@ def are_users_known() -> bool:
     if sys.platform != "linux":
         return False
     try:
-        with socket.socket() as connection:
-            connection.settimeout(1.0)
-            connection.bind(("127.0.0.1", 0))
-            connection.connect(connection.getsockname())  # TCP lets a socket connect to itself.
+        with connect_to_self() as connection:
             return find_peer_user(connection) is not None
     except OSError:
         return False
+
+
+@contextmanager
+def connect_to_self() -> Iterator[socket.socket]:
+    """Yield a TCP connection whose two ends are one socket, to try what the kernel reports."""
+    with socket.socket() as connection:
+        connection.settimeout(1.0)
+        connection.bind(("127.0.0.1", 0))
+        connection.connect(connection.getsockname())
+        yield connection
 
 
 def _ask_kernel(family: int, source: Any, destination: Any) -> int | None:
