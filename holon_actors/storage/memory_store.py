@@ -54,6 +54,8 @@ class Table:
     def _holds(self, write: Write) -> bool:
         if write.requires and not all(key in self.rows for key in write.requires):
             return False
+        if write.permit and write.permit not in self.rows:
+            return False
         row = self.rows.get(write.key)
         stamp = ABSENT if row is None else row.stamp
         return write.expected == stamp

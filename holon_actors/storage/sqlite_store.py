@@ -390,6 +390,11 @@ class _Connection:
                     failed.update(
                         index for index, write in enumerate(writes) if write.requires == required
                     )
+            for permit in {write.permit for write in writes if write.permit}:
+                if self._query(_MISSING, [(permit,)]):
+                    failed.update(
+                        index for index, write in enumerate(writes) if write.permit == permit
+                    )
             applied = [write for index, write in enumerate(writes) if index not in failed]
             for start, end in chain.from_iterable(write.clears for write in applied):
                 self._clear(start, end, writes)

@@ -79,6 +79,9 @@ class Write(NamedTuple):
     # rejected instead of waiting. Writes of a batch that require the same rows see them at one
     # moment.
     requires: tuple[bytes, ...] = ()
+    # In place of `requires`, one row that has to exist. Many writes can have it at the same time,
+    # and a transaction that deletes it comes wholly before or after each of them.
+    permit: bytes = b""
 
 
 class Store(Protocol):
@@ -117,7 +120,7 @@ class BlockingConnection(Protocol):
         ...
 
     def commit_one(self, write: Write) -> tuple[bool, float]:
-        """Return whether a write without `requires` was applied, and the store's time."""
+        """Return whether a write that requires no further row was applied, and the store's time."""
         ...
 
     def notify(self, signals: int) -> None:
