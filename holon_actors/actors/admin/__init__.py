@@ -9,7 +9,7 @@ The modules:
   and `errors` the errors. `_plain` shows a program's values to a client, and `json_message` builds
   a program's message from a client's JSON.
 - The entry: `install` starts the admin `actor`. `_local_server` serves the Unix socket, with the
-  frames of `framing`, and clients find it in the `runtime_folder`.
+  frames of `framing`, and clients find it in the runtime directory.
 - Reading: `_queries` answers from `_actor_list` (pages of actors), `_detail` (one actor),
   `_stacks`, `_diagnostics` (the facts of a node) and `_history` (its last events).
   `_keyed_survey` gathers the keyed actors of all members.
@@ -22,9 +22,7 @@ The modules:
 
 from holon_actors.actors.admin.errors import (
     AttachClosed,
-    AttachError,
     MessageRejected,
-    RuntimeFolderRefused,
 )
 from holon_actors.actors.admin.messages import (
     ActorDetail,
@@ -67,7 +65,6 @@ from holon_actors.actors.admin.pause_messages import (
     Stepped,
     UnreadMessage,
 )
-from holon_actors.actors.admin.runtime_folder import LocalSystem, local_systems, runtime_folder
 from holon_actors.actors.admin.watch_messages import (
     ActorChanges,
     AskActor,
@@ -78,6 +75,13 @@ from holon_actors.actors.admin.watch_messages import (
     GetSystemLog,
     SystemLogLine,
     SystemLogPage,
+)
+from holon_actors.actors.errors import AttachError
+from holon_actors.actors.runtime_folder import (
+    LocalSystem,
+    RuntimeFolderRefused,
+    local_systems,
+    runtime_folder,
 )
 
 __all__ = [

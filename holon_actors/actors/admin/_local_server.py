@@ -27,10 +27,9 @@ from typing import Any
 
 from holon_transports import CodecError
 
-from holon_actors.actors.admin.errors import RuntimeFolderRefused
 from holon_actors.actors.admin.framing import read_blocking, write_blocking
 from holon_actors.actors.admin.messages import Refused
-from holon_actors.actors.admin.runtime_folder import Place
+from holon_actors.actors.runtime_folder import Place, RuntimeFolderRefused
 
 # A loop that runs no callback for this long counts as blocked.
 BLOCKED_S = 0.5

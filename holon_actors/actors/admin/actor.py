@@ -23,12 +23,12 @@ from holon_actors.actors.admin._processes import pass_on
 from holon_actors.actors.admin._queries import QueryHandler, not_found
 from holon_actors.actors.admin._trace_buffer import TraceBuffer
 from holon_actors.actors.admin._tracing import ActiveTraces
-from holon_actors.actors.admin.errors import RuntimeFolderRefused
 from holon_actors.actors.errors import AlreadyReplied
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.reasons import UNHANDLED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
+from holon_actors.actors.runtime_folder import RuntimeFolderRefused
 
 _RUNNING_MAX = 256  # The most requests that may run in tasks at once.
 _TRACES_MAX = 16

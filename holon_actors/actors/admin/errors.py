@@ -2,14 +2,8 @@
 
 from __future__ import annotations
 
-from holon_actors.actors.errors import ActorError
-from holon_actors.errors import ConfigError
+from holon_actors.actors.errors import AttachError
 from holon_actors.util.wire_names import wire_named
-
-
-@wire_named("holon_actors.actors.admin.errors.AttachError")
-class AttachError(ActorError):
-    """Base of the errors of attaching."""
 
 
 @wire_named("holon_actors.actors.admin.errors.MessageRejected")
@@ -27,17 +21,4 @@ class AttachClosed(AttachError, ConnectionError):
     def __init__(self, system: str, reason: str) -> None:
         super().__init__(f"{system}: {reason}")
         self.system = system
-        self.reason = reason
-
-
-@wire_named("holon_actors.actors.admin.errors.RuntimeFolderRefused")
-class RuntimeFolderRefused(AttachError, ConfigError):
-    """The runtime directory, where local systems are found, cannot be used safely.
-
-    `path` is the directory, and `reason` the fault.
-    """
-
-    def __init__(self, path: str, reason: str) -> None:
-        super().__init__(f"{path}: {reason}")
-        self.path = path
         self.reason = reason

@@ -2,19 +2,42 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
-from holon_actors.actors.keyed.core.host_search import Contact
+from holon_actors.actors.keyed.core.environment import Contact
+from holon_actors.actors.keyed.lanes.caller import Origin
 from holon_actors.actors.remote import endpoints
 from holon_actors.actors.system import ActorSystem
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import Duration
 
 
-def parse_seeds(seeds: str | Sequence[str]) -> list[Contact]:
+def parse_origin(seeds: str | Sequence[str] | None, store: Any) -> Origin:
+    """Return where a client finds its hosts. Raises `ConfigError` and `InvalidAddress`."""
+    if (seeds is None) == (store is None):
+        raise ConfigError(
+            "ClusterClient: give either seeds, or store= with the address of the store of stored"
+            " actors"
+        )
+    if seeds is not None:
+        return _parse_seeds(seeds)
+    if store == ":memory:":
+        raise ConfigError('ClusterClient(store=":memory:"): only its own host can open that store')
+    # Imported here, as a client with seeds needs no storage.
+    from holon_actors.durable import StoredHostListing  # noqa: PLC0415
+
+    if isinstance(store, str | os.PathLike) and "://" not in os.fspath(store):
+        store = Path(store).expanduser().absolute()  # The process may change its directory later.
+    StoredHostListing(store).close()  # This checks the address, and does not connect.
+    return partial(StoredHostListing, store)
+
+
+def _parse_seeds(seeds: str | Sequence[str]) -> list[Contact]:
     """Return the nodes that `seeds` names. Raises `ConfigError` and `InvalidAddress`."""
     urls: object = seeds.split(",") if isinstance(seeds, str) else seeds
     if not isinstance(urls, Sequence) or not all(isinstance(url, str) for url in urls):

@@ -15,14 +15,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator
 from contextlib import suppress
 from contextvars import copy_context
 from types import AsyncGeneratorType
 from typing import Any, cast
 
-from holon_actors.actors.keyed.core.host_search import Contact
-from holon_actors.actors.keyed.lanes.caller import LaneCaller
+from holon_actors.actors.keyed.lanes.caller import LaneCaller, Origin
 from holon_actors.actors.system import ActorSystem
 from holon_actors.trace_context import current_trace
 from holon_actors.util.exit_steps import CLIENTS, at_exit
@@ -43,12 +42,12 @@ _left_in_fork: list[ClientRun] = []  # Freeing these could close the sockets of 
 class ClientRun:
     """The actor system of a client on the running event loop."""
 
-    def __init__(self, seeds: Sequence[Contact], system_options: dict[str, Any]) -> None:
+    def __init__(self, origin: Origin, system_options: dict[str, Any]) -> None:
         _abandon_leftovers()
         # The system keeps this context, and must not stay within the trace of its first request.
         context = copy_context()
         context.run(current_trace.set, None)
-        self.caller = context.run(LaneCaller, ActorSystem(**system_options), seeds)
+        self.caller = context.run(LaneCaller, ActorSystem(**system_options), origin)
         self.loop = asyncio.get_running_loop()
         self.is_abandoned = False  # If so, the client gets a new run when it uses the loop again.
         self.is_inherited = False  # If so, this is the copy in a forked process.

@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from holon_actors.actors import admin
-from holon_actors.actors.admin.runtime_folder import systems_elsewhere
+from holon_actors.actors.runtime_folder import systems_elsewhere
 from holon_actors.cli.attach.connection import Attached, attached, check_complete
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached

@@ -9,7 +9,7 @@ The modules:
   one. `actor_host` accepts remote children and keys, and `node_setup` runs `--setup`.
   `voter_readiness` has a new voter wait for its hosts.
 - `holon worker`: `store_worker` is for `--store`, `celery_worker` for `--celery`, and
-  `worker_restart` for `--max-tasks`. A host of entities listens on a `socket_file`.
+  `worker_restart` for `--max-tasks`.
 - `--processes`: `process_group` supervises each `served_process` over a `process_link`. `heartbeat`
   and `process_watch` find a blocked one, and `process_metrics` adds up their metrics.
 - `--reload`: `reloading`.

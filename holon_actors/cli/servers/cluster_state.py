@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from holon_actors.actors.admin.runtime_folder import folders_elsewhere, runtime_folder
+from holon_actors.actors.runtime_folder import folders_elsewhere, runtime_folder
 from holon_actors.cli.errors import ClusterNotFound
 from holon_actors.cli.servers.cluster_process import ClusterProcess
 from holon_actors.util.atomic_files import replace_file

@@ -16,7 +16,7 @@ import time
 from contextlib import suppress
 from threading import Thread
 
-from holon_actors.actors.admin.errors import RuntimeFolderRefused
+from holon_actors.actors.runtime_folder import RuntimeFolderRefused
 from holon_actors.cli.errors import ClusterNotFound, ClusterNotStarted
 from holon_actors.cli.servers.cluster_spawning import wait_for_start
 from holon_actors.cli.servers.cluster_state import ClusterState

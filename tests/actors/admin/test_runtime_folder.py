@@ -12,7 +12,7 @@ import pytest
 
 from holon_actors import ActorSystem
 from holon_actors.actors.admin import RuntimeFolderRefused, local_systems, runtime_folder
-from holon_actors.actors.admin.runtime_folder import Place
+from holon_actors.actors.runtime_folder import Place
 from holon_actors.cli.attach.targets import find_target
 
 

@@ -285,7 +285,9 @@ async def test_a_given_system_must_be_no_member_and_have_no_other_client(cluster
     ("seeds", "options", "error", "text"),
     [
         (" , ", {}, ConfigError, "the list of seeds is empty"),
-        (None, {}, ConfigError, "expected endpoints"),
+        (None, {}, ConfigError, "either seeds, or store="),
+        ("tcp://127.0.0.1:1", {"store": "bank.db"}, ConfigError, "either seeds, or store="),
+        (None, {"store": ":memory:"}, ConfigError, "only its own host"),
         ([("localhost", 1)], {}, ConfigError, "expected endpoints"),
         ("localhost:1", {}, InvalidAddress, "localhost:1"),
         ("tcp://127.0.0.1:0", {}, InvalidAddress, "port 0"),

@@ -3,13 +3,16 @@
 import asyncio
 import functools
 import inspect
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
+from unittest import mock
 
 from holon_actors import Rejected, StoredActor, handler
 from holon_actors.durable.admin import entity_queries
 from holon_actors.durable.admin.dead_letters import list_dead_letters
 from holon_actors.durable.connection import connect
+from holon_actors.storage.store import StoreFailure
 from holon_actors.testing import Simulation
 
 
@@ -129,6 +132,33 @@ class Bank:
         await asyncio.sleep(down_s)
         self.sim.restart(node)
         await asyncio.sleep(12)
+
+    @contextmanager
+    def holding_commits(self):
+        """Let the store answer reads, while its commits wait until the end of the block."""
+        store = self.sim.store()
+        commit = store.commit
+        is_open = asyncio.Event()
+
+        async def commit_later(writes):
+            await is_open.wait()
+            return await commit(writes)
+
+        with mock.patch.object(store, "commit", commit_later):
+            yield
+        is_open.set()
+
+    def refusing_commits(self):
+        """Let the store answer reads and fail all commits, as with a full disk."""
+        failure = StoreFailure("the disk is full")
+        return mock.patch.object(self.sim.store(), "commit", side_effect=failure)
+
+    def go_back_to(self, rows):
+        """Give the store earlier rows of keys again, as a failover to a lagging replica does."""
+        self.sim.store().table.rows.update(rows)
+
+    def copy_rows(self):
+        return dict(self.sim.store().table.rows)
 
     def connect(self):
         return connect(self.sim.store())

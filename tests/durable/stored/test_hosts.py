@@ -107,7 +107,8 @@ async def test_an_outage_refuses_asks_applies_tells_and_loses_nothing(bank):
     bank.sim.network.cut("a", "store")
     with pytest.raises(AskTimeout, match="store is unavailable"):
         await changed.ask(Account.add(10), timeout=15)
-    assert await bank.ref(Account, "saved").ask(Account.add(0)) == 1
+    with pytest.raises(StoreUnavailable):
+        await bank.ref(Account, "saved").ask(Account.add(0), timeout=70)
     with pytest.raises(StoreUnavailable):
         await changed.ask(Account.add(1_000))
     changed.tell(Account.add(100))
@@ -149,11 +150,14 @@ async def test_a_fenced_host_reports_no_loss_of_a_key_whose_write_the_store_has(
 
     async def commit_and_freeze(writes):
         results = await commit(writes)
+        monkeypatch.undo()
         bank.sim.pause("a")
         return results
 
     monkeypatch.setattr(store, "commit", commit_and_freeze)
     bank.ref(Account).tell(Account.add(10))
+    await asyncio.sleep(1)
+    await bank.host(Account, node="b")
     await asyncio.sleep(20)
     bank.sim.resume("a")
     await asyncio.sleep(10)
@@ -175,12 +179,12 @@ async def test_a_frozen_host_that_wakes_changes_nothing(bank):
 
 
 @simulated
-async def test_of_two_clusters_on_one_store_the_later_writer_loses(bank, stored_log):
+async def test_a_key_whose_row_has_changed_behind_it_drops_its_change_and_loads_again(bank):
     host = await bank.host(Account)
-    twin = bank.sim.node("twin").cluster
-    twin.host(Account, store=bank.sim.store())
-    await bank.ref(Account).ask(Account.add(100))
-    await twin.ref(Account, "ada").ask(Account.add(-80))
+    await bank.ref(Account).ask(Account.add(20))
+    earlier_rows = bank.copy_rows()
+    await bank.ref(Account).ask(Account.add(80))
+    bank.go_back_to(earlier_rows)
     with pytest.raises(ActorStopped, match="another writer came first"):
         await bank.ref(Account).ask(Account.add(-80))
     assert await bank.ref(Account).ask(Account.add(0)) == 20

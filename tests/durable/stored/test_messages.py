@@ -19,7 +19,6 @@ from holon_actors import (
 from holon_actors.durable import EntityRef, JobUpdate, StoreUnavailable
 from holon_actors.durable.admin import replay_dead_letters
 from holon_actors.durable.stored import effects, work_turn
-from holon_actors.testing import StoreProfile
 from tests.durable.stored.kit import Account, Ledger, Payer, QuickPayer, find_outcome, simulated
 
 pytestmark = pytest.mark.slow
@@ -371,11 +370,10 @@ async def test_the_effects_of_an_outage_have_one_bound(bank, monkeypatch, messag
     await bank.host_all(Payer, QuickInvestor)
     investor = bank.ref(QuickInvestor)
     await investor.ask(Account.add(1))
-    bank.sim.store().profile = StoreProfile(loss=1.0)
-    await asyncio.sleep(30)
-    outcomes = [await find_outcome(investor.ask(message)) for _ in range(12)]
+    with bank.refusing_commits():
+        await asyncio.sleep(30)
+        outcomes = [await find_outcome(investor.ask(message)) for _ in range(12)]
     assert [type(outcome) is StoreUnavailable for outcome in outcomes] == [False] * 10 + [True] * 2
-    bank.sim.store().profile = StoreProfile()
     await asyncio.sleep(10)
     assert not isinstance(await find_outcome(investor.ask(message)), Exception)
 

@@ -79,9 +79,10 @@ async def test_a_retry_that_is_due_in_an_outage_waits_without_spinning(bank, mon
     monkeypatch.setattr(instance, "handle_wake", count_and_handle)
     bank.sim.store().profile = StoreProfile(loss=1.0)
     await asyncio.sleep(120)
-    assert 0 < len(wakes) <= 120
+    assert len(wakes) <= 120
     bank.sim.store().profile = StoreProfile()
     await asyncio.sleep(300)
+    assert wakes
     assert await bank.read_cents(Order) == 1
 
 

@@ -134,26 +134,24 @@ async def test_with_save_every_no_output_waits(bank, way):
     await bank.host(QuickTeller)
     teller = bank.ref(QuickTeller)
     await teller.ask(Teller.add(0))
-    bank.sim.network.hold("a", "store")
-    teller.tell(Teller.note("first"))
-    await asyncio.sleep(15)
-    assert await read_notes(teller, way) == ["first"]
-    bank.sim.network.release("a", "store")
+    with bank.holding_commits():
+        teller.tell(Teller.note("first"))
+        await asyncio.sleep(15)
+        assert await read_notes(teller, way) == ["first"]
 
 
 @pytest.mark.parametrize("way", WAYS)
 @simulated
 async def test_an_output_that_has_seen_a_lost_change_fails(bank, way):
     await bank.host(Teller)
-    twin = bank.sim.node("twin").cluster
-    twin.host(Teller, store=bank.sim.store())
-    await bank.ref(Teller).ask(Teller.add(0))
-    await twin.ref(Teller, "ada").ask(Teller.add(1))
-    bank.sim.network.hold("a", "store")
-    bank.ref(Teller).tell(Teller.note("lost"))
-    reading = asyncio.ensure_future(read_notes(bank.ref(Teller), way))
-    await asyncio.sleep(1)
-    bank.sim.network.release("a", "store")
+    await bank.ref(Teller).ask(Teller.add(1))
+    earlier_rows = bank.copy_rows()
+    await bank.ref(Teller).ask(Teller.add(1))
+    bank.go_back_to(earlier_rows)
+    with bank.holding_commits():
+        bank.ref(Teller).tell(Teller.note("lost"))
+        reading = asyncio.ensure_future(read_notes(bank.ref(Teller), way))
+        await asyncio.sleep(1)
     assert isinstance(await find_outcome(reading), ActorStopped)
     assert await bank.ref(Teller).ask(Teller.note(None)) == []
     assert await bank.ref(Teller).ask(Teller.add(0)) == 1

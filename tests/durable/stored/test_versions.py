@@ -37,16 +37,16 @@ class Shop:
         assert await self.fleet.stop(host) == 0
         await self.fleet.start(host, release)
 
-    async def find_keys_of(self, host):
-        """Return the keys of a host once both have some. The calls come from the old voter."""
+    async def wait_for_hosts(self, *expected):
+        """Wait until just these hosts have keys. The calls come from the old voter."""
         async with asyncio.timeout(WITHIN_S):
             hosts_before = None
             while True:
                 asks = [self.ref(Visitor, key).ask(Visitor.visit()) for key in KEYS]
                 hosts = await asyncio.gather(*asks)
                 self.visits.update(KEYS)
-                if set(hosts) == set(HOSTS) and hosts == hosts_before:
-                    return [key for key, owner in zip(KEYS, hosts, strict=True) if owner == host]
+                if set(hosts) == set(expected) and hosts == hosts_before:
+                    return
                 hosts_before = hosts
                 await asyncio.sleep(POLL_S)
 
@@ -101,26 +101,31 @@ async def test_an_upgrade_and_its_rollback_lose_no_message_job_id_or_event(shop,
     fleet = shop.fleet
     await shop.place(KEYS[:1], [1])
 
-    # The old host gets messages and jobs from the new one.
+    # The old host carries all keys, as it cannot be found in the store.
     await shop.replace("host0", THIS_VERSION)
-    await shop.place(await shop.find_keys_of("host0"), [1, 2])
+    await shop.wait_for_hosts("host1")
+    await shop.place(KEYS, [1, 2])
     await shop.check_messages(Courier)
     await shop.check_orders()
 
     # Without an old host, the jobs and the couriers' messages wait in the store.
     await shop.replace("host1", THIS_VERSION)
-    await shop.find_keys_of("host1")
+    await shop.wait_for_hosts(*HOSTS)
     await shop.place(KEYS, [1, 2, 3, 4])
     await asyncio.gather(*(fleet.stop(host, signal.SIGKILL) for host in HOSTS))
 
     await asyncio.gather(*(fleet.start(host, previous_release) for host in HOSTS))
-    await shop.find_keys_of("host0")
+    await shop.wait_for_hosts(*HOSTS)
     await shop.check_messages(Courier)
     await shop.check_messages(Warehouse)
     await shop.check_orders()
 
-    for host in HOSTS:
-        await shop.replace(host, THIS_VERSION)
+    # A new host takes over from an old one that is killed, once the voters have revoked its lease.
+    await shop.replace("host0", THIS_VERSION)
+    await shop.wait_for_hosts("host1")
+    await fleet.stop("host1", signal.SIGKILL)
+    await shop.place(KEYS, [1, 2, 3, 4])
+    await fleet.start("host1", THIS_VERSION)
     await shop.check_orders()
     await shop.place(KEYS, [1, 2, 3, 4, 5])
     await shop.check_messages(Warehouse)

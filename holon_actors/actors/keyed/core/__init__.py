@@ -11,6 +11,9 @@ The voters *revoke* the lease of a host that is down, and only then may others t
 - `directory` has what the voters have reported of the hosts.
 - `new_cluster` has the rule that makes a new cluster wait, and `isolation` those for a voter
   that has been cut off.
+- `arbitration` takes the place of `protocol` for the stored actors of a host. Their store lists the
+  hosts as `entries`. `roster` has the rules for those, with `store_lease` and `suspicion`.
+- `unjoined_hosts` lets a caller find the hosts of stored actors that are no members.
 - `lanes` keeps the order of a client's messages, and `host_search` finds their hosts.
 - `shards` has the hashing, `messages` the messages, and `wire` their checks.
 - `environment` defines what the core is told of members, links and times.

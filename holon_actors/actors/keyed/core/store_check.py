@@ -26,9 +26,6 @@ class StoreCheck:
         """Return whether the keys would find their states on this node, and note a `rival`."""
         if self.store_id is None:
             return True
-        if not self.store_id:
-            # A lone host takes the keys anyway, so that their callers learn what is wrong.
-            return not hosts
         if self.rival is not None:
             return False
         if has_shards:

@@ -24,8 +24,10 @@ from dataclasses import asdict, dataclass
 from itertools import islice
 from pathlib import Path
 
-from holon_actors.actors.admin.errors import RuntimeFolderRefused
+from holon_actors.actors.errors import AttachError
+from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import require_posix
+from holon_actors.util.wire_names import wire_named
 
 _FORMAT = 1
 _ENTRY_MAX = 16_384
@@ -33,6 +35,19 @@ _ENTRY_MAX = 16_384
 _SOCKET_PATH_MAX = 100
 # Entries of other systems that a system checks when it starts.
 _SWEPT_MAX = 200
+
+
+@wire_named("holon_actors.actors.admin.errors.RuntimeFolderRefused")
+class RuntimeFolderRefused(AttachError, ConfigError):
+    """The runtime directory, where local systems are found, cannot be used safely.
+
+    `path` is the directory, and `reason` the fault.
+    """
+
+    def __init__(self, path: str, reason: str) -> None:
+        super().__init__(f"{path}: {reason}")
+        self.path = path
+        self.reason = reason
 
 
 @dataclass(frozen=True)

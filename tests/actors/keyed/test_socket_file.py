@@ -7,8 +7,8 @@ import pytest
 from holon_transports.endpoints import parse_endpoint
 
 from holon_actors import ActorSystem
-from holon_actors.cli.servers import socket_file
-from holon_actors.cli.servers.socket_file import keeping_socket_files, socket_endpoint
+from holon_actors.actors.keyed import socket_file
+from holon_actors.actors.keyed.socket_file import keeping_socket_files, socket_endpoint
 from tests.support.short_paths import socket_directory
 from tests.support.waiting import until
 

@@ -1,11 +1,8 @@
-"""The socket file on which a host of entities listens if it has no `--bind`.
+"""The socket file on which a host of entities or stored actors listens if it has no `bind`.
 
 The file is in the user's runtime directory, and its name starts with the process id. A new host
 removes the files that killed processes have left there. A logout removes the whole directory, so a
 running host makes its file again.
-
-An *entity* is an actor whose state is kept in a store, and its *host* is the process that runs it.
-Other processes send their asks to this socket.
 """
 
 from __future__ import annotations
@@ -17,14 +14,16 @@ import socket
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from holon_transports import TransportError
 
-from holon_actors.actors import ActorSystem
-from holon_actors.actors.admin.errors import RuntimeFolderRefused
-from holon_actors.actors.admin.runtime_folder import runtime_folder
 from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.actors.runtime_folder import RuntimeFolderRefused, runtime_folder
 from holon_actors.util.posix import IS_POSIX
+
+if TYPE_CHECKING:
+    from holon_actors.actors.system import ActorSystem
 
 _SUFFIX = ".entities"
 # The path of a socket is limited to about 100 bytes, and the file's name needs the rest.
@@ -60,7 +59,7 @@ def keeping_socket_files(systems: Iterable[ActorSystem]) -> Iterator[None]:
             continue
         path = Path(endpoint_url(system.endpoint).removeprefix("ipc://"))
         if path.match(f"{os.getpid()}-*{_SUFFIX}"):
-            tasks.append(asyncio.create_task(_keep_file(system, path)))
+            tasks.append(system._start_task(_keep_file(system, path)))
     try:
         yield
     finally:
@@ -71,14 +70,17 @@ def keeping_socket_files(systems: Iterable[ActorSystem]) -> Iterator[None]:
 async def _keep_file(system: ActorSystem, path: Path) -> None:
     while True:
         await asyncio.sleep(_CHECK_S)
-        with suppress(OSError, RuntimeFolderRefused, TransportError):  # The next check retries.
-            _restore_if_missing(system, path)
+        restore_if_missing(system, path)
 
 
-def _restore_if_missing(system: ActorSystem, path: Path) -> None:
+def restore_if_missing(system: ActorSystem, path: Path) -> None:
     """Listen at the path again. The old listener stays, as it still has its connections."""
-    if path.exists():
-        return
+    with suppress(OSError, RuntimeFolderRefused, TransportError):  # The next call retries.
+        if not path.exists():
+            _restore(system, path)
+
+
+def _restore(system: ActorSystem, path: Path) -> None:
     # While the user is logged out, the runtime directory is another one, and nothing matches.
     for is_short in (False, True):
         if runtime_folder(short=is_short) == path.parent:

@@ -1,0 +1,180 @@
+"""Where a host of stored actors listens, and what that shows other hosts of its process.
+
+A host without `bind` listens on a private socket file, and locks a second file beside it. A lock
+that is free proves that the process has ended. A missing file proves nothing.
+
+A host with `bind` has no such proof. That its address refuses connections is a strong sign, unless
+a proxy stands in between.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import os
+import socket
+import weakref
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
+
+from holon_transports import TransportError
+
+from holon_actors.actors.keyed.core.entries import Entry
+from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.actors.runtime_folder import RuntimeFolderRefused
+from holon_actors.util.loops.loop_clock import is_simulated
+from holon_actors.util.posix import IS_POSIX
+
+if IS_POSIX:
+    import fcntl
+
+if TYPE_CHECKING:
+    from holon_actors.actors.system import ActorSystem
+
+_LOCK_SUFFIX = ".lock"
+_WILDCARDS = ("0.0.0.0", "::", "*")  # noqa: S104  # These are only compared.
+_LOOKUP_BEATS = 5  # A new pod's name may take a while to resolve, so the lookup is repeated.
+
+# The systems of this process that host stored actors, by their address and incarnation.
+_local_hosts: weakref.WeakValueDictionary[tuple[str, int], ActorSystem]
+_local_hosts = weakref.WeakValueDictionary()
+
+
+class OwnSocket:
+    """The socket of one system. `address`, `endpoint` and `interface` are those of an `Entry`."""
+
+    def __init__(self, system: ActorSystem) -> None:
+        self._system = system
+        self.address = system._remote.addresses.endpoint
+        self.endpoint = system.endpoint or ""
+        self.interface = ""
+        self._file: Path | None = None
+        self._unlock: weakref.finalize[[int], OwnSocket] | None = None
+        self._lookup: asyncio.Task[None] | None = None
+        _local_hosts[self.address, system.incarnation] = system
+        if system.endpoint is None:
+            # A host that cannot listen still serves, and dials the others.
+            with suppress(OSError, RuntimeFolderRefused, TransportError):
+                self._listen_privately()
+        if self.endpoint and self._file is None:
+            self._find_interface()
+
+    def _listen_privately(self) -> None:
+        system = self._system
+        if is_simulated(system.loop):
+            name = self.address.replace(":", "-")
+            self.endpoint = system._remote.bind(f"sim://{name}")
+            return
+        from holon_actors.actors.keyed.socket_file import socket_endpoint  # noqa: PLC0415  # for a fast start
+
+        self.endpoint = system._remote.bind(socket_endpoint())
+        self._file = _find_socket_file(self.endpoint)
+        if self._file is not None:
+            descriptor = os.open(_name_lock(self._file), os.O_RDONLY | os.O_CREAT, 0o600)
+            self._unlock = weakref.finalize(self, os.close, descriptor)
+            # The exit may still run the last hooks, and frees the lock by itself.
+            self._unlock.atexit = False
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+
+    def _find_interface(self) -> None:
+        advertised = urlsplit(endpoint_url(self.endpoint))
+        bound = urlsplit(endpoint_url(self._system._remote.addresses.bound or self.endpoint))
+        if advertised.scheme != "tcp":
+            self.interface = advertised.scheme if advertised == bound else ""
+        elif bound.scheme == "tcp" and advertised.port == bound.port:
+            host = advertised.hostname or ""
+            if _is_ip_address(host):
+                self._choose_interface([host], bound.hostname)
+            else:
+                self._lookup = self._system._start_task(self._look_up(host, bound.hostname))
+
+    async def _look_up(self, host: str, bound_host: str | None) -> None:
+        while not is_simulated(self._system.loop):
+            with suppress(OSError):
+                found = await self._system.loop.getaddrinfo(host, None)
+                self._choose_interface([str(address[0]) for *_, address in found], bound_host)
+                return
+            await asyncio.sleep(_LOOKUP_BEATS * self._system.heartbeat)
+
+    def _choose_interface(self, ip_addresses: list[str], bound_host: str | None) -> None:
+        for ip_address in ip_addresses:
+            if ip_address == bound_host or (bound_host in _WILDCARDS and has_interface(ip_address)):
+                self.interface = ip_address
+
+    def restore_file(self) -> None:
+        """Listen again if a logout or a cleaner of temporary files has removed the socket file."""
+        if self._file is not None:
+            from holon_actors.actors.keyed.socket_file import restore_if_missing  # noqa: PLC0415
+
+            restore_if_missing(self._system, self._file)
+
+    def close(self, *, may_have_entry: bool) -> None:
+        """Free the lock, as no actor is left. Its file stays for as long as an entry needs it."""
+        _local_hosts.pop((self.address, self._system.incarnation), None)
+        if self._lookup is not None:
+            self._lookup.cancel()
+        if self._file is not None and not may_have_entry:
+            _name_lock(self._file).unlink(missing_ok=True)
+        if self._unlock is not None:
+            self._unlock()
+
+
+def has_ended(entry: Entry) -> bool:
+    """Return whether the lock of a host without `bind` shows that it has ended."""
+    file = None if entry.has_bind else _find_socket_file(entry.endpoint)
+    if file is None:
+        return False
+    try:
+        with _name_lock(file).open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError:
+        return False
+    return True
+
+
+def remove_lock(entry: Entry) -> None:
+    """Remove the lock file of a host that has ended, and that the store no longer lists."""
+    file = _find_socket_file(entry.endpoint)
+    if file is not None and has_ended(entry):
+        with suppress(OSError):
+            _name_lock(file).unlink()
+
+
+def has_stopped_loop(entry: Entry) -> bool:
+    """Return whether a host is a system of this process whose event loop does not run."""
+    system = _local_hosts.get((entry.address, entry.process))
+    return system is not None and not system.loop.is_running()
+
+
+@lru_cache(maxsize=1_024)
+def has_interface(interface: str) -> bool:
+    """Return whether this machine has the `interface` of an entry."""
+    if not _is_ip_address(interface):
+        return True
+    family = socket.AF_INET6 if ":" in interface else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.bind((interface, 0))
+    except OSError:
+        return False
+    return True
+
+
+def _is_ip_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return True
+
+
+def _find_socket_file(endpoint: str) -> Path | None:
+    url = endpoint_url(endpoint) if endpoint else ""
+    return Path(url.removeprefix("ipc://")) if url.startswith("ipc://") and IS_POSIX else None
+
+
+def _name_lock(socket_file: Path) -> Path:
+    return socket_file.with_name(socket_file.name + _LOCK_SUFFIX)
