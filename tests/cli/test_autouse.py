@@ -35,7 +35,7 @@ def _private():
 def unused():
     _note("unused")
 
-@flow
+@flow(http=True)
 def greet(name: str) -> str:
     return f"hello {name}"
 
