@@ -38,7 +38,7 @@ from holon_actors import flow
 async def who() -> dict:
     return {{"pid": os.getpid(), "release": {release}}}
 
-@flow
+@flow(http=True)
 async def block() -> int:
     with open("blocked", "a") as file:
         file.write(f"{{os.getpid()}}\\n")

@@ -28,7 +28,7 @@ SOURCE = """
 import asyncio, os, pathlib
 from holon_actors import flow
 
-@flow
+@flow(http=True)
 async def who() -> dict:
     await asyncio.sleep(0.005)
     return {{"pid": os.getpid(), "release": {release}}}
@@ -39,7 +39,7 @@ def pay(cents: int) -> int:
         file.write(f"{{cents}}\\n")
     return os.getpid()
 
-@flow
+@flow(http=True)
 async def hold(name: str) -> int:
     pathlib.Path(name).write_text(str(os.getpid()))
     while not os.path.exists("go on"):

@@ -277,6 +277,8 @@ def test_the_processes_of_a_server_run_jobs_hide_the_store_and_report_its_outage
     holon, shop, start_holon
 ):
     options = ("--http", 0, "--health", 0, "--processes", 1, "--json")
+    served = SHOP.replace("@flow\nasync", "@flow(http=False)\nasync")
+    Path("shop.py").write_text(served.replace("durable=True", "durable=True, http=True"))
     server = start_holon("serve", "shop.py", *options, *STORE)
     said = json.loads(server.stdout.readline())
     assert "jobs.db" not in psutil.Process(said["pids"][0]).cmdline()

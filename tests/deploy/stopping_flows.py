@@ -14,7 +14,7 @@ async def process_id() -> int:
     return os.getpid()
 
 
-@flow
+@flow(http=True)
 def hold(path: str) -> str:
     """Create a file, and run until it is deleted."""
     marker = Path(path)

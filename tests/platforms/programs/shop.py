@@ -55,7 +55,7 @@ async def order(cents: int) -> int:
     return balance
 
 
-@flow
+@flow(http=True)
 def tick() -> None:
     Path("ticked").touch()
 
