@@ -109,8 +109,13 @@ def _has_work(cell: Cell) -> bool:
 def _has_tells(cell: Cell) -> bool:
     """Return whether an actor handles a tell of the program, or has an unread one."""
     # A thread moves an item from the queue to `current_item`, so the queue is read first.
-    items = (*unread_items(cell), cell.current_item, *cell._list_items_in_flight())
+    items = (*unread_items(cell), _get_current_item(cell), *cell._list_items_in_flight())
     return any(item is not None and is_tell_of_program(item, cell) for item in items)
+
+
+def _get_current_item(cell: Cell) -> object:
+    guard = None if cell._actor is None else cell._actor._holon_guard
+    return None if guard is not None and guard.handles_stored_work else cell.current_item
 
 
 def _list_told_calls(cell: Cell) -> list[Call]:
