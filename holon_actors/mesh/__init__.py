@@ -10,6 +10,7 @@ Replicas of a node share its name. An *instance* is the name of one replica.
 Where to make a change:
 
 - Whether a call is retried: `attempts.py`; for a stream, `streams.py`.
+- Which node has an idempotency key after another has joined: `moved_keys.py`.
 """
 
 from typing import TYPE_CHECKING

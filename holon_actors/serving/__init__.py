@@ -3,14 +3,14 @@
 The modules:
 
 - Start with `server`, which has the steps that every call takes. `call` has its input and output.
-- What is served: `catalog` has the flows, and `foreign_markers` rejects the parameters of other
-  frameworks.
+- What is served: `catalog` has the flows. `foreign_markers` rejects the parameters of other
+  frameworks, and `unresolved_hints` the hints that name nothing.
 - Before a flow runs: `authentication` and `bearer_tokens` identify the caller, and `parameters`
   matches the input. For clients, `request_models` decides which fields to send.
 - Idempotency keys: `idempotency`, and for a store `stored_answers` with `json_encoding`.
 - Other ways to run a call: `each` for a batch, and `jobs` for a durable flow.
-- Results: `delivery`, `large_results` and `response_adapters`.
-- Failures: `errors` and `entity_failures`.
+- Results: `delivery`, `large_results`, `returned_errors` and `response_adapters`.
+- Failures: `errors` and `entity_failures`. `abandoned_calls` is for a client that hangs up.
 - Start and stop: `lifecycle`, with `shield` and `last_notice`.
 - Monitoring: `health`, `statistics` and `metrics`.
 """

@@ -4,7 +4,7 @@ The modules:
 
 - Start with `serving`, which runs a server until a signal. `interface` says what it needs of one.
 - What is served: `served_flows` searches the user's files, and `durable_file` collects what a
-  store's engine needs.
+  store's engine needs. `inner_flows` finds the stages and steps among the flows.
 - `holon serve` and `holon node`: `served_file` builds the servers, and `server_group` runs them as
   one. `actor_host` accepts remote children and keys, and `node_setup` runs `--setup`.
   `voter_readiness` has a new voter wait for its hosts.
