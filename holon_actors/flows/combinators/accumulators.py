@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from copy import deepcopy
 from functools import cached_property
+from io import BytesIO, StringIO
+from types import NoneType
 from typing import Any
 
 from holon_actors.errors import ConfigError
@@ -19,12 +21,17 @@ from holon_actors.errors import ConfigError
 _CURE = "call functools.reduce in a function, which makes a new one for each run"
 
 
+def first_accumulator(initial: Any, label: str) -> AbstractContextManager[Any]:
+    """Return a block that gives the accumulator for the run within it. Raises `ConfigError`."""
+    if type(initial) in (int, float, str, NoneType):  # These common ones cannot change.
+        return nullcontext(initial)
+    if _is_hashable(initial):
+        return _unchanged(initial, label)
+    return nullcontext(_copy(initial, label))
+
+
 @contextmanager
-def first_accumulator(initial: Any, label: str) -> Iterator[Any]:
-    """Yield the accumulator for the run in the block. Raises `ConfigError`."""
-    if not _is_hashable(initial):
-        yield _copy(initial, label)
-        return
+def _unchanged(initial: Any, label: str) -> Iterator[Any]:
     before = _attribute_values(initial)
     yield initial
     if _attribute_values(initial) != before:
@@ -48,6 +55,8 @@ def _attribute_values(value: Any) -> list[Any]:
     """Return the attributes of an object as a flat list, apart from its cached properties."""
     if isinstance(value, type):
         return []
+    if isinstance(value, StringIO | BytesIO):
+        return [value.getvalue()]
     attributes = {
         name: attribute
         for name, attribute in getattr(value, "__dict__", {}).items()

@@ -63,7 +63,8 @@ class RedisStore(ClosedByBlock):
 
     A composition, lambda or `partial` without a name is identified by its parts, its code and the
     `repr` of its bound values. Name it if that `repr` does not distinguish the values. Also name it
-    if replicas use different versions of Python, where a lambda's code differs.
+    if replicas use different versions of Python, where a lambda's code differs. A cache of a bound
+    method or a closure always needs a name.
     """
 
     def __init__(self, url: str, *, prefix: str = "holon") -> None:

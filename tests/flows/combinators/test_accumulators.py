@@ -1,6 +1,7 @@
 """Each run of `reduce` starts afresh."""
 
 import functools
+import io
 import threading
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
@@ -81,3 +82,8 @@ def test_hashable_parts_stay_themselves():
 def test_a_change_of_a_hashable_accumulator_is_refused(change):
     with pytest.raises(ConfigError, match="has changed its initial Account"):
         flows.reduce(changing(change), Account())([1])
+
+
+def test_a_write_to_a_shared_buffer_is_refused():
+    with pytest.raises(ConfigError, match="has changed its initial StringIO"):
+        flows.reduce(changing(io.StringIO.write), io.StringIO())(["tea"])

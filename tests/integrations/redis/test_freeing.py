@@ -100,7 +100,7 @@ async def test_a_slow_result_is_computed_to_its_end_though_its_lock_could_not_be
         has_failed.set()
         raise ConnectionError
 
-    @flow(pure=True)
+    @flow(pure=True, name="slow")
     async def slow(x: int) -> int:
         await has_failed.wait()
         return x

@@ -37,6 +37,6 @@ async def test_a_store_keeps_a_response_unless_it_has_cookies(store, cookies, ex
     async def log_in(name: str) -> Response[int]:
         return numbered(next(numbers), cookies)
 
-    cached = flows.memoize(log_in, store=store)
+    cached = flows.memoize(flows.flow(log_in, name="log_in"), store=store)
     found = [*await asyncio.gather(cached("a"), cached("a")), await cached("a")]
     assert sorted(found, key=lambda each: each.value) == [numbered(n, cookies) for n in expected]

@@ -356,7 +356,7 @@ async def test_a_raised_rate_limit_does_not_wait_for_the_permits_of_the_rate_bef
 async def test_a_cancelled_call_ends_after_the_cleanup_of_its_cached_flow(stores) -> None:
     events = []
 
-    @flow
+    @flow(name="reserve")
     async def reserve(x: int) -> None:
         try:
             events.append("started")

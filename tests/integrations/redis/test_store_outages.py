@@ -134,7 +134,7 @@ async def test_while_writes_are_rejected_results_are_computed_and_limits_report_
 ) -> None:
     server = start_redis(version=version)
 
-    @flow(pure=True)
+    @flow(pure=True, name="fill")
     async def fill(x: int) -> int:
         server.command("CONFIG SET", setting, 1)
         return x
