@@ -152,3 +152,11 @@ def test_a_cache_of_a_bound_method_or_a_closure_needs_a_name(function: Any) -> N
 
 def test_a_cache_of_a_class_method_or_a_built_in_needs_no_name() -> None:
     assert cache_name(flow(Rates.default)) != cache_name(flow(abs))
+
+
+def test_a_closure_over_a_class_or_a_module_goes_by_that() -> None:
+    def loader_of(source: Any) -> Any:
+        return flow(lambda id: (source, id))
+
+    names = [cache_name(loader_of(source)) for source in (Rates, int, pytest, pytest)]
+    assert len(set(names)) == 3

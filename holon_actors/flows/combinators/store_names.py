@@ -58,7 +58,9 @@ def _describe_by_name(value: Any) -> str | None:
 
 
 def _describe_by_origin(value: Any) -> str | None:
-    """Describe a named flow, a function or a class, and return None for any other value."""
+    """Describe a module, a named flow, a function or a class, and return None for other values."""
+    if isinstance(value, ModuleType):
+        return value.__name__
     if isinstance(value, Flow):
         return f"{value.meta.name}@{value.meta.version}" if value._has_given_name else None
     if not isinstance(value, MethodType | type) and hasattr(value, "__wrapped__"):
@@ -74,13 +76,21 @@ def _describe_by_origin(value: Any) -> str | None:
 
 def _describe_function(function: FunctionType) -> str:
     name = f"{_module_of(function)}.{function.__qualname__}"
-    if set(function.__code__.co_freevars) - {"__class__"}:
-        raise _name_needed(function.__qualname__, "a closure")
     if "<" not in function.__qualname__:
         return name
+    captured = [_content(cell) for cell in function.__closure__ or ()]
+    if not all(map(_is_importable, captured)):
+        raise _name_needed(function.__qualname__, "a closure")
     # One `def` or `lambda` may have made many functions, and many lambdas share a name.
-    parts = [function.__code__, function.__defaults__, function.__kwdefaults__]
+    parts = [function.__code__, function.__defaults__, function.__kwdefaults__, captured]
     return name + _describe_value(parts, (), _describe_by_origin)
+
+
+def _is_importable(value: Any) -> bool:
+    """Return whether a value is a module, or a class that its name identifies."""
+    if isinstance(value, type):
+        return "<" not in value.__qualname__
+    return isinstance(value, ModuleType)
 
 
 def _module_of(value: type | FunctionType) -> str:
