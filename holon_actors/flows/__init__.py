@@ -8,7 +8,7 @@ The modules:
 - Start with `flow` and `decorator`. `fluent` has the methods that lead to `combinators/`.
 - What a flow declares: `meta`, `route`, `resources`, `stages`, `requirements` and `durations`.
 - Inputs and outcomes: `inputs`, `results`, `errors` and `retrying`.
-- What running code can read: `running`, `context` and `clock`.
+- What running code can read: `running`, `runs`, `context` and `clock`.
 - What the code of a job calls: `steps` and `job_output`.
 - Looking at a flow: `graph` and `probe`.
 - Finding a flow by its name: `loading` and `loading_errors`.

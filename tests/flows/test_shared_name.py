@@ -156,7 +156,7 @@ def test_a_cache_of_a_class_method_or_a_built_in_needs_no_name() -> None:
 
 def test_a_closure_over_a_class_or_a_module_goes_by_that() -> None:
     def loader_of(source: Any) -> Any:
-        return flow(lambda id: (source, id))
+        return flow(lambda key: (source, key))
 
     names = [cache_name(loader_of(source)) for source in (Rates, int, pytest, pytest)]
     assert len(set(names)) == 3
