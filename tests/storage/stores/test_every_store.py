@@ -136,3 +136,19 @@ def test_random_operations_give_the_results_of_the_reference_table(run, seed):
             assert found == table.read(found.now, *wanted)
 
     run(test)
+
+
+@pytest.mark.parametrize("count", [1, 100])
+def test_a_write_is_applied_only_while_its_permit_exists(run, count):
+    async def test(store):
+        def make_writes(prefix, permit):
+            return [insert(b"%s%d" % (prefix, number), permit=permit) for number in range(count)]
+
+        await store.commit([insert(b"permit")])
+        mixed = [*make_writes(b"a", b"permit"), *make_writes(b"b", b"other"), insert(b"c")]
+        assert list(await store.commit(mixed)) == [True] * count + [False] * count + [True]
+        await store.commit([Write(b"permit", 1, 2, None)])
+        assert not any(await store.commit(make_writes(b"d", b"permit")))
+        assert len(await keys_of(store)) == count + 1
+
+    run(test)

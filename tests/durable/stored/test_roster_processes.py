@@ -1,0 +1,176 @@
+"""Real hosts that find each other in their store."""
+
+import asyncio
+import json
+import sqlite3
+import subprocess
+import sys
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from holon_actors import ActorSystem, AskTimeout, ClusterClient, blocking, handler
+from holon_actors.actors.kernel.actor import Actor
+from holon_actors.durable.stored.roster_rows import read_entries
+from holon_actors.storage.addresses import store_at
+from tests.durable.stored import meter_host
+from tests.durable.stored.kit import Account, Meter
+from tests.support.last_release import THIS_VERSION
+from tests.support.short_paths import socket_directory
+
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.skipif(sys.platform == "win32", reason="socket files and signals as on POSIX"),
+]
+
+LOOPBACK = "tcp://127.0.0.1:0"
+KEYS = [f"key-{number}" for number in range(24)]
+
+
+class HostProcess:
+    def __init__(self, process):
+        self.process = process
+
+    def add(self, key, cents):
+        """Return the name of the key's host, and the key's total."""
+        print(json.dumps([key, cents]), file=self.process.stdin, flush=True)
+        return tuple(json.loads(self.process.stdout.readline()))
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+
+@pytest.fixture
+def runtime(monkeypatch):
+    with socket_directory() as directory:
+        monkeypatch.setenv("XDG_RUNTIME_DIR", str(directory))
+        yield Path(directory)
+
+
+@pytest.fixture
+def start(runtime):
+    with ExitStack() as stack:
+
+        def start(name, store, bind=""):
+            command = THIS_VERSION.command(meter_host.__name__, name, str(store), bind)
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+            process = subprocess.Popen(command, env=THIS_VERSION.environment, **pipes)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            return HostProcess(process)
+
+        yield start
+
+
+@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.services("postgres"))])
+def store(request, tmp_path):
+    if request.param == "sqlite":
+        return str(tmp_path / "bank.db")
+    return request.getfixturevalue("postgres_url")
+
+
+def count_takeovers(system):
+    (hosts,) = system._keyed.stores.values()
+    return dict(hosts.roster.takeover_counts)
+
+
+@pytest.mark.parametrize(("bind", "trouble"), [("", "ended"), (LOOPBACK, "refusing")])
+async def test_a_killed_host_is_known_by_its_lock_or_by_its_socket(
+    start, store, runtime, bind, trouble
+):
+    first = start("first", store, bind)
+    assert await asyncio.to_thread(first.add, "ada", 0) == ("first", 0)
+    async with ActorSystem("second") as second, ClusterClient(store=store) as client:
+        second.cluster.host(Meter, store=store)
+        for caller in (second.cluster, client):
+            assert await caller.ref(Meter, "ada").ask(Meter.locate(), timeout=60) == "first"
+        first.kill()
+        for caller in (client, second.cluster):
+            assert await caller.ref(Meter, "ada").ask(Meter.locate(), 60, id="after") == "second"
+        assert count_takeovers(second) == {trouble: 1}
+    assert not list(runtime.rglob("*.lock"))
+    with closing(store_at(store)) as opened:
+        assert await read_entries(opened) == []
+
+
+def test_a_lost_socket_file_costs_a_host_no_change(start, tmp_path, runtime):
+    server = start("server", tmp_path / "bank.db")
+    assert server.add("ada", 5) == ("server", 5)
+    for file in runtime.rglob("*.entities*"):
+        file.unlink()
+    assert start("script", tmp_path / "bank.db").add("ada", 1) == ("server", 6)
+
+
+async def test_a_copy_of_a_store_does_not_lead_to_the_hosts_of_the_original(start, tmp_path):
+    original = start("original", tmp_path / "bank.db", LOOPBACK)
+    await asyncio.to_thread(original.add, "ada", 0)
+    copy = tmp_path / "copy.db"
+    with closing(sqlite3.connect(tmp_path / "bank.db")) as source:
+        source.execute("VACUUM INTO ?", (str(copy),))
+    async with ClusterClient(store=copy) as client:
+        with pytest.raises(AskTimeout):
+            await client.ref(Meter, "ada").ask(Meter.add(100), timeout=0.5)
+        tester = start("tester", copy)
+        assert await asyncio.to_thread(tester.add, "ada", 7) == ("tester", 7)
+        assert await client.ref(Meter, "ada").ask(Meter.add(1), timeout=60) == 8
+    assert await asyncio.to_thread(original.add, "ada", 0) == ("original", 0)
+
+
+def test_a_blocking_client_needs_only_the_store(start, tmp_path):
+    with blocking.ClusterClient(store=tmp_path / "bank.db") as client:
+        start("host", tmp_path / "bank.db")
+        assert client.ref(Meter, "ada").ask(Meter.add(3), timeout=60) == 3
+
+
+async def test_a_host_that_cannot_listen_serves_and_dials_the_others(tmp_path, runtime, start):
+    store = tmp_path / "bank.db"
+    async with ActorSystem("deaf") as deaf:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("holon_actors.actors.keyed.socket_file.socket_endpoint", fail_to_listen)
+            deaf.cluster.host(Meter, store=store)
+        assert await deaf.cluster.ref(Meter, "ada").ask(Meter.add(5), timeout=60) == 5
+        assert await asyncio.to_thread(start("script", store).add, "ada", 1) == ("deaf", 6)
+
+
+def fail_to_listen():
+    raise PermissionError("a read-only file system")
+
+
+def test_a_system_whose_loop_has_ended_holds_up_no_successor(tmp_path, runtime):
+    async def add(system):
+        system.cluster.host(Account, store=tmp_path / "bank.db")
+        return await system.cluster.ref(Account, "ada").ask(Account.add(1), timeout=60)
+
+    async def add_and_close():
+        async with ActorSystem("second") as system:
+            return await add(system), count_takeovers(system)
+
+    abandoned = ActorSystem("first")
+    with asyncio.Runner() as runner:
+        runner.run(add(abandoned))
+        assert asyncio.run(add_and_close()) == (2, {"refusing": 1})
+        runner.run(abandoned.shutdown())
+
+
+async def test_the_reference_of_a_child_does_not_bypass_the_lease(tmp_path, runtime):
+    class Session(Actor):
+        @handler
+        def check(self) -> bool:
+            return self.system._keyed.names["Room"].host.has_lease()
+
+    class Room(Account):
+        @handler
+        def open(self) -> None:
+            sessions.append(self.spawn(Session))
+
+    sessions = []
+    async with ActorSystem("host") as system:
+        system.cluster.host(Room, store=tmp_path / "bank.db")
+        await system.cluster.ref(Room, "lobby").ask(Room.open(), timeout=60)
+        assert await sessions[0].ask(Session.check(), timeout=60)
+        (hosts,) = system._keyed.stores.values()
+        hosts.roster.lease.valid_until = 0.0
+        system._keyed.follow_store_leases()
+        assert await sessions[0].ask(Session.check(), timeout=60)

@@ -1,0 +1,117 @@
+"""A bug for each rule that keeps a stored actor from running twice, or from being stale."""
+
+import math
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from holon_actors.actors.keyed.core import suspicion
+from holon_actors.actors.keyed.core.arbitration import Arbitration
+from holon_actors.actors.keyed.core.entries import Listed
+from holon_actors.actors.keyed.core.ownership import Ownership
+from holon_actors.actors.keyed.core.roster import Roster
+from holon_actors.actors.keyed.core.store_lease import StoreLease
+from holon_actors.actors.keyed.gate import LeaseGate
+from holon_actors.durable.stored.core.rows import KeyRows
+from tests.actors.keyed import test_roster
+from tests.durable.stored import test_takeovers
+from tests.durable.stored.takeovers import no_reply_is_stale
+from tests.planted.kit import assert_found
+
+# `test_right_programs.py` runs this one without a bug.
+scenario = partial(no_reply_is_stale, faults=["kill"])
+
+detect_removal = Roster.detect_removal
+grant = StoreLease.grant
+take_read = Roster.take_read
+write = KeyRows.write
+
+
+def does_nothing(*_, **__):
+    pass
+
+
+def grants_for_ever(lease, _, now):
+    grant(lease, math.inf, now)
+
+
+def overlooks_its_removal(roster):
+    detect_removal(roster)
+    return False
+
+
+def takes_any_claim(_, claimed):
+    return claimed
+
+
+def counts_from_the_end(roster, entries, _, now):
+    take_read(roster, entries, now, now)
+
+
+def overlooks_its_mark(roster, entries, started_at, now):
+    listed = entries.get(roster.own.number)
+    if listed is not None:
+        unmarked = Listed(replace(listed.entry, is_marked=False), listed.version)
+        entries = {**entries, roster.own.number: unmarked}
+    take_read(roster, entries, started_at, now)
+
+
+def requires_no_permit(rows, _):
+    return write(rows)
+
+
+BUGS = {
+    "a lease never ends": (StoreLease, "grant", grants_for_ever, ["freeze"], "twice|stale"),
+    "a step needs no lease": (LeaseGate, "check", does_nothing, ["freeze"], "twice"),
+    "a removed host goes on": (
+        Roster,
+        "detect_removal",
+        overlooks_its_removal,
+        ["freeze"],
+        "twice|stale",
+    ),
+    "a write needs no permit": (KeyRows, "write", requires_no_permit, ["late commit"], "stale"),
+    "a claim is not awaited": (
+        Ownership,
+        "_find_uncontested",
+        takes_any_claim,
+        ["deploy"],
+        "twice|stale",
+    ),
+}
+
+
+@pytest.mark.matrix("a lease never ends", "a write needs no permit")
+@pytest.mark.parametrize("bug", BUGS)
+def test_the_bug_is_found(bug, monkeypatch):
+    owner, name, replacement, faults, symptom = BUGS[bug]
+    monkeypatch.setattr(owner, name, replacement)
+    with_bug = partial(no_reply_is_stale, faults=faults)
+    assert_found(with_bug, Exception, symptom, steps_max=10**7, check_determinism=False)
+
+
+# A host is rarely removed so soon after its last read, so only the core's property finds these.
+CORE_BUGS = {
+    "a lease counts from the end of its read": (Roster, "take_read", counts_from_the_end),
+    "a mark does not end the lease": (Roster, "take_read", overlooks_its_mark),
+    "a removal does not outwait the lease": (suspicion, "_CLOCK_MARGIN", 0.5),
+}
+
+
+@pytest.mark.parametrize("bug", CORE_BUGS)
+def test_the_bug_of_the_core_is_found(bug, monkeypatch):
+    monkeypatch.setattr(*CORE_BUGS[bug])
+
+    def check_all_seeds():
+        for seed in range(50):
+            test_roster.check_that_no_removed_host_has_a_lease(seed)
+
+    with pytest.raises(AssertionError, match="a removed host has its lease"):
+        check_all_seeds()
+
+
+def test_an_example_finds_a_host_that_keeps_its_tasks_while_it_is_cut_off(monkeypatch):
+    monkeypatch.setattr(Arbitration, "_is_cut_off", lambda _: False)
+    with pytest.raises(AssertionError):
+        test_takeovers.test_a_host_that_is_cut_off_ends_its_tasks_before_their_successors_start()
