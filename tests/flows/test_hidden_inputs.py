@@ -8,6 +8,12 @@ import pytest
 from pydantic import BaseModel, Field, field_serializer, field_validator, model_serializer
 
 from holon_actors import DurableEngine, Engine, FlowInputError, flow
+from holon_actors.durable.admin.plain_values import (
+    read_secret_flows,
+    record_secret_flows,
+    shown_input,
+)
+from holon_actors.durable.codec import encode_input
 from holon_actors.flows.signatures.schema import masked_input, takes_secrets
 from holon_actors.util.tracebacks import traceback_text
 
@@ -115,3 +121,11 @@ async def test_an_error_still_quotes_a_field_that_is_not_hidden():
     async with Engine() as engine:
         with pytest.raises(FlowInputError, match="got 'many'"):
             await engine.execute(taking(Excluded), {"card": CARD, "cents": "many"})
+
+
+async def test_operators_do_not_see_the_unvalidated_input_of_a_job():
+    async with DurableEngine(":memory:", [taking(Excluded)]) as engine:
+        connection = engine._jobs.connection
+        await record_secret_flows(connection, engine._registry)
+        data = encode_input(None, {"card": CARD}).data
+        assert CARD not in repr(shown_input(data, "pay", await read_secret_flows(connection)))

@@ -19,7 +19,7 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import JobEnd, Stored, keys
-from holon_actors.flows.signatures.schema import takes_secrets
+from holon_actors.flows.signatures.schema import takes_private_input, takes_secrets
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.values.secret_types import MASK
 
@@ -88,25 +88,30 @@ async def _result_of(client: JobClient, job_id: str) -> bytes:
 
 
 async def record_secret_flows(connection: StoreConnection, registry: Registry) -> None:
-    """Add a row for each flow that takes secrets. It stays, as jobs outlive engines."""
+    """Add a row for each flow that takes secrets or hidden fields. It stays, as jobs outlive
+    engines.
+    """
     flows = [(entry.name, entry.flow) for entry in registry.catalog]
     for name, imported in registry.imported.items():
         flows += [(name, flow) for flow in imported.values()]
-    for name in [name for name, flow in flows if takes_secrets(flow)]:
-        key = _PREFIX + keys.text(name)
+    for name, flow in flows:
+        if not takes_private_input(flow):
+            continue
+        # An exported history has hidden fields, and looks only for the key without the suffix.
+        key = _PREFIX + keys.text(name) + (b"" if takes_secrets(flow) else b"hidden")
         version = connection.new_row_version()
         async with connection.time_limit():
             await connection.write_now(Write(key, ABSENT, version, name.encode()))
 
 
 async def read_secret_flows(connection: StoreConnection) -> frozenset[str]:
-    """Return the names of the flows that take secrets."""
+    """Return the names of the flows that take secrets or hidden fields."""
     (rows,) = (await connection.read([keys.under(_PREFIX)])).rows
     return frozenset(row.value.decode() for row in rows)
 
 
 def shown_input(data: bytes, flow: str, secret_flows: Collection[str]) -> Plain:
-    """Return the stored input of a job, or a mask if it may have a secret."""
+    """Return the stored input of a job, or a mask if it may have a secret or a hidden field."""
     if flow in secret_flows and not values.is_validated(data):
         return Plain(None, MASK)
     return plain_of(data)
