@@ -33,7 +33,7 @@ from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import Flow, FlowInputError, coerce_input
 from holon_actors.flows.inputs import parameters_of
 from holon_actors.flows.signatures.json_input import FittedInput, InputTypes
-from holon_actors.flows.signatures.schema import takes_secrets
+from holon_actors.flows.signatures.schema import takes_private_input
 
 _ABSENT = object()  # in place of a cell that is left out
 _INLINE = "inline input"
@@ -212,7 +212,7 @@ class FlowInput:
                 text, notes=(f"{shortened(source)!r} is not a file, so it is read as text",)
             )
         # The errors below would quote the text, which may be a secret. The flow rejects it instead.
-        if takes_secrets(self.flow):
+        if takes_private_input(self.flow):
             return text
         if source[0] in _NUMBER_STARTS:
             self._reject_number(source)

@@ -22,7 +22,7 @@ from holon_actors.cli.formats.spellings import Kind, find_doubtful_point, has_de
 from holon_actors.cli.input.arguments import rejected_cells
 from holon_actors.cli.input.row_types import row_type_of
 from holon_actors.flows import Flow, FlowInputError
-from holon_actors.flows.signatures.schema import takes_secrets
+from holon_actors.flows.signatures.schema import takes_private_input
 
 Rows = list[dict[str, str]]
 
@@ -70,7 +70,9 @@ class InputTable:
         if literal is not None and self._is_accepted(literal.rows):
             return literal
         try:
-            return read_sheet(text, self._where, self._row_type, has_secrets=takes_secrets(flow))
+            return read_sheet(
+                text, self._where, self._row_type, has_secrets=takes_private_input(flow)
+            )
         except InputRejected:
             # A flow that iterates may stop before the invalid row, such as a line of totals.
             if literal and self._row_type.is_lazy and not self._odd_keys(literal.rows[:1]):
