@@ -2,17 +2,20 @@
 
 import os
 from collections.abc import AsyncIterator
+from pathlib import Path
 from uuid import uuid4
 
 from counters import Counter
 
 from holon_actors import ClusterClient, Curve, current_call, flow, needs, resource
 
+STORE = Path(os.environ["GATEWAY_STORE_FILE"]).read_text().strip()
+
 
 @resource
 async def client() -> AsyncIterator[ClusterClient]:
     security = Curve(os.environ["GATEWAY_KEY"], authorized=os.environ["GATEWAY_AUTHORIZED"])
-    async with ClusterClient(os.environ["GATEWAY_SEEDS"], security=security) as keys:
+    async with ClusterClient(store=STORE, security=security) as keys:
         # A new gateway must not become ready unless it can reach a host. This ask changes nothing.
         await keys.ref(Counter, "probe").ask(Counter.add(0), timeout=60)
         yield keys

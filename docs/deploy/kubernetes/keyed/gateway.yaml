@@ -1,4 +1,4 @@
-# The gateways take HTTP requests, and ask the keys. They are clients of the cluster, and no members.
+# The gateways take HTTP requests, and ask the keys. They find the hosts in the store.
 apiVersion: v1
 kind: Service
 metadata:
@@ -40,14 +40,8 @@ spec:
           image: holon
           args: [serve, /flows/gateway.py, --http, "0.0.0.0:8000", --json]
           env:
-            - name: POD_NAMESPACE
-              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             # gateway.py reads these three.
-            - name: GATEWAY_SEEDS
-              value: >-
-                tcp://holon-voter-0.holon-voter.$(POD_NAMESPACE):7400?peer=voter,
-                tcp://holon-voter-1.holon-voter.$(POD_NAMESPACE):7400?peer=voter,
-                tcp://holon-voter-2.holon-voter.$(POD_NAMESPACE):7400?peer=voter
+            - { name: GATEWAY_STORE_FILE, value: /store/store-url }
             - { name: GATEWAY_KEY, value: /keys/own/gateway.key_secret }
             - { name: GATEWAY_AUTHORIZED, value: /keys/known }
             - { name: HOLON_TOKENS_FILE, value: /secrets/tokens }
@@ -82,6 +76,7 @@ spec:
             - { name: flows, mountPath: /flows, readOnly: true }
             - { name: own-key, mountPath: /keys/own, readOnly: true }
             - { name: known-keys, mountPath: /keys/known, readOnly: true }
+            - { name: store, mountPath: /store, readOnly: true }
             - { name: secrets, mountPath: /secrets, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
@@ -91,6 +86,8 @@ spec:
           secret: { secretName: holon-gateway-key, defaultMode: 0440 }
         - name: known-keys
           secret: { secretName: holon-keyed-known-keys, defaultMode: 0440 }
+        - name: store
+          secret: { secretName: holon-keyed-store, defaultMode: 0440 }
         - name: secrets
           secret: { secretName: holon-gateway-tokens, defaultMode: 0440 }
         - name: tmp
