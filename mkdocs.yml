@@ -105,9 +105,9 @@ nav:
           - dispatchers.md
           - how-to/test-actors.md
       - Many hosts:
+          - stored-actors.md
           - Nodes and membership: nodes.md
           - keyed-actors.md
-          - stored-actors.md
           - remote-children.md
       - Flows:
           - tour.md

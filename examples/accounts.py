@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from holon_actors import ActorSystem, StoredActor, handler
 
+STORE = "accounts.db"  # Several machines need "postgresql://..." instead.
 OPENING_CENTS = 100_000
 
 
@@ -37,5 +38,4 @@ class Account(StoredActor[Balance], raises=ValueError):
 
 
 def setup(system: ActorSystem) -> None:
-    # Hosts on several machines need "postgresql://..." instead.
-    system.cluster.host(Account, store="accounts.db")
+    system.cluster.host(Account, store=STORE)

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import accounts
-from accounts import OPENING_CENTS, Account
+from accounts import OPENING_CENTS, STORE, Account
 from demo_cluster import HOLON, TIMEOUT_S, DemoFailed, Process, variables_for
 
 from holon_actors import blocking
@@ -21,15 +21,14 @@ KEYS = [f"user-{number}" for number in range(60)]
 class Hosts:
     """The `holon node` processes that host the accounts. They are killed when `stack` closes."""
 
-    def __init__(self, stack: ExitStack, directory: Path, seed: str) -> None:
+    def __init__(self, stack: ExitStack, directory: Path) -> None:
         self._stack = stack
         self._directory = directory
-        self._seed = seed
         self.processes: dict[str, Process] = {}
 
     def start(self, name: str) -> None:
         command = [*HOLON, "node", accounts.__file__, f"--setup={accounts.__file__}:setup"]
-        command += [f"--name={name}", f"--join={self._seed}", "--non-voter", "--json"]
+        command += [f"--name={name}", "--json"]
         variables = variables_for(self._directory)
         with (self._directory / "server.log").open("a") as log:
             process = subprocess.Popen(  # noqa: S603
@@ -51,8 +50,8 @@ class Caller:
     It repeats no call and catches no error, so a call that fails ends the demo.
     """
 
-    def __init__(self, system: blocking.ActorSystem, hosts: Hosts) -> None:
-        self._refs = {key: system.cluster.ref(Account, key) for key in KEYS}
+    def __init__(self, client: blocking.ClusterClient, hosts: Hosts) -> None:
+        self._refs = {key: client.ref(Account, key) for key in KEYS}
         self._hosts = hosts
         self._random = random.Random()  # noqa: S311
         self._expected_cents = dict.fromkeys(KEYS, OPENING_CENTS)
@@ -109,13 +108,10 @@ def show_keyed_actors(directory: Path) -> None:
     # The caller would warn of each link that the demo ends on purpose.
     logging.getLogger("holon_actors").setLevel(logging.ERROR)
     with ExitStack() as stack:
-        # A system that `holon attach` can find would leave a directory outside of the demo's own.
-        system = blocking.ActorSystem(
-            "demo", bind="tcp://127.0.0.1:0", ask_timeout=TIMEOUT_S, attach=False
-        )
-        stack.enter_context(system)
-        hosts = Hosts(stack, directory, f"tcp://{system.endpoint}")
-        caller = Caller(system, hosts)
+        client = blocking.ClusterClient(store=directory / STORE, ask_timeout=TIMEOUT_S)
+        stack.enter_context(client)
+        hosts = Hosts(stack, directory)
+        caller = Caller(client, hosts)
         for name in ("east", "west", "south"):
             hosts.start(name)
         print(f"1. Start three hosts, and keep moving money between {len(KEYS)} accounts")

@@ -5,8 +5,9 @@ import json
 from dataclasses import dataclass
 
 import pytest
+from holon_transports.keys import write_key_pair
 
-from holon_actors import DurableEngine, Entity
+from holon_actors import DurableEngine, Entity, blocking
 from tests.deploy.probing import running, wait_for_readiness
 from tests.support.ports import free_ports
 
@@ -152,6 +153,33 @@ def test_a_node_with_flows_and_a_voter_are_ready_without_a_lease(run_node, sourc
     options = (f"--join=tcp://127.0.0.1:{port}", "--heartbeat=0.5s")
     with run_node(source, "--port=0", *role, *options) as node:
         wait_for(node, "ok")
+
+
+def test_hosts_of_stored_actors_need_neither_seeds_nor_ports(run_node, tmp_path):
+    store = tmp_path / "counts.db"
+    with (
+        blocking.ClusterClient(store=store, ask_timeout=60) as keys,
+        run_node(STORED, f"--store={store}") as survivor,
+    ):
+        tallies = [keys.ref("Tally", str(number)) for number in range(20)]
+        with run_node(STORED, f"--store={store}") as killed:
+            wait_for(survivor, "ok")
+            wait_for(killed, "ok")
+            assert {tally.ask(1) for tally in tallies} == {1}
+        assert {tally.ask(1, id="second") for tally in tallies} == {2}
+
+
+def test_a_host_is_not_ready_while_it_cannot_reach_the_other_host_of_its_store(run_node, tmp_path):
+    store = f"--store={tmp_path / 'counts.db'}"
+    keys = tmp_path / "keys"
+    write_key_pair(keys, "app")
+    with run_node(
+        STORED, store, f"--security={keys}/app.key_secret", f"--authorized={keys}"
+    ) as old:
+        wait_for(old, "ok")
+        with run_node(STORED, store) as keyless:
+            wait_for(keyless, "cannot reach another host of its store")
+            wait_for(old, "ok")
 
 
 @pytest.mark.parametrize(

@@ -143,8 +143,7 @@ def test_the_how_to_states_what_its_pods_request() -> None:
     surge_pods = []
     for workload in workloads(KEYED):
         pods += [workload] * workload["spec"]["replicas"]
-        if workload["kind"] == "Deployment":
-            surge_pods += [workload] * workload["spec"]["strategy"]["rollingUpdate"]["maxSurge"]
+        surge_pods += [workload] * workload["spec"]["strategy"]["rollingUpdate"]["maxSurge"]
     page = " ".join(HOW_TO.read_text().split())
     assert f"request {describe_requests(pods)}," in page
     assert f"needs {describe_requests(surge_pods)} more" in page
@@ -207,23 +206,17 @@ def test_coordinators_and_workers_know_the_addresses_of_all_pods() -> None:
     assert joined == [f"{address}?peer=coordinator" for address in advertised]
 
 
-def test_all_pods_have_the_addresses_of_the_voters_as_seeds() -> None:
-    voters, hosts, gateways = workloads(KEYED)
-    service = documents(KEYED)[0]
-    name, spec = voters["metadata"]["name"], voters["spec"]
-    assert spec["serviceName"] == service["metadata"]["name"]
-    assert service["spec"]["publishNotReadyAddresses"]
-    pods = [f"{name}-{number}" for number in range(spec["replicas"])]
-    advertised = [environment_of(voters, pod)["HOLON_ADVERTISE"] for pod in pods]
-    assert advertised == [f"tcp://{pod}.{spec['serviceName']}.{NAMESPACE}:7400" for pod in pods]
-    seeds = ", ".join(f"{address}?peer=voter" for address in advertised)
-    assert environment_of(voters, "pod")["HOLON_NODE_JOIN"] == seeds
-    assert environment_of(hosts, "pod")["HOLON_NODE_JOIN"] == seeds
-    assert environment_of(gateways, "pod")["GATEWAY_SEEDS"] == seeds
+def test_hosts_and_gateways_find_each_other_by_one_store_alone() -> None:
+    hosts, gateways = workloads(KEYED)
+    assert "HOLON_NODE_JOIN" not in environment_of(hosts, "pod")
+    for workload in (hosts, gateways):
+        volumes = workload["spec"]["template"]["spec"]["volumes"]
+        secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
+        assert "holon-keyed-store" in secrets
 
 
 def test_hosts_advertise_their_ip_addresses() -> None:
-    _, hosts, _ = workloads(KEYED)
+    hosts, _ = workloads(KEYED)
     assert environment_of(hosts, "pod")["HOLON_ADVERTISE"] == "tcp://pod.ip:7400"
 
 

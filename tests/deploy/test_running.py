@@ -40,8 +40,7 @@ from tests.support.ports import free_ports
 from tests.support.services.redis import RedisServer
 
 COORDINATORS, WORKERS = workloads(KUBERNETES)
-VOTERS, HOSTS, GATEWAYS = workloads(KEYED)
-VOTER_PODS = [f"holon-voter-{number}" for number in range(3)]
+HOSTS, GATEWAYS = workloads(KEYED)
 LOG_FIELDS = {"time", "level", "logger", "message"}
 
 
@@ -212,8 +211,8 @@ class KeyedCluster(Deployed):
         (folder / "secrets").mkdir()
         (folder / "secrets/store-url").write_text(f"{folder / 'counts.db'}\n")
         (folder / "secrets/tokens").write_text("a-token\n")
-        self.add_keys(KEYED, "voter", "host", "gateway", "ops")
-        pods = [*VOTER_PODS, "host-old", "host-new", "gateway-member"]
+        self.add_keys(KEYED, "host", "gateway", "ops")
+        pods = ["host-old", "host-new"]
         self.ports = dict(zip(pods, free_ports(len(pods)), strict=True))
         self.processes: dict[str, Process] = {}
 
@@ -236,19 +235,16 @@ class KeyedCluster(Deployed):
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[KeyedCluster]:
-    """Three voters and the pod "host-old"."""
+    """The pod "host-old"."""
     async with AsyncExitStack() as running:
         cluster = KeyedCluster(tmp_path, running)
-        await asyncio.gather(*(cluster.start_ready(VOTERS, pod) for pod in VOTER_PODS))
         await cluster.start_ready(HOSTS, "host-old")
         yield cluster
 
 
-async def test_a_count_outlasts_a_deploy_of_a_voter_and_of_the_host(cluster: KeyedCluster) -> None:
+async def test_a_count_outlasts_a_deploy_of_the_host(cluster: KeyedCluster) -> None:
     gateway = await cluster.start_gateway(GATEWAYS, "gateway-x")
     assert await gateway.call("/count", "ada") == 1
-    await cluster.stop(VOTER_PODS[0])
-    await cluster.start_ready(VOTERS, VOTER_PODS[0])
     await cluster.start_ready(HOSTS, "host-new")
     await cluster.stop("host-old")
     assert await gateway.call("/count", "ada") == 2

@@ -79,23 +79,23 @@ async def test_the_coordinator_and_the_worker_run_a_flow(start_unit, tmp_path):
         assert await client.execute("count_words", "a few words") == 3
 
 
-async def test_the_voter_the_host_and_the_gateway_serve_a_key(start_unit, tmp_path):
-    known = create_keys(tmp_path, "voter", "host", "gateway", "ops")
+async def test_the_host_and_the_gateway_serve_a_key(start_unit, tmp_path):
+    known = create_keys(tmp_path, "host", "gateway", "ops")
     for name in ("counters.py", "gateway.py"):
         shutil.copy(KEYED / name, tmp_path)
     (tmp_path / "tokens").write_text("a-token\n")
     (tmp_path / "store-url").write_text(f"{tmp_path / 'counts.db'}\n")
-    voter, host = (f"tcp://127.0.0.1:{port}" for port in free_ports(2))
-    seed = f"{voter}?peer=voter"
-    start_unit("voter", HOLON_BIND=voter, HOLON_ADVERTISE=voter, HOLON_NODE_JOIN=seed)
-    said = start_unit("host", HOLON_BIND=host, HOLON_ADVERTISE=host, HOLON_NODE_JOIN=seed)
+    (port,) = free_ports(1)
+    host = f"tcp://127.0.0.1:{port}"
+    said = start_unit("host", HOLON_BIND=host, HOLON_ADVERTISE=host)
     await wait_for_readiness(said["health"], "ok")
-    ask = ("ask", seed, "/keyed/Counter/ada", '{"type": "add", "amount": 3}', "--timeout=60")
+    message = '{"type": "add", "amount": 3}'
+    ask = ("ask", f"{host}?peer=host", "/keyed/Counter/ada", message, "--timeout=60")
     keys = (f"--security={tmp_path / 'ops.key_secret'}", f"--authorized={known}")
     command = [sys.executable, "-m", "holon_actors", *ask, *keys]
     asked = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
     assert asked.stdout.strip() == "3", asked.stderr
-    address = start_unit("gateway", GATEWAY_SEEDS=seed)["http"]
+    address = start_unit("gateway")["http"]
     async with HttpClient(address, headers={"Authorization": "Bearer a-token"}) as client:
         assert await client.call("/count", "ada") == 4
 

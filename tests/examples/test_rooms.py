@@ -11,7 +11,6 @@ import aiohttp
 import pytest
 
 from tests.examples.pages import REPOSITORY
-from tests.support.ports import free_ports
 from tests.support.short_paths import socket_directory
 from tests.support.waiting import until
 
@@ -20,6 +19,7 @@ pytestmark = [pytest.mark.system, pytest.mark.timeout(240)]
 ROOMS = REPOSITORY / "examples" / "rooms" / "rooms.py"
 KEYS = [f"room-{number}" for number in range(6)]
 NAMES = ["ada", "bob"]
+HOSTS = ["east", "west", "south"]
 
 
 class Deployment:
@@ -28,22 +28,21 @@ class Deployment:
     def __init__(self, stack, directory):
         self._stack = stack
         self._directory = directory
-        self.seeds = [f"tcp://127.0.0.1:{port}" for port in free_ports(3)]
         self.hosts = {}
 
-    async def start_host(self, seed):
-        arguments = ["node", str(ROOMS), f"--setup={ROOMS}:setup", f"--bind={seed}", "--json"]
-        self.hosts[seed] = self._start("holon_actors", *arguments)
-        assert await asyncio.to_thread(self.hosts[seed].stdout.readline)
+    async def start_host(self, name):
+        arguments = ["node", str(ROOMS), f"--setup={ROOMS}:setup", "--json"]
+        self.hosts[name] = self._start("holon_actors", *arguments)
+        assert await asyncio.to_thread(self.hosts[name].stdout.readline)
 
-    async def deploy_host(self, seed):
-        self.hosts[seed].terminate()
-        assert await asyncio.to_thread(self.hosts[seed].wait) == 0
-        await self.start_host(seed)
+    async def deploy_host(self, name):
+        self.hosts[name].terminate()
+        assert await asyncio.to_thread(self.hosts[name].wait) == 0
+        await self.start_host(name)
 
-    async def kill_host(self, seed):
-        self.hosts[seed].kill()
-        await asyncio.to_thread(self.hosts[seed].wait)
+    async def kill_host(self, name):
+        self.hosts[name].kill()
+        await asyncio.to_thread(self.hosts[name].wait)
 
     def start_gateway(self):
         with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -54,7 +53,6 @@ class Deployment:
 
     def _start(self, *arguments, **options):
         variables = os.environ | {
-            "HOLON_NODE_JOIN": ",".join(self.seeds),
             "PYTHONPATH": os.pathsep.join([str(REPOSITORY), str(ROOMS.parent)]),
             "XDG_RUNTIME_DIR": self._directory,
         }
@@ -102,7 +100,7 @@ async def wait_for_more_lines(clients):
 
 @pytest.mark.full
 async def test_no_client_misses_a_line_while_every_host_is_deployed_and_one_is_killed(deployment):
-    await asyncio.gather(*map(deployment.start_host, deployment.seeds))
+    await asyncio.gather(*map(deployment.start_host, HOSTS))
     gateways = {name: deployment.start_gateway() for name in NAMES}
     async with aiohttp.ClientSession() as session, AsyncExitStack() as connections:
 
@@ -117,10 +115,10 @@ async def test_no_client_misses_a_line_while_every_host_is_deployed_and_one_is_k
             for client in clients:
                 tasks.create_task(client.talk(is_over))
             await wait_for_more_lines(clients)
-            for seed in deployment.seeds:
-                await deployment.deploy_host(seed)
+            for name in HOSTS:
+                await deployment.deploy_host(name)
                 await wait_for_more_lines(clients)
-            await deployment.kill_host(deployment.seeds[0])
+            await deployment.kill_host(HOSTS[0])
             await wait_for_more_lines(clients)
             is_over.set()
 

@@ -1,24 +1,26 @@
 """A process that calls half of the `ledgers`, and follows their histories.
 
-The caller "member" joins the cluster, and "client" is a `ClusterClient`. It reads the names of the
-methods of `Caller` from its input, one on each line, and prints each result as a line of JSON.
+Each is a `ClusterClient`. The caller "client" finds the hosts in the store, and "seeded" has them
+as its seeds. A caller reads the names of the methods of `Caller` from its input, one on each line,
+and prints each result as a line of JSON.
 """
 
 import asyncio
 import json
+import os
 import sys
 from collections import Counter
-from contextlib import AsyncExitStack, suppress
+from contextlib import suppress
 from dataclasses import asdict
 from itertools import count
 from pathlib import Path
 
-from holon_actors import ActorError, ActorSystem, ClusterClient, Curve
+from holon_actors import ActorError, ClusterClient, Curve
 from holon_actors.durable import StoreUnavailable
 from tests.durable.stored.ledger_record import Seen, Stored
 from tests.durable.stored.ledgers import KEYS, Ledger
 
-KEYS_OF_CALLER = {"member": KEYS[::2], "client": KEYS[1::2]}
+KEYS_OF_CALLER = {"seeded": KEYS[::2], "client": KEYS[1::2]}
 PAUSE_S = 0.25  # A pace like this leaves the cores to the servers.
 FAILURES = (ActorError, StoreUnavailable)
 
@@ -104,18 +106,13 @@ async def read_ledger(ledger):
         await asyncio.sleep(PAUSE_S)
 
 
-async def serve(name, bind, seeds, key_directory):
+async def serve(name, seeds, key_directory):
     security = Curve(Path(key_directory, f"{name}.key_secret"), authorized=key_directory)
     orders = asyncio.StreamReader()
     loop = asyncio.get_running_loop()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(orders), sys.stdin)
-    async with AsyncExitStack() as stack:
-        if name == "client":
-            cluster = await stack.enter_async_context(ClusterClient(seeds, security=security))
-        else:
-            system = ActorSystem(name, bind=bind, security=security, attach=False)
-            cluster = (await stack.enter_async_context(system)).cluster
-            await cluster.join(seeds.split(","), timeout=60, voter=False)
+    origin = {"store": os.environ["LEDGERS_STORE"]} if name == "client" else {"seeds": seeds}
+    async with ClusterClient(**origin, security=security) as cluster:
         caller = Caller({key: cluster.ref(Ledger, key) for key in KEYS_OF_CALLER[name]})
         # An unexpected error of a writer or a follower ends the process, and so fails the test.
         async with asyncio.TaskGroup() as tasks:

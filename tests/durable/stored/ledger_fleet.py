@@ -1,4 +1,4 @@
-"""Runs `ledgers` on three voters, three hosts, two callers and PostgreSQL.
+"""Runs `ledgers` on three hosts, two callers and PostgreSQL.
 
 Each of those has a network namespace of its own, and the nodes have keys. The test's process is
 outside of that network. It reaches the callers through pipes, and PostgreSQL by a Unix socket.
@@ -25,7 +25,6 @@ from tests.support.services.postgres import PASSWORD, USER, PostgresServer
 from tests.support.services.server import ServiceMissing, skip_or_fail
 from tests.support.short_paths import socket_directory
 
-VOTERS = ("voter0", "voter1", "voter2")
 HOSTS = ("host0", "host1", "host2")
 CALLERS = tuple(ledger_callers.KEYS_OF_CALLER)
 DATABASE = "database"
@@ -60,22 +59,20 @@ class Fleet:
         self._directory = directory
         self._setup = setup
         self._keys = directory / "keys"
-        for name in (*VOTERS, *HOSTS, *CALLERS):
+        for name in (*HOSTS, *CALLERS):
             write_key_pair(self._keys, name)
-        self._seeds = ",".join(f"tcp://{network.endpoint(name)}?peer={name}" for name in VOTERS)
+        self._seeds = ",".join(f"tcp://{network.endpoint(name)}?peer={name}" for name in HOSTS)
 
     async def start(self, name):
-        bind = f"tcp://{self.network.endpoint(name)}"
         if name in CALLERS:
-            arguments = (name, bind, self._seeds, str(self._keys))
+            arguments = (name, self._seeds, str(self._keys))
             command = THIS_VERSION.command(ledger_callers.__name__, *arguments)
         else:
-            command = [sys.executable, "-m", "holon_actors", "node", "--json"]
-            command += [f"--name={name}", f"--bind={bind}", f"--join={self._seeds}"]
-            command += [f"--security={self._keys / name}.key_secret", f"--authorized={self._keys}"]
-        if name in HOSTS:
             # The module is given by its name, so that hosts and callers have the same classes.
-            command += [ledgers.__name__, f"--setup={self._setup}", "--non-voter"]
+            command = [sys.executable, "-m", "holon_actors", "node", ledgers.__name__, "--json"]
+            command += [f"--name={name}", f"--bind=tcp://{self.network.endpoint(name)}"]
+            command += [f"--security={self._keys / name}.key_secret", f"--authorized={self._keys}"]
+            command += [f"--setup={self._setup}"]
         variables = {"LEDGERS_STORE": self.postgres.store_url, "XDG_RUNTIME_DIR": self._directory}
         self.processes[name] = await asyncio.create_subprocess_exec(
             *self.network.command(name),
@@ -188,7 +185,7 @@ async def running_fleet(setup=f"{ledgers.__name__}:setup"):
     async with AsyncExitStack() as stack:
         directory = Path(stack.enter_context(socket_directory()))
         data_directory = Path(stack.enter_context(socket_directory()))
-        network = Network((*VOTERS, *HOSTS, *CALLERS, DATABASE))
+        network = Network((*HOSTS, *CALLERS, DATABASE))
         stack.callback(network.close)
         network.build()
         try:
@@ -199,7 +196,7 @@ async def running_fleet(setup=f"{ledgers.__name__}:setup"):
         postgres.start()
         fleet = Fleet(directory, network, postgres, setup)
         stack.push_async_callback(fleet.close)
-        for names in (VOTERS, HOSTS, CALLERS):
+        for names in (HOSTS, CALLERS):
             async with asyncio.TaskGroup() as tasks:
                 for name in names:
                     tasks.create_task(fleet.start(name))

@@ -13,7 +13,7 @@ from itertools import count
 
 import pytest
 
-from tests.durable.stored.ledger_fleet import CALLERS, DATABASE, HOSTS, VOTERS, running_fleet
+from tests.durable.stored.ledger_fleet import CALLERS, DATABASE, HOSTS, running_fleet
 from tests.support.soak import SOAK
 
 pytestmark = [pytest.mark.services("hosts"), pytest.mark.full]
@@ -25,21 +25,32 @@ def list_other_hosts(host):
     return [name for name in HOSTS if name != host]
 
 
-def get_voter_beside(host):
-    return VOTERS[HOSTS.index(host)]
-
-
 async def deploy(fleet, host):
-    for name in (get_voter_beside(host), host):
-        assert await fleet.stop(name, signal.SIGTERM) == 0
-        await fleet.start(name)
-        await fleet.wait_for_hosts(*HOSTS)
+    assert await fleet.stop(host, signal.SIGTERM) == 0
+    await fleet.start(host)
 
 
 async def kill_host(fleet, host):
     await fleet.stop(host, signal.SIGKILL)
     await fleet.wait_for_hosts(*list_other_hosts(host))
     await fleet.start(host)
+
+
+async def kill_all_hosts_but_one(fleet, survivor):
+    others = list_other_hosts(survivor)
+    await asyncio.gather(*(fleet.stop(name, signal.SIGKILL) for name in others))
+    await fleet.wait_for_hosts(survivor)
+    await asyncio.gather(*map(fleet.start, others))
+
+
+async def cut_off_all_hosts_but_one(fleet, survivor):
+    """To the survivor, this looks like a power cut of the others."""
+    others = list_other_hosts(survivor)
+    for name in others:
+        fleet.network.cut(name)
+    await fleet.wait_for_hosts(survivor)
+    for name in others:
+        fleet.network.heal(name)
 
 
 async def freeze_host(fleet, host):
@@ -53,18 +64,15 @@ async def kill_database(fleet, _host):
     await asyncio.to_thread(fleet.postgres.ensure_running)
 
 
-async def cut_off_host_and_voter(fleet, host):
-    names = (host, get_voter_beside(host))
-    for name in names:
-        fleet.network.cut(name)
+async def cut_off_host(fleet, host):
+    fleet.network.cut(host)
     await fleet.wait_for_hosts(*list_other_hosts(host))
-    for name in names:
-        fleet.network.heal(name)
+    fleet.network.heal(host)
 
 
-async def drop_packets_of_members_to_host(fleet, host):
-    """The host still reaches the database, and the client still reaches the host."""
-    for name in (*VOTERS, *list_other_hosts(host), "member"):
+async def drop_packets_of_other_hosts(fleet, host):
+    """The host still reaches the database, and the callers still reach the host."""
+    for name in list_other_hosts(host):
         fleet.network.deafen(host, name)
     await fleet.wait_for_hosts(*list_other_hosts(host))
     fleet.network.heal(host)
@@ -91,7 +99,7 @@ async def cut_off_callers(fleet, _host):
 async def drop_replies_of_database(fleet, host):
     """A commit may succeed, and its host does not learn of it."""
     fleet.network.deafen(host, DATABASE)
-    await fleet.wait_for_outcomes("StoreUnavailable")
+    await fleet.wait_for_hosts(*list_other_hosts(host))
     fleet.network.heal(host)
 
 
@@ -106,10 +114,12 @@ async def kill_host_without_database(fleet, host):
 FAILURES = (
     deploy,
     kill_host,
+    kill_all_hosts_but_one,
+    cut_off_all_hosts_but_one,
     freeze_host,
     kill_database,
-    cut_off_host_and_voter,
-    drop_packets_of_members_to_host,
+    cut_off_host,
+    drop_packets_of_other_hosts,
     drop_replies_to_callers,
     cut_off_callers,
     drop_replies_of_database,
