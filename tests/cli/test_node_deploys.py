@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from holon_actors.actors.keyed import service
+from holon_actors.actors.keyed import fence, service
 from holon_actors.actors.remote.links import link_log
 from holon_actors.cli.servers import voter_readiness
 from holon_actors.cli.servers.actor_host import in_cluster
@@ -23,7 +23,7 @@ DNS_TTL_S = 30
 @pytest.fixture(autouse=True)
 def _unmute_logs(monkeypatch):
     """A simulation mutes the loggers of Holon."""
-    for module in (link_log, service, voter_readiness):
+    for module in (link_log, fence, service, voter_readiness):
         monkeypatch.setattr(module, "_logger", logging.getLogger(__name__))
     monkeypatch.setattr(_SilentLog, "_admit", lambda *_: True)
 
