@@ -2,7 +2,8 @@
 
 A *run* is one call of a function, of a `retry`, of a branch, or of a flow on one item. Runs form a
 tree, whose root is made by the outermost layer that may retry: a `retry`, an engine's
-`ErrorRecovery` or a consumer. Without such a layer there is no tree, and nothing here costs time.
+`ErrorRecovery`, a consumer, a router, a coordinator, or a client that sends an idempotency key.
+Without such a layer there is no tree, and nothing here costs time.
 
 A run's key is a digest of its parent's key, its name, and how many runs of that name came before it
 in this attempt. So it does not depend on what an earlier stage returns.
@@ -11,7 +12,7 @@ A later attempt may have fewer items, as when it loads only the events that are 
 item must not get the key of another one then. So the name of an item includes its `repr`, and so
 does that of a flow which a function calls in its own code.
 
-Keys are computed only when code asks for one, or when a run goes to a worker process.
+Keys are computed only when code asks for one, or when a run goes to another process.
 """
 
 from __future__ import annotations
@@ -67,6 +68,13 @@ class Run:
         """Return a run whose key another process has computed."""
         run = cls()
         run._key = key
+        return run
+
+    @classmethod
+    def of_task(cls, job_key: str, position: object, item: Any) -> Run:
+        """Return the run of a task on a cluster. A retry of the whole job may have other items."""
+        run = cls(None, (job_key, position))
+        run._input = item
         return run
 
     def inner(self, name: str, value: Any, *, is_item: bool = False) -> Run:
@@ -150,6 +158,14 @@ def new_retried_run(name: str, value: Any) -> Run:
     """Return the first attempt of a layer that may retry a flow."""
     outer = current_run.get()
     return Run() if outer is None or outer.has_ended else outer.inner(name, value)
+
+
+def find_inner_key(name: str, value: Any) -> str | None:
+    """Return the key of a run in another process, or None if nothing here may retry it."""
+    outer = current_run.get()
+    if outer is None or outer.has_ended:
+        return None
+    return outer.inner(name, value).find_key()
 
 
 def context_with(run: Run) -> Context:

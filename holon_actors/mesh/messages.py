@@ -46,6 +46,7 @@ class CallFlow:
     ahead_bytes: int = 0
     named: bool = False  # see `serving.Call`
     no_input: bool = False  # `input` is None, but the caller has passed nothing
+    run_key: str | None = None  # the same in each attempt: see `flows.runs`
 
 
 @dataclass(slots=True)

@@ -76,6 +76,8 @@ def _nothing_is_left(tmp_path_factory, monkeypatch):
     for thread in left:
         thread.join(timeout=30)  # one that is told to end, as rich's are, may still be doing so
     assert not [thread for thread in left if thread.is_alive()]
+    with suppress(OSError):  # The user's runtime directory may stay, if it is empty.
+        (folder / f"holon-{os.getuid()}").rmdir()
     assert list(folder.iterdir()) == []
 
 

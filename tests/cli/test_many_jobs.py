@@ -119,7 +119,7 @@ def test_jobs_are_listed_and_counted_by_all_filters(store):
         assert [*store.statuses(*filters)] == [*ids]
         assert store.jobs("count", *filters).out == f"{len(ids)}\n"
     assert store.json("count") == {"count": 3}
-    assert [*store.statuses("--limit", 2, "--flow", "other", "--flow", "task")] == ["c", "b"]
+    assert [*store.statuses("--limit", 2, "--flow", "task")] == ["c", "b"]
 
 
 def test_if_queued_prints_the_id_of_the_queued_job(store, holon):

@@ -180,7 +180,7 @@ def test_holon_run_flushes_a_file_that_the_module_of_its_flow_leaves_open(tmp_pa
 
 CLEANS_UP_AT_THE_EXIT = """
 from holon_actors import Actor, blocking, flow
-from holon_actors.actors import SystemNotRunning
+from holon_actors.actors import ActorStopped, SystemNotRunning
 from holon_actors.compat import thespian
 
 @flow
@@ -206,7 +206,7 @@ class Service:
         ):
             try:
                 call()
-            except SystemNotRunning:
+            except (ActorStopped, SystemNotRunning):
                 print("rejected")
         self.engine.shutdown()
         self.system.shutdown()

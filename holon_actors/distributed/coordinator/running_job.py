@@ -229,5 +229,6 @@ class RunningJob:
             priority=opened.priority,
             job=opened.id,
             no_input=opened.no_input,
+            run_key=opened.run_key,
             is_resumable=assignment.is_resumable,
         )

@@ -35,7 +35,7 @@ _ENCODED_MAX = 2**14
 _NEWEST = 1_000
 
 # An encoded job has all fields of its `OpenJob`, except those that only its tasks needed.
-_FOR_TASKS = ("others", "context", "code", "composition")
+_FOR_TASKS = ("others", "context", "code", "composition", "run_key")
 _OPENED_FIELDS = [field.name for field in fields(OpenJob) if field.name not in _FOR_TASKS]
 # These fields of a `StoredJob` are plain values, and are encoded as they are.
 _PLAIN_FIELDS = (

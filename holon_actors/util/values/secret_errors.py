@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from holon_actors.util.values.hidden_fields import has_hidden_fields, private_type
 from holon_actors.util.values.secret_types import MASK, SecretType
 
 E = TypeVar("E", bound=BaseException)
@@ -59,6 +58,8 @@ def _replaced(error: BaseException, done: dict[int, Any]) -> Any:
     new = error
     done[id(error)] = error, new  # the reference keeps the id from being reused
     if _is_validation_error(error):
+        from holon_actors.util.values.hidden_fields import has_hidden_fields  # noqa: PLC0415  # for a fast start
+
         secrets = _validated_type(error)
         inputs = [line["input"] for line in error.errors()]  # type: ignore[attr-defined]
         if secrets is not None or has_hidden_fields(inputs):
@@ -85,6 +86,8 @@ def _is_validation_error(error: BaseException) -> bool:
 
 def _validated_type(error: BaseException) -> SecretType | None:
     """Return the type that was validated if it has secrets. Only the frame that raised knows it."""
+    from holon_actors.util.values.hidden_fields import private_type  # noqa: PLC0415  # for a fast start
+
     trace = error.__traceback__
     while trace is not None and trace.tb_next is not None:
         trace = trace.tb_next

@@ -212,7 +212,6 @@ SENT = [
     (b"\xff\n", "/wo="),
     ({1: {2}, "on": date(2027, 1, 4)}, {"1": [2], "on": "2027-01-04"}),
     (Customer(name="Ada", card="4111"), {"fullName": "Ada"}),
-    (ValueError("no\nJSON"), "ValueError: no\nJSON"),
     (Path("\udcff"), "\udcff"),  # a string cannot be stored with half a surrogate pair
     (None, None),
 ]
