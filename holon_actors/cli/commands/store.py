@@ -73,8 +73,8 @@ def command(
     copy SOURCE TARGET  Copy all jobs, entities and schedules into an empty store, and verify them.
     schema              Print the SQL that creates a store in PostgreSQL, or adds what one lacks.
 
-    For `copy`, each store is the path of a SQLite file, or postgresql://... Stop all engines and
-    clients of SOURCE first. It stays unchanged.
+    For `copy`, each store is the path of a SQLite file, or postgresql://... Stop all engines, hosts
+    and clients of SOURCE first. It stays unchanged. Its list of hosts is not copied.
 
     `schema` needs no server. Without --schema, the SQL follows the search path.
     """

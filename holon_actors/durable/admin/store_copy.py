@@ -3,6 +3,8 @@
 Until the copy is verified, the target has a *mark*: a format number that every release of Holon
 rejects. Each row keeps its *stamp*, the version number that changes with each write of the row. So
 comparing the `Totals` of both stores at the end reveals any write that came in between.
+
+The roster of the hosts of stored actors is left out, as those hosts belong to the source.
 """
 
 from __future__ import annotations
@@ -18,7 +20,14 @@ from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import EngineProcess, Peers, keys
 from holon_actors.errors import ConfigError, HolonError
-from holon_actors.storage.copy_support import INCOMPLETE, CopyableStore, CopyQueries, Format, Totals
+from holon_actors.storage.copy_support import (
+    INCOMPLETE,
+    STAMP_MODULUS,
+    CopyableStore,
+    CopyQueries,
+    Format,
+    Totals,
+)
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
 from holon_actors.util.wire_names import wire_named
 
@@ -30,6 +39,7 @@ _PAGE_ROWS = 2_000
 _PAGE_BYTES = 4 << 20
 # This sorts behind all keys.
 _END = b"\xff" * 8
+_ROSTER_PREFIXES = (keys.HOST_ENTRIES, keys.HOST_PERMITS, keys.HOSTS_CHANGED)
 
 
 @wire_named("holon.CopyFailed")
@@ -80,6 +90,15 @@ class _Side:
     async def totals(self) -> Totals:
         return await self.query(lambda queries: queries.totals())
 
+    async def totals_without_roster(self) -> Totals:
+        totals = await self.totals()
+        roster_rows: list[Row] = []
+        for prefix in _ROSTER_PREFIXES:
+            (rows,) = (await self.read(keys.under(prefix))).rows
+            roster_rows += rows
+        roster_stamps = sum(row.stamp % STAMP_MODULUS for row in roster_rows)
+        return Totals(totals.rows - len(roster_rows), totals.stamps - roster_stamps)
+
     async def has_rows(self) -> bool:
         """Return whether the store has data. A worker that has only started and stopped leaves the
         names of its flows, which do not count.
@@ -108,6 +127,11 @@ class _Side:
                     return
                 start = rows[-1].key + b"\x00"
                 yield rows
+
+    async def pages_without_roster(self) -> AsyncIterator[Sequence[Row]]:
+        async for rows in self.pages():
+            if kept_rows := [row for row in rows if not row.key.startswith(_ROSTER_PREFIXES)]:
+                yield kept_rows
 
     async def _sizes_from(self, start: bytes) -> list[int]:
         return await self.query(lambda queries: queries.value_sizes(start, _PAGE_ROWS))
@@ -161,15 +185,15 @@ class StoreCopy:
             raise ConfigError(f"the source and the target are the same store, {source.name}")
 
         source_format = await source.query(lambda queries: queries.read_format())
-        totals = await source.totals()
+        totals = await source.totals_without_roster()
         await self._reserve_target()
         copied_bytes = await self._copy(totals.rows)
         is_equal = await self._verify(totals.rows)
 
-        if await source.totals() != totals:
+        if await source.totals_without_roster() != totals:
             raise CopyFailed(
                 f"the source {source.name} was written during the copy:"
-                " stop its engines and clients"
+                " stop its engines, hosts and clients"
             )
         if not is_equal or await target.totals() != totals:
             raise CopyFailed(
@@ -231,7 +255,7 @@ class StoreCopy:
     async def _copy(self, total: int) -> int:
         """Write all rows. Returns the number of their bytes."""
         done = copied_bytes = 0
-        async for rows in self._source.pages():
+        async for rows in self._source.pages_without_roster():
             await self._target.commit(
                 [Write(row.key, ABSENT, row.stamp, row.value) for row in rows]
             )
@@ -243,9 +267,9 @@ class StoreCopy:
     async def _verify(self, total: int) -> bool:
         """Return whether the target has each row of the source."""
         done = 0
-        async for rows in self._source.pages():
+        async for rows in self._source.pages_without_roster():
             key_range = Range(rows[0].key, rows[-1].key + b"\x00", len(rows))
-            if (await self._target.read(key_range)).rows[0] != rows:
+            if list((await self._target.read(key_range)).rows[0]) != list(rows):
                 return False
             done += len(rows)
             self._on_progress("verifying", done, total)
