@@ -90,6 +90,15 @@ DAYS = {
         {"name": "Room"},
         "A host of Room has been fenced, and has killed its actors",
     ),
+    "HolonHostTakenOver": (
+        {'holon_stored_takeovers_total{cause="silent",instance="a"}': "3x20"},
+        {
+            f'holon_stored_takeovers_total{{cause="silent",instance="{i}"}}': "0x15 1x5"
+            for i in "ab"
+        },
+        {"cause": "silent"},
+        "A host of stored actors has been taken over: silent",
+    ),
     "HolonHostHasNoLease": (
         {ROOM % "keyed_lease_missing": "0x19 1"},
         {f'holon_keyed_lease_missing{{name="Room",instance="{i}"}}': "1x20" for i in "ab"},

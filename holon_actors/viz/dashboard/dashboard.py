@@ -91,6 +91,7 @@ class Dashboard(Lifecycle):
         self._own_store = None if self._store is store else self._store
         self.port = port
         self._system = system
+        self._store_host: SystemSource | None = None  # `holon dashboard` sets this: see `Shown`.
         self._tokens = BearerTokens(tokens)
         self._server: PageServer | None = None
         self._runner: web.AppRunner | None = None
@@ -117,7 +118,7 @@ class Dashboard(Lifecycle):
         for source in list(sources.values()):
             with suppress(HolonError):  # the system may be unreachable just now
                 await source.ask(GetSystemLog())  # the system keeps log lines from this request on
-        self._server = PageServer(Shown(sources, self._store), self._tokens)
+        self._server = PageServer(Shown(sources, self._store, self._store_host), self._tokens)
         admission = self._server.admission
         application = self._server.application()
         self._runner = web.AppRunner(

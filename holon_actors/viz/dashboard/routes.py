@@ -80,10 +80,14 @@ class OwnSystem:
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """What a dashboard shows. `sources` has the processes by name, and may change at any time."""
+    """What a dashboard shows. `sources` has the processes by name, and may change at any time.
+
+    `store_host` leads to some host of the store's stored actors, and is asked only for keys.
+    """
 
     sources: Mapping[str, SystemSource]
     store: Store | None = None
+    store_host: SystemSource | None = None
 
 
 @dataclass(frozen=True, slots=True)

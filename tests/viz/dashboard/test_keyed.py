@@ -84,10 +84,10 @@ async def test_an_outage_of_the_store_shows_the_unsaved_key_without_its_state(ba
 @simulated
 async def test_a_conflict_is_reported_with_its_age(bank):
     await bank.host(Account)
-    twin = bank.sim.node("twin").cluster
-    twin.host(Account, store=bank.sim.store())
     await bank.ref(Account).ask(Account.add(1))
-    await twin.ref(Account, "ada").ask(Account.add(1))
+    earlier_rows = bank.copy_rows()
+    await bank.ref(Account).ask(Account.add(1))
+    bank.go_back_to(earlier_rows)
     await find_outcome(bank.ref(Account).ask(Account.add(1)))
     await asyncio.sleep(10)
     stored = await read_stored(watch(OwnSystem(bank.caller)))

@@ -149,6 +149,8 @@ async def test_each_problem_of_a_name_has_its_alert_and_a_good_day_has_none(dash
         (describe(fence={"age_s": 400}, stored={"conflict_age_s": 400}), None),
         ({"name": "Room", "hosts": [old_node], "waiting": [old_node]}, None),
         (describe(fence={"age_s": 9, "keys": 3}), "warn Room: 1 host was fenced recently"),
+        (describe() | {"takeovers": [{"age_s": 400}]}, None),
+        (describe() | {"takeovers": [{"age_s": 9}]}, "warn Room: 1 host was taken over recently"),
         (describe(has_lease=False), "bad Room: 1 host has no lease"),
         (describe(stored={"problem": "down"}), "bad Room: 1 host cannot use the store"),
         (describe(slow_handlers=[{"key": "ada", "age_s": 3}]), None),

@@ -109,6 +109,8 @@ class _PathWatch(WatcherBase):
 def own_ref(system: ActorSystem, address: Address) -> ActorRef[Any]:
     """Return the reference for an address of this system."""
     if address.uid is None:
+        if address.path == "/system/admin":
+            system._start_admin_of_host()
         return PathRef(system, address)
     cell = system._cell_at(address.path)
     if cell is not None and cell.uid == address.uid:

@@ -10,12 +10,13 @@ const STUCK_S = 15; // A takeover after a crash is over before this time.
 const HANDLING_S = 5; // As for any other actor, a key is stuck after this time on one message.
 const UNSAVED_S = 5; // From then on, the asks of a stored key fail.
 const OVERDUE_S = 30;
-const RECENT_S = 300; // An older fence or conflict causes no alert.
+const RECENT_S = 300; // An older fence, takeover or conflict causes no alert.
 const SHOWN_MAX = 3; // Further names with the same problem are summarized in one alert.
 
 // Each function returns the alert of one name, or null.
 const CHECKS = [
   fenced,
+  takenOver,
   withoutLease,
   withoutStore,
   stuck,
@@ -53,14 +54,35 @@ function fenced({ name, hosts }) {
   };
 }
 
+function takenOver({ name, takeovers = [] }) {
+  const recent = takeovers.filter((takeover) => takeover.age_s < RECENT_S);
+  if (!recent.length) return null;
+  const [latest] = recent;
+  return {
+    level: "warn",
+    title: `${name}: ${plural(recent.length, "host was", "hosts were")} taken over recently`,
+    text: `${latest.node} was removed ${duration(latest.age_s)} ago, because ${latest.reason}.`,
+  };
+}
+
 function withoutLease({ name, hosts }) {
   const lacking = hosts.filter((host) => host.has_lease === false);
   if (!lacking.length) return null;
   return {
     level: "bad",
     title: `${name}: ${plural(lacking.length, "host has", "hosts have")} no lease`,
-    text: `The keys of ${listNodes(lacking)} get no messages until most voters reply.`,
+    text: explainMissingLease(lacking),
   };
+}
+
+function explainMissingLease(hosts) {
+  const [{ node, stored }] = hosts;
+  if (stored?.rivals?.length) {
+    return `${node} takes no keys, as it cannot reach ${listNodes(stored.rivals)}.`;
+  }
+  // A host of stored actors that reports no rivals is of a release in which voters give its lease.
+  const end = stored?.rivals ? "the store replies" : "most voters reply";
+  return `The keys of ${listNodes(hosts)} get no messages until ${end}.`;
 }
 
 function withoutStore({ name, hosts }) {

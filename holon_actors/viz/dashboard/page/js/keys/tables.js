@@ -35,6 +35,8 @@ export function nameTables(entry) {
   return [
     hostsTable(entry),
     ...fenceNotes(entry),
+    ...troubleNotes(entry),
+    ...section("Takeovers", takeoversTable(entry)),
     ...section("Waiting messages", waitsTable(entry.name, entry.waiting)),
     ...section("Unsaved for longest", unsavedTable(entry)),
     ...section("Slowest actors", slowTable(entry)),
@@ -87,6 +89,21 @@ function fenceNotes({ hosts }) {
     const killed = `killed the actors of ${plural(fence.keys, "key")}`;
     return quiet(`${duration(fence.age_s)} ago, ${node} ${killed}, because ${fence.reason}.`);
   });
+}
+
+function troubleNotes({ hosts }) {
+  const suspects = hosts.filter((host) => host.trouble);
+  return suspects.map((host) => quiet(nodeText(host), ` is suspected, because ${host.trouble}.`));
+}
+
+function takeoversTable({ name, takeovers = [] }) {
+  const rows = takeovers.map((takeover) => [
+    nodeText(takeover),
+    `${duration(takeover.age_s)} ago`,
+    takeover.reason,
+  ]);
+  const columns = ["Former host", "When", "Reason"];
+  return rows.length ? storeTable(`Takeovers of ${name}`, columns, rows) : null;
 }
 
 export function waitsTable(name, waits) {

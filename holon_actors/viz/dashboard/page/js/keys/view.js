@@ -31,6 +31,11 @@ export function isAvailable(facts) {
   return Boolean(facts.keyed);
 }
 
+// A dashboard of a store alone opens with that store's views.
+export function isFirst(facts) {
+  return facts.system;
+}
+
 export function render(element, params, facts) {
   return PAGES[params.route](element, params, facts);
 }
@@ -55,7 +60,7 @@ function followSurvey(container, route, query, content) {
 function silentNotes({ silent }) {
   if (!silent.length) return null;
   const notes = silent.map((member) => quiet(nodeText(member), ` is missing, as ${member.reason}`));
-  return panel("Members that have not replied", null, notes);
+  return panel("Nodes that have not replied", null, notes);
 }
 
 function unknownNameNote({ silent }) {
