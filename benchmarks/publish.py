@@ -2,8 +2,8 @@
 
 Run `python -m benchmarks.publish` on an idle machine. A page marks the place of a table with a
 comment such as `<!-- figures: actors -->`. If a measurement fails, no page is changed.
-With names of tables as arguments, it measures and writes only those. The README's table is always
-copied from the manual, so the argument `headlines` writes it without measuring anything.
+With names of tables or of their works as arguments, it measures and writes only those. The README's
+table is always copied from the manual, so the argument `headlines` writes it without measuring.
 """
 
 import re
@@ -59,17 +59,23 @@ def round_ratio(ratio: float) -> str:
 
 
 def publish(root: Path, only: Sequence[str] = ()) -> None:
-    """Measure all tables, or `only` these, and replace them in the pages below `root`."""
+    """Measure all rows, or `only` some tables and works, and write the pages below `root`."""
     names = [*TABLES, _README_TABLE]
-    if not set(names) >= set(only):
+    works = [row.work for rows in TABLES.values() for row in rows]
+    if not {*names, *works} >= set(only):
         sys.exit(f"the tables are: {', '.join(names)}")
-    tables = {name: _HEAD for name in only or TABLES if name != _README_TABLE}
-    for name in tables:
-        for row in TABLES[name]:
-            lines = "".join(_measure_row(row))
+    readme, manual = (root / page for page in PAGES)
+    old_lines = manual.read_text("utf-8").splitlines()
+    tables = {}
+    for name, rows in TABLES.items():
+        chosen = [row for row in rows if not only or name in only or row.work in only]
+        if not chosen:
+            continue
+        tables[name] = _HEAD
+        for row in rows:
+            lines = "".join(_measure_row(row) if row in chosen else _copy_row(row, old_lines))
             print(lines, end="", flush=True)
             tables[name] += lines
-    readme, manual = (root / page for page in PAGES)
     _replace_tables(manual, tables)
     manual_lines = manual.read_text("utf-8").splitlines()
     headlines = "".join(_copy_headline(headline, manual_lines) for headline in HEADLINES)
@@ -79,16 +85,21 @@ def publish(root: Path, only: Sequence[str] = ()) -> None:
 def _copy_headline(headline: Headline, manual_lines: list[str]) -> str:
     """Return a line of the README's table, with the figures that the manual has for it."""
     (row,) = [row for rows in TABLES.values() for row in rows if row.work == headline.work]
+    lines = _copy_row(row, manual_lines)
+    # Only the first line of a row has Holon's figure.
+    _, ours, *_ = _split_cells(lines[0])
+    *_, theirs, ratio = _split_cells(lines[row.peers.index(headline.peer)])
+    return f"| {headline.label} | {ours} | {headline.peer_label} | {theirs} | {ratio} |\n"
+
+
+def _copy_row(row: Row, manual_lines: list[str]) -> list[str]:
+    """Return the lines that the manual has for a row, one for each peer."""
     starts = [
         index for index, line in enumerate(manual_lines) if line.startswith(f"| {row.label} |")
     ]
     if len(starts) != 1:
         sys.exit(f"the manual must have one row {row.label!r}, and has {len(starts)}")
-
-    # A row has one line for each peer, and only its first line has Holon's figure.
-    _, ours, *_ = _split_cells(manual_lines[starts[0]])
-    *_, theirs, ratio = _split_cells(manual_lines[starts[0] + row.peers.index(headline.peer)])
-    return f"| {headline.label} | {ours} | {headline.peer_label} | {theirs} | {ratio} |\n"
+    return [f"{line}\n" for line in manual_lines[starts[0] : starts[0] + len(row.peers)]]
 
 
 def _split_cells(line: str) -> list[str]:

@@ -13,8 +13,6 @@ from benchmarks.workers.durable_steps import new_store
 from benchmarks.workers.holon_stored import Adding, Count, CountWithOrder
 from holon_actors import ActorSystem, ClusterClient, StoredActor, handler
 
-_TIMEOUT_S = 120.0
-
 
 class Small(Adding, StoredActor[Count], name="Small"):
     """A key with one integer."""
@@ -39,19 +37,18 @@ class Large(Adding, StoredActor[CountWithOrder], name="Large"):
 
 @asynccontextmanager
 async def start_side(*, has_orders: bool) -> AsyncIterator[Side]:
-    """Start a voter, PostgreSQL and a host, without waiting for the cluster."""
-    seed, host_address = (f"tcp://127.0.0.1:{port}" for port in free_ports(2))
+    """Start PostgreSQL and a host, without waiting for the host."""
+    host_address = f"tcp://127.0.0.1:{free_ports(1)[0]}"
     program = [sys.executable, "-m", "benchmarks.workers.virtual_objects", "node"]
     cls: Any = Large if has_orders else Small
     async with AsyncExitStack() as stack:
-        stack.enter_context(running([*program, seed, seed]))
         store = stack.enter_context(new_store("postgres"))
         host = stack.enter_context(ExitStack())
-        client = await stack.enter_async_context(ClusterClient(seed))
+        client = await stack.enter_async_context(ClusterClient(store=store))
 
         def restart_host() -> None:
             host.close()
-            host.enter_context(running([*program, host_address, seed, store]))
+            host.enter_context(running([*program, host_address, store]))
 
         def add(key: str, amount: int, request_id: str | None = None) -> Awaitable[Any]:
             return client.ref(cls, key).ask(cls.add(amount), id=request_id)
@@ -63,11 +60,9 @@ async def start_side(*, has_orders: bool) -> AsyncIterator[Side]:
         yield Side(add, transfer, restart_host)
 
 
-async def run_node(bind: str, seed: str, store: str | None = None) -> None:
-    """Run the voter, or with a store the host."""
-    async with ActorSystem("voter" if store is None else "host", bind=bind) as system:
-        await system.cluster.join(seed, voter=store is None, timeout=_TIMEOUT_S)
-        if store is not None:
-            system.cluster.host(Small, store=store)
-            system.cluster.host(Large, store=store)
+async def run_node(bind: str, store: str) -> None:
+    """Run the host."""
+    async with ActorSystem("host", bind=bind) as system:
+        system.cluster.host(Small, store=store)
+        system.cluster.host(Large, store=store)
         await asyncio.Event().wait()
