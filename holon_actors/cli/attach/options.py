@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 import click
 
 from holon_actors.cli.attach.targets import Access
+from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.params import DURATION, add_options, debug_option, json_option
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -26,6 +27,15 @@ limit_option = click.option(
     show_default=True,
     metavar="N",
     help="Show at most N actors.",
+)
+
+
+hosts_store_option = option(
+    "--store",
+    "store_address",
+    metavar="ADDRESS",
+    help="Find a host of stored actors in this store, instead of ENDPOINT. The variable counts "
+    "only for keys, and not while exactly one local system is running.",
 )
 
 

@@ -14,20 +14,21 @@ import logging
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any, TypeVar
 
 import click
 
 from holon_actors.cli.attach.connection import Attached, attached
-from holon_actors.cli.attach.errors import NoSystem
+from holon_actors.cli.attach.errors import NoSystem, SystemsAmbiguous
 from holon_actors.cli.attach.options import is_chosen
-from holon_actors.cli.attach.targets import Access, Words, find_target
+from holon_actors.cli.attach.targets import Access, Words, find_target, is_key_path
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
+from holon_actors.errors import HolonError
 
 T = TypeVar("T")
 
@@ -36,6 +37,46 @@ _POLL_S = 0.1  # between two searches for a system that is starting
 yes_option = click.option(
     "--yes", is_flag=True, help="Skip the confirmation prompt that appears if ENDPOINT is omitted."
 )
+
+
+def choose_host(
+    words: Words, store_address: str | None, access: Access, *, is_for_keys: bool
+) -> Words:
+    """Return `words` with the endpoint of a host that the store lists, if that store counts.
+
+    HOLON_STORE is often set for other commands. So it counts only where a command `is_for_keys`,
+    and would otherwise find no system. Raises UsageError, and the errors of `find_host`.
+    """
+    if store_address is None:
+        return words
+    source = click.get_current_context().get_parameter_source("store_address")
+    if source is click.core.ParameterSource.COMMANDLINE:
+        if words.endpoint is not None:
+            raise click.UsageError("specify either ENDPOINT or --store, not both")
+        return _add_host(words, store_address, access)
+    if words.endpoint is not None or not is_for_keys:
+        return words
+    try:
+        find_target(None)
+    except NoSystem:
+        return _add_host(words, store_address, access)
+    except SystemsAmbiguous:
+        # The keys may be those of plain keyed actors, and then the user has to name a system.
+        with suppress(HolonError):
+            return _add_host(words, store_address, access)
+    return words
+
+
+def _add_host(words: Words, store_address: str, access: Access) -> Words:
+    from holon_actors.actors.admin._keys import parse_key_path  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.cli.attach.store_hosts import find_host  # noqa: PLC0415
+
+    name = None
+    if words.path is not None and is_key_path(words.path):
+        name, _ = parse_key_path(words.path)
+    with _hide_own_logs():
+        host = run_interruptible(find_host(store_address, name, access, waits=is_chosen("timeout")))
+    return replace(words, endpoint=host.word)
 
 
 def confirmed(words: Words, order: str, *, yes: bool, as_json: bool) -> Words:
@@ -55,7 +96,7 @@ def confirmed(words: Words, order: str, *, yes: bool, as_json: bool) -> Words:
         note(f"{order} in {target.label}")
     if must_ask:
         click.confirm(printable(f"{order} in {target.label}?"), abort=True, err=True)
-    return replace(words, endpoint=f"unix://{target.local.socket}")
+    return replace(words, endpoint=target.word)
 
 
 def wait_for_system(endpoint: str | None, access: Access) -> None:

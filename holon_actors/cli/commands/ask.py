@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from holon_actors.cli.attach.delivery import deliver, message_options, read_message
-from holon_actors.cli.attach.options import access_options, words_argument
+from holon_actors.cli.attach.delivery import deliver, message_options, read_message, route_by_store
+from holon_actors.cli.attach.options import access_options, hosts_store_option, words_argument
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.formats import Format
 from holon_actors.cli.options.command_group import DetailedCommand
@@ -21,12 +21,14 @@ from holon_actors.cli.output.writing import terminal_width, value_text
     help="Apply the message only once for this ID, and repeat the first reply for a duplicate."
     " PATH must be the key of a stored actor.",
 )
+@hosts_store_option
 @message_options
 @access_options
 def command(
     words: tuple[str, ...],
     access: Access,
     ask_id: str | None,
+    store_address: str | None,
     input_format: Format | None,
     max_input: int,
     as_json: bool,
@@ -40,7 +42,8 @@ def command(
     PATH may be /keyed/NAME/KEY, on any member of the cluster. All text after NAME/ is the key, with
     its spaces and slashes. A key that is escaped as in its address (a=2Fb for a/b) works too.
     If a path can be read both ways (year=2027), give the whole address, holon://cluster/keyed/...
+    The key of a stored actor needs no ENDPOINT if you pass --store.
     """
-    message = read_message(words, input_format, max_input)
+    message = route_by_store(read_message(words, input_format, max_input), store_address, access)
     answer = deliver(message, access, ask=True, ask_id=ask_id)
     click.echo(value_text(answer, as_json, terminal_width()))

@@ -12,7 +12,7 @@ from holon_actors.cli.attach.options import access_of, reach_options, words_argu
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
-from holon_actors.cli.options.durable import KEY_OPTIONS, reject, store_option
+from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.tokens import tokens_of
 from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.servers.interface import Announcement
@@ -84,7 +84,7 @@ def command(
     Prints the dashboard's URL, and runs until SIGTERM or Ctrl-C. ENDPOINT is the same as for `holon
     attach`, and is optional if only one local system is running. The dashboard reconnects if the
     system restarts. With --store, it needs no running engine, and shows a system only if you pass
-    ENDPOINT.
+    ENDPOINT. It also shows the keys of the store's stored actors, while a host of them runs.
     """
     parsed = split_words(words, path=False)
     no_more(parsed)
@@ -93,14 +93,14 @@ def command(
     if not control and ctx.get_parameter_source("tokens") is click.core.ParameterSource.COMMANDLINE:
         raise click.UsageError("--token requires --control")
     has_system = parsed.endpoint is not None or store_address is None or _has_implicit_system(ctx)
-    if not has_system:
-        reject(["timeout", *KEY_OPTIONS], "is for a system: pass its ENDPOINT")
     # `make` fills in the system's label once it has connected, for `describe`.
     system_field: dict[str, str | None] = {"system": None}
 
     @asynccontextmanager
     async def make() -> AsyncIterator[Dashboard]:
-        from holon_actors.cli.attach.following import followed  # noqa: PLC0415  # keeps startup fast
+        from holon_actors.cli.attach.connection import client_system  # noqa: PLC0415  # keeps startup fast
+        from holon_actors.cli.attach.following import followed  # noqa: PLC0415
+        from holon_actors.cli.attach.store_hosts import AnyHost  # noqa: PLC0415
         from holon_actors.viz.dashboard import Dashboard  # noqa: PLC0415
 
         async with AsyncExitStack() as stack:
@@ -111,6 +111,9 @@ def command(
                 system = await stack.enter_async_context(following)
                 system_field["system"] = system.label
             dashboard = Dashboard(system, store=store_address, port=port, tokens=control_tokens)
+            if dashboard._store is not None:
+                client = await stack.enter_async_context(client_system(access))
+                dashboard._store_host = AnyHost(client, dashboard._store, access.timeout_s)
             yield await stack.enter_async_context(dashboard)
 
     def describe(dashboard: Dashboard) -> Announcement:

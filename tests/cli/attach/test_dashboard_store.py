@@ -60,7 +60,6 @@ async def test_an_unreachable_store_of_the_environment_is_shown_beside_the_syste
     [
         (["missing.db"], "missing.db"),
         (["postgres:/ada:hunter2@127.0.0.1"], "the address of the store"),
-        (["missing.db", "--insecure"], "--insecure is for a system"),
     ],
 )
 def test_a_store_that_cannot_be_shown_is_an_error(holon, tmp_path, arguments, reason):
