@@ -237,7 +237,21 @@ class EngineActor(Actor):
             "flows": flows,
             "calls": self._monitor.calls.id,
             "served": self._monitor.calls.is_served,
+            "rejections": self._monitor.calls.rejections,
+            "slots": self._describe_slots(),
         }
+
+    def _describe_slots(self) -> dict[str, Any]:
+        """Return the longest wait for a first slot, and the three flows with the most slots."""
+        now = self.system.loop.time()
+        wait_s = 0.0
+        holders = Counter[str]()
+        for execution in self._engine._workload.live:
+            if execution.status == "running":
+                holders[execution.flow.meta.name] += 1
+            elif execution.status == "queued" and not execution.attempts:
+                wait_s = max(wait_s, now - execution.begun_at)
+        return {"wait_s": wait_s, "holders": holders.most_common(3)}
 
     def _execute(self, request: Execute) -> None:
         # Deferred, so that this actor can take other requests while the flow runs.

@@ -11,7 +11,6 @@ was opened. Any other engine counts from its first failure or the first request 
 from __future__ import annotations
 
 import os
-import re
 import reprlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
@@ -31,6 +30,13 @@ from holon_actors.flows.signatures.schema import ExternalInput, masked_input, ma
 from holon_actors.runtime.monitoring.node_timings import SPANS_MAX, NodeTimings, Sampler
 from holon_actors.runtime.outcomes import is_rejection
 from holon_actors.runtime.trace import Span, Trace
+from holon_actors.util.error_texts import (
+    Frame,
+    find_raising_frame,
+    parse_frames,
+    shorten,
+    shorten_traceback,
+)
 from holon_actors.util.values.hidden_fields import shown_fields
 from holon_actors.util.values.secret_errors import without_secrets
 
@@ -48,11 +54,6 @@ HIDDEN = "<hidden>"
 _INPUT_MAX = 4_000  # characters
 _ERROR_MAX = 500
 _TRACEBACK_MAX = 30_000
-# One frame in the text of a traceback: file, line number, function and line of code.
-_FRAME = re.compile(r'File "(.+)", line (\d+), in (.+)(?:\n[ |]{4,}(?!File ")(\S.*))?')
-_OWN = __file__.rpartition("runtime")[0]  # the directory of this package
-# Matches the files of installed packages and of Python, and names such as "<string>".
-_LIBRARY = re.compile(r"[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]|^<")
 # The modules whose values are shown with their own `repr`.
 _SHORT_REPRS = ("datetime", "decimal", "fractions", "ipaddress", "pathlib", "uuid")
 
@@ -64,6 +65,7 @@ _SLOW_MAX = 3  # for each period, counted separately for traced and untraced cal
 _PERIOD_S = 60.0
 _SLOWER = 1.1  # a call replaces one that is kept only if it took this much longer
 _FRAMES_MAX = 60
+_LINKS_MAX = 5  # how deep the causes and members of an error are searched for its line
 _took = attrgetter("took_s")
 
 
@@ -140,19 +142,20 @@ class CallSample:
         """The traceback as Python prints it, or ""."""
         if self.error is None:
             return ""
-        return _valid("".join(self.error.format())[-_TRACEBACK_MAX:])
+        return _valid(shorten_traceback("".join(self.error.format()), _TRACEBACK_MAX))
 
     @cached_property
     def summary(self) -> dict[str, Any]:
         """What a list of calls shows, as the types of JSON."""
-        message = "" if self.error is None else _valid(str(self.error)[:_ERROR_MAX])
+        message = "" if self.error is None else _valid(shorten(str(self.error), _ERROR_MAX))
+        raised = find_raising_frame(parse_frames(self.traceback))
         return {
             "number": self.number,
             "flow": self.flow,
             "ended": self.ended,
             "took_s": self.took_s,
             "error": f"{self.error_type}: {message}" if message else self.error_type,
-            "raised": _raising_line(self.traceback),
+            "raised": None if raised is None else raised._asdict(),
             "traced": self.spans is not None,
             "job": self.job,
         }
@@ -163,7 +166,7 @@ class CallSample:
         for span in self.spans or ():
             span_fields = asdict(span)
             if span.error:
-                span_fields["error"] = _valid(span.error[:_ERROR_MAX])
+                span_fields["error"] = _valid(shorten(span.error, _ERROR_MAX))
             spans.append(span_fields)
         description = {**self.summary, "traceback": self.traceback, "spans": spans}
         if with_input:
@@ -174,18 +177,6 @@ class CallSample:
 def _valid(text: str) -> str:
     """Escape lone surrogates, which cannot be sent to another process."""
     return text.encode(errors="backslashreplace").decode()
-
-
-def _raising_line(traceback: str) -> dict[str, Any] | None:
-    """Return the innermost frame of the application, or else of a library. It is parsed from the
-    text, because an error from a worker process has its traceback only as text in a note.
-    """
-    frames = [frame for frame in _FRAME.findall(traceback) if not frame[0].startswith(_OWN)]
-    frames = [frame for frame in frames if not _LIBRARY.search(frame[0])] or frames
-    if not frames:
-        return None
-    file, line, function, code = frames[-1]
-    return {"file": file, "line": int(line), "function": function, "code": code}
 
 
 class _InputRepr(reprlib.Repr):
@@ -245,7 +236,7 @@ class _InputRepr(reprlib.Repr):
 def input_text(value: Any) -> str:
     """Return the start of an input, without its hidden fields."""
     try:
-        return _InputRepr().repr(value)[:_INPUT_MAX]
+        return shorten(_InputRepr().repr(value), _INPUT_MAX)
     except Exception:  # noqa: BLE001  # such as a value that another thread is changing
         return f"<{type(value).__name__}>"
 
@@ -264,11 +255,17 @@ class _Cause:
     """The failures of a flow with the same type of error from the same line."""
 
     def __init__(self) -> None:
-        self.count = 0
+        self.counts: dict[int, int] = {}  # the number of failures by interval, the oldest first
         self.samples: deque[CallSample] = deque(maxlen=_FAILURES_MAX)
         # These two limit how often a failure is kept as a sample, with a trace and without one.
         self.traced = Sampler(2.0, _FAILURES_MAX)
         self.untraced = Sampler(10.0, _FAILURES_MAX // 2)
+
+    def count(self, interval: int) -> None:
+        """Count a failure."""
+        self.counts[interval] = self.counts.get(interval, 0) + 1
+        if len(self.counts) > INTERVALS:
+            del self.counts[next(iter(self.counts))]
 
 
 class _FlowCalls:
@@ -327,7 +324,9 @@ class CallLog:
         # failures are counted. Their inputs are never kept.
         self.secret: set[str] = set()
         self.is_served = False  # the engine serves calls; see `serve`
+        self.rejections = 0  # the failed executions whose error is meant for the caller
         self.clock = clock
+        self._began_at = clock()
         self._flows: dict[str, _FlowCalls] = {}
         self._numbers = count(1)
 
@@ -374,11 +373,13 @@ class CallLog:
     def failed(self, execution: Execution[Any], error: BaseException) -> None:
         """Count an execution that has raised an error or timed out."""
         name = execution.flow.meta.name
-        if name in self.secret and is_rejection(error):
+        is_rejected = is_rejection(error)
+        self.rejections += is_rejected
+        if name in self.secret and is_rejected:
             return
         took_s = self.clock() - execution.timed_from
         if self.watch is not None:
-            self.watch.ended(name, took_s, failed=True)
+            self.watch.ended(name, took_s, failed=not is_rejected)
         value = masked_input(execution.flow, execution.value)
         self.add(name, took_s, value, error, execution.trace)
 
@@ -518,13 +519,17 @@ class CallLog:
                 last = [cause.samples[-1] for cause in flow.causes.values() if cause.samples]
                 failure = last[-1].summary if last else None
                 flows[name] = {"counts": flow.since(first), "failure": failure}
-        return {"id": self.id, "now": now, "flows": flows}
+        return {"id": self.id, "now": now, "began": self._began_at, "flows": flows}
 
     def samples(self, name: str) -> dict[str, Any]:
         """Return the failed calls of a flow by cause, and its slow calls."""
         flow = self._flows.get(name) or _FlowCalls()
         causes = [
-            {"count": cause.count, "calls": [sample.summary for sample in cause.samples]}
+            {
+                "count": sum(cause.counts.values()),
+                "counts": list(cause.counts.items()),
+                "calls": [sample.summary for sample in cause.samples],
+            }
             for cause in flow.causes.values()
             if cause.samples
         ]
@@ -545,11 +550,23 @@ class CallLog:
 
 def _cause_of(flow: _FlowCalls, error: BaseException) -> _Cause:
     """Count a failure, and return its cause, which is then the flow's last one."""
-    lines = [(frame.f_code.co_filename, line) for frame, line in walk_tb(error.__traceback__)]
-    key = type(error).__qualname__, failure_path(error), *lines[-1:]
+    frame = find_raising_frame(list(_walk_frames(error, _LINKS_MAX)))
+    key = type(error).__qualname__, failure_path(error), frame and (frame.file, frame.line)
     cause = flow.causes.pop(key, None) or _Cause()
     flow.causes[key] = cause
-    cause.count += 1
+    cause.count(flow.interval)
     if len(flow.causes) > _CAUSES_MAX:
         del flow.causes[next(iter(flow.causes))]
     return cause
+
+
+def _walk_frames(error: BaseException, links_max: int) -> Iterator[Frame]:
+    """Yield the frames in the order of a printed traceback, which takes far longer to make."""
+    if error.__cause__ is not None and links_max:
+        yield from _walk_frames(error.__cause__, links_max - 1)
+    for frame, line in walk_tb(error.__traceback__):
+        yield Frame(frame.f_code.co_filename, line)
+    for note in getattr(error, "__notes__", ()):  # A note has the frames of another process.
+        yield from parse_frames(str(note))
+    if isinstance(error, BaseExceptionGroup) and links_max:
+        yield from _walk_frames(error.exceptions[-1], links_max - 1)

@@ -1,0 +1,80 @@
+"""Reads and shortens the texts of errors for operators.
+
+The frames are parsed from text, because an error from another process or from a store has its
+traceback only in that form.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import NamedTuple
+
+_FRAME = re.compile(r'File "(.+)", line (\d+), in (.+)(?:\n[ |]{4,}(?!File ")(\S.*))?')
+_OF_HOLON = re.compile(r"[/\\]holon_actors[/\\]")
+_OF_PACKAGE = re.compile(r"[/\\](?:site|dist)-packages[/\\]([^/\\]+)")
+# This also matches names such as "<string>".
+_OF_PYTHON = re.compile(r"[/\\](?:lib[/\\]python3\.\d+t?|Lib)[/\\]|^<")
+
+# Where a file is from, unless that is an installed package. No package has one of these names.
+_APPLICATION = "<application>"
+_HOLON = "<holon>"
+_PYTHON = "<python>"
+
+
+class Frame(NamedTuple):
+    """One entry of a traceback."""
+
+    file: str
+    line: int
+    function: str = ""
+    code: str = ""
+
+
+def parse_frames(traceback: str) -> list[Frame]:
+    """Return the frames in a text, the outermost first."""
+    matches = _FRAME.findall(traceback)
+    return [Frame(file, int(line), function, code) for file, line, function, code in matches]
+
+
+def find_raising_frame(frames: Sequence[Frame]) -> Frame | None:
+    """Return the innermost frame of the application, or else of Python.
+
+    An application that is installed as a package is the package of the outermost frame.
+    """
+    origins = [_find_origin(frame.file) for frame in frames]
+    packages = [origin for origin in origins if origin not in (_HOLON, _PYTHON)]
+    for wanted in (_APPLICATION, *packages[:1], _PYTHON):
+        for frame, origin in zip(reversed(frames), reversed(origins), strict=True):
+            if origin == wanted:
+                return frame
+    return None
+
+
+@lru_cache(maxsize=1_024)
+def _find_origin(file: str) -> str:
+    if _OF_HOLON.search(file):
+        return _HOLON
+    if package := _OF_PACKAGE.search(file):
+        return package[1]
+    return _PYTHON if _OF_PYTHON.search(file) else _APPLICATION
+
+
+def shorten(text: str, length_max: int) -> str:
+    """Return at most `length_max` characters, of which the last marks a cut."""
+    return text if len(text) <= length_max else f"{text[: length_max - 1]}…"
+
+
+def shorten_traceback(text: str, length_max: int) -> str:
+    """Like `shorten`, but keep the last frames and the exception, if the text has a traceback."""
+    last_frame_at = text.rfind('  File "')
+    if len(text) <= length_max or last_frame_at < 0:
+        return shorten(text, length_max)
+    head_length = length_max // 4
+    tail_from = min(last_frame_at, len(text) - length_max // 2)
+    tail_at = text.rfind("\n", 0, text.find('  File "', tail_from)) + 1
+    if tail_at <= head_length:
+        return shorten(text, length_max)
+    mark = f"…\n[{tail_at - head_length:,} characters are left out]\n"
+    return shorten(text[:head_length] + mark + text[tail_at:], length_max)
