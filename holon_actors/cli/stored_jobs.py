@@ -361,7 +361,8 @@ class Selection:
             _explain_no_match(self.selected)
         largest = groups[:limit]
         if jobs.as_json:
-            names = ("flow", "error", "count", "first_at", "last_at", "example", "cause", "step")
+            names = ["flow", "error", "count", "first_at", "last_at", "example", "cause", "step"]
+            names.append("lines")
             entries = [{name: getattr(group, name) for name in names} for group in largest]
             click.echo(json_line(entries))
             return

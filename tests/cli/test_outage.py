@@ -26,7 +26,8 @@ def test_errors_are_grouped_with_the_largest_first(store):
     groups = store.json("errors")
     assert [group["count"] for group in groups] == [2, 1, 1]
     fields = ["flow", "error", "count", "first_at", "last_at", "example", "cause", "step"]
-    assert [*groups[0]] == fields
+    assert [*groups[0]] == [*fields, "lines"]
+    assert f"at {groups[0]['lines'][0]}; " in store.jobs("errors").out
     assert f"--cause {groups[0]['cause']}" in store.jobs("errors").out
     assert store.statuses("--cause", groups[0]["cause"]).keys() == {"1", "2"}
     assert store.jobs("resume", "--cause", "").code == 2

@@ -138,8 +138,9 @@ children, and prints how many.
 
 With filters, `cancel` skips finished jobs, and does not wait for cleanup.
 
-`errors` groups by the flow, the failed step, the error and the innermost errors within it. It masks
-ids, numbers and the paths of URLs, but no HTTP status. Pass a group's cause to --cause.
+`errors` groups by the flow, the failed step, the line that raised, the error and the innermost
+errors within it. It masks ids, numbers and the paths of URLs, but no HTTP status. Pass a group's
+cause to --cause.
 
 On a terminal, `result` and `holon submit --wait` show the progress on stderr. A number from 0 to 1
 is a bar, and so is `{"done": 3, "total": 12, "message": "a.txt"}`, where the message is optional.
@@ -185,7 +186,7 @@ JSON of `jobs delete`: `count`, `dry_run`, and the number of matching jobs that 
 JSON of `jobs count`: `count`.
 
 JSON of `jobs errors`: a list of groups with `flow`, `error`, `count`, `first_at`, `last_at`,
-`cause`, `step`, and a job's ID as `example`. It has all groups, unless you pass --limit.
+`cause`, `step`, `lines`, and a job's ID as `example`. It has all groups, unless you pass --limit.
 
 JSON of `jobs retry-now`: `count`, `dry_run`.
 

@@ -64,7 +64,8 @@ def errors_text(groups: Sequence[ErrorGroup]) -> str:
         lines.append(f"{group.count:>6}  {group.flow}: {' '.join(group.error.split())}")
         lines.append(f"{'':6}  {statuses}; {times}; such as {group.example}")
         step = "" if group.step is None else f"step {group.step}; "
-        lines.append(f"{'':6}  {step}--cause {group.cause}")
+        raised = f"at {', '.join(group.lines)}; " if group.lines else ""
+        lines.append(f"{'':6}  {step}{raised}--cause {group.cause}")
     return "\n".join(map(visible, lines)) or "(no failed, paused or retrying jobs)"
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from holon_actors.durable.client import Cause, JobFilter, JobStore
 from holon_actors.durable.rows import Head
+from holon_actors.util.error_texts import shorten
 
 # With more causes, the rarer half is merged into one group for each flow and class of error. No
 # filter selects such a group, so it counts for alerts, and is not listed.
@@ -27,6 +28,7 @@ class ErrorGroup:
     flow: str
     step: str | None
     error: str
+    lines: list[str]  # Where the error was raised, as FILE:LINE.
     first_at: float
     last_at: float
     example: str  # The id of the job that has failed last.
@@ -44,6 +46,7 @@ class ErrorGroup:
             flow=head.flow,
             step=cause.step,
             error=_text_of(cause),
+            lines=cause.lines,
             first_at=failed_at,
             last_at=failed_at,
             example=head.id,
@@ -74,10 +77,10 @@ class ErrorGroup:
 
 
 def _text_of(cause: Cause) -> str:
-    headline = cause.headline[:_ERROR_MAX]
+    headline = shorten(cause.headline, _ERROR_MAX)
     if not cause.inner_errors:
         return headline
-    shown = [error[:_ERROR_MAX] for error in cause.inner_errors[:_INNER_ERRORS_MAX]]
+    shown = [shorten(error, _ERROR_MAX) for error in cause.inner_errors[:_INNER_ERRORS_MAX]]
     if len(cause.inner_errors) > len(shown):
         shown.append(f"and {len(cause.inner_errors) - len(shown)} more")
     return f"{headline} [{'; '.join(shown)}]"
@@ -122,7 +125,7 @@ class ErrorGroups:
         for group in smallest_first[: GROUPS_MAX // 2]:
             del self._by_cause[group.cause]
             error = f"{group.error_class}: (other messages)"
-            self._add_group(replace(group, cause=None, step=None, error=error))
+            self._add_group(replace(group, cause=None, step=None, error=error, lines=[]))
 
 
 async def read_error_groups(jobs: JobStore, selected: JobFilter) -> list[ErrorGroup]:

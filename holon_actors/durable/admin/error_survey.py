@@ -122,7 +122,7 @@ def _with_frequent_classes(groups: list[ErrorGroup]) -> list[ErrorGroup]:
             sums[flow_and_class].include(group)
         else:
             error = f"{group.error_class}: (several causes)"
-            sums[flow_and_class] = replace(group, cause=None, step=None, error=error)
+            sums[flow_and_class] = replace(group, cause=None, step=None, error=error, lines=[])
     serious = sorted(filter(_is_serious, sums.values()), key=lambda group: -group.count)
     others = [
         group for group in small_groups if not _is_serious(sums[group.flow, group.error_class])

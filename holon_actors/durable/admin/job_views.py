@@ -48,6 +48,7 @@ from holon_actors.durable.rows import (
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime.monitoring.call_log import input_text
 from holon_actors.storage.store import Range, Row
+from holon_actors.util.error_texts import shorten
 from holon_actors.util.values.progress_values import shown_progress
 
 # The statuses that each filter lets pass.
@@ -198,7 +199,7 @@ def _entry(record: JobRecord, attempt: int) -> dict[str, Any]:
         "finished_at": record.finished_at,
         "due": record.due,
         "child": record.child,
-        "error": "" if record.kind == "backoff" else record.error[:_ERROR_MAX],
+        "error": "" if record.kind == "backoff" else shorten(record.error, _ERROR_MAX),
     }
 
 
@@ -245,8 +246,8 @@ def summary_of(head: Head) -> dict[str, Any]:
         "stopped_at": head.stopped_at,
         "reason": head.pause_reason,
         "step": head.step,
-        "error": head.error[:_ERROR_MAX],
-        "last_error": "" if head.retry is None else head.retry.error[:_ERROR_MAX],
+        "error": shorten(head.error, _ERROR_MAX),
+        "last_error": "" if head.retry is None else shorten(head.retry.error, _ERROR_MAX),
         "retry_at": None if head.retry is None else head.retry.due_at,
     }
 

@@ -1,9 +1,10 @@
 """Finds the *cause* of a failed, paused or retrying job, which the jobs of one outage share.
 
-A cause is a flow, its failed step, and the patterns (see `error_patterns`) of the job's error and
-of the *inner errors* within that (see `inner_errors`). A job's own row, its *head*, has a copy of
-the inner errors, and so has the record of a backoff. If they are long, or if Holon 0.6.0 has
-written the row, they are read from the stored exception.
+A cause is a flow, its failed step, the lines that have raised, and the patterns (see
+`error_patterns`) of the job's error and of the *inner errors* within that (see `inner_errors`). A
+job's own row, its *head*, has a copy of the inner errors and the lines, and so has the record of a
+backoff. If they are long, or if Holon 0.6.0 has written the row, they are read from the stored
+exception. A copy by a release before 0.15.0 has no lines.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from holon_actors.durable.client.error_patterns import (
     pattern_of,
     step_pattern,
 )
-from holon_actors.durable.codec import HANDLED, inner_errors
+from holon_actors.durable.codec import HANDLED, RAISED_AT, inner_errors
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRecord, Outcome, Retry, keys, pack
 from holon_actors.errors import ConfigError
@@ -40,6 +41,7 @@ class Cause(NamedTuple):
     step: str | None
     headline: str
     inner_errors: list[str]
+    lines: list[str]  # Each is FILE:LINE.
 
     @classmethod
     def of(cls, head: Head) -> Cause:
@@ -54,11 +56,14 @@ class Cause(NamedTuple):
             return pattern_of(error.replace(f"job {head.id!r}", f"job {PLACEHOLDER!r}"))
 
         headline = pattern(head.current_error) or "(not recorded)"
-        inner_patterns = set(map(pattern, head.inner_errors or ())) - {headline}
-        step = _failed_step(head)
+        entries = head.inner_errors or ()
+        errors = [entry for entry in entries if not entry.startswith(RAISED_AT)]
+        lines = {entry.removeprefix(RAISED_AT) for entry in entries if entry not in errors}
+        inner_patterns = set(map(pattern, errors)) - {headline}
+        step = _failed_step(head, has_inner_errors=bool(errors))
         if step is not None:
-            step = step_pattern(step, " ".join([head.current_error, *(head.inner_errors or ())]))
-        return cls(head.flow, step, headline, sorted(inner_patterns))
+            step = step_pattern(step, " ".join([head.current_error, *errors]))
+        return cls(head.flow, step, headline, sorted(inner_patterns), sorted(lines))
 
     @property
     def digest(self) -> str:
@@ -71,11 +76,11 @@ def has_cause(head: Head) -> bool:
     return head.status in RESUMABLE or head.retry is not None
 
 
-def _failed_step(head: Head) -> str | None:
+def _failed_step(head: Head, *, has_inner_errors: bool) -> str | None:
     if head.retry is None:
         return head.step
     for failure in head.retry.failures:
-        if failure.error == head.retry.error or head.inner_errors:
+        if failure.error == head.retry.error or has_inner_errors:
             return failure.name
     return None
 

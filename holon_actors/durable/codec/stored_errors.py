@@ -7,12 +7,14 @@ after one byte with the number of the format.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import PureWindowsPath
 from textwrap import indent
 
 from holon_transports import CodecError
 from holon_transports.codec import dumps, loads
 
 from holon_actors.actors.remote.error_details import ErrorDetails, details_of, restored
+from holon_actors.util.error_texts import find_raising_frame, parse_frames
 
 # The first byte of every stored value and exception.
 FORMAT = 1
@@ -25,6 +27,8 @@ _LINKS = {
 
 # This marks an inner error that was being handled when another was raised without `from`.
 HANDLED = "while handling "
+# This marks an entry among the inner errors that is no error, but a line that has raised one.
+RAISED_AT = "raised at "
 _COPIED_CHARS_MAX = 1_000
 
 
@@ -67,13 +71,14 @@ def inner_errors(data: bytes, *, is_member: bool = False) -> list[str]:
     """Return the distinct innermost errors within a stored exception, as `error_text` does.
 
     Those are the members of a group at any depth, and the end of a chain of `raise ... from`. The
-    exception itself counts only if it `is_member` of a group.
+    exception itself counts only if it `is_member` of a group. The list also has the lines that have
+    raised, marked with `RAISED_AT`.
     """
     details = _details_in(data)
     errors = set(_innermost(details))
     if not is_member:
         errors.discard(_headline(details))
-    return sorted(errors)
+    return sorted({*errors, *_raising_lines(details)})
 
 
 def short_inner_errors(data: bytes) -> list[str] | None:
@@ -93,6 +98,19 @@ def _innermost(details: ErrorDetails) -> Iterator[str]:
         if "context" in details:
             for handled in _innermost(details["context"]):
                 yield HANDLED + handled.removeprefix(HANDLED)
+
+
+def _raising_lines(details: ErrorDetails) -> Iterator[str]:
+    if "members" in details:
+        for member in details["members"]:
+            yield from _raising_lines(member)
+        return
+    frame = find_raising_frame(parse_frames(details.get("frames", "")))
+    if frame is not None:
+        # The directory may differ between workers. This class of path knows both separators.
+        yield f"{RAISED_AT}{PureWindowsPath(frame.file).name}:{frame.line}"
+    if "cause" in details:
+        yield from _raising_lines(details["cause"])
 
 
 def _details_in(data: bytes) -> ErrorDetails:
