@@ -100,6 +100,7 @@ class DescribeJobs:
     offset: int | None = None
     text: str = ""  # a part of the id or of the flow's name, in any case
     status: str = ""
+    last_failed: bool = False  # Instead of a search, list the jobs that have failed last.
 
 
 @message(name="holon.work.DescribeWorkers")

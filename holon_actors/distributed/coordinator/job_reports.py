@@ -65,6 +65,19 @@ class JobReports:
     _failed: deque[_Ended] = field(default_factory=lambda: deque(maxlen=_RECENT_MAX))
     # The done and cancelled jobs that were not submitted, oldest first.
     _others: deque[_Ended] = field(default_factory=lambda: deque(maxlen=_RECENT_MAX))
+    # The ids of the jobs that have failed under this leader, in the order of their ends.
+    _failed_ids: deque[str] = field(default_factory=lambda: deque(maxlen=_RECENT_MAX))
+
+    def note_failure(self, job_id: str) -> None:
+        """Note that a job of any kind has failed."""
+        self._failed_ids.append(job_id)
+
+    def list_last_failed(self, most: int) -> JobPage:
+        """Return the jobs that have failed last under this leader, the latest first."""
+        infos = map(self._info, dict.fromkeys(reversed(self._failed_ids)))
+        failed = [info for info in infos if info is not None and info.status == "failed"]
+        has_more = len(failed) > most or len(self._failed_ids) == _RECENT_MAX
+        return JobPage(failed[:most], has_more)
 
     def note_end(self, job: RunningJob, end: JobEnded) -> None:
         """Remember a job that the store does not keep, for a while."""
