@@ -12,8 +12,10 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.inspection.backlog import activity_of, is_idle
 from holon_actors.actors.keyed.host import Host
+from holon_actors.actors.keyed.key_states import Failure
 from holon_actors.actors.keyed.slot import Slot
 
 _SLICE = 1_000  # The slots that a walk visits before it yields to the event loop.
@@ -24,9 +26,10 @@ class Delays:
     """The slots that keep something waiting, each with the time at which that wait has begun."""
 
     working_since: dict[Slot, float] = field(default_factory=dict)
-    # These actors are in a handler that lets no other message pass.
+    # These actors are in a handler or in `started`, which lets no other message pass.
     handling_since: dict[Slot, float] = field(default_factory=dict)
     unsaved_since: dict[Slot, float] = field(default_factory=dict)
+    failures: dict[str, Failure] = field(default_factory=dict)  # By key, with or without a slot.
 
 
 class Load(NamedTuple):
@@ -39,12 +42,14 @@ class Load(NamedTuple):
 
 
 async def find_delays(host: Host) -> Delays:
-    """Return the slots whose actors have messages, and those whose writes wait."""
-    delays = Delays()
+    """Return the slots whose actors have messages, those whose writes wait, and the failures."""
+    delays = Delays(failures=host.past_failures.list_current(host.system.clock()))
     async for slots in _slice_slots(host):
         for slot in slots:
             if slot.state is not None and slot.state.unsaved_since is not None:
                 delays.unsaved_since[slot] = slot.state.unsaved_since
+            if slot.state is not None and (failure := slot.state.find_failure()):
+                delays.failures.setdefault(slot.key, failure)
             if slot.cell is None or is_idle(slot.cell):
                 continue
             activity = activity_of(slot.cell)
@@ -53,6 +58,8 @@ async def find_delays(host: Host) -> Delays:
                 delays.working_since[slot] = min(times)
             if activity.started_at is not None and slot.cell.current_item is not None:
                 delays.handling_since[slot] = activity.started_at
+            elif activity.oldest_at is not None and slot.cell.state is State.STARTING:
+                delays.handling_since[slot] = activity.oldest_at
     return delays
 
 
