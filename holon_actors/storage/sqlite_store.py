@@ -17,13 +17,14 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import sqlite3
 import sys
+import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -34,6 +35,7 @@ from holon_actors.storage._store_threads import FORMAT_SINCE, TIMEOUT_S, Threade
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailure, Write
 
+_MOUNTS = Path("/proc/self/mountinfo")
 _SIGNALS = range(8)
 # The bytes of the lock file for each signal.
 _WIDTH = 4
@@ -204,8 +206,19 @@ class SqliteStore(ThreadedStore):
     """
 
     def __init__(self, path: Path, *, create: bool = True, is_copy_target: bool = False) -> None:
-        connect = partial(_Connection, path.absolute(), create, is_copy_target=is_copy_target)
-        name = str(path.absolute())
+        path = path.absolute()
+        name = str(path)
+        was_opened = self._was_opened = threading.Event()
+
+        def connect(is_closing: Callable[[], bool]) -> _Connection:
+            # A volume may be away for a while. In a new file, all keys would have their defaults.
+            if was_opened.is_set() and not _has_content(path):
+                raise StoreFailure("its file has disappeared")
+            connection = _Connection(path, create, is_closing, is_copy_target=is_copy_target)
+            if not is_closing():
+                was_opened.set()
+            return connection
+
         super().__init__(
             name,
             connect,
@@ -216,6 +229,28 @@ class SqliteStore(ThreadedStore):
     def address(self) -> str:
         """Return the absolute path of the file."""
         return self.name
+
+    def close(self) -> None:
+        """See `Store.close`. The next use may create the file again."""
+        super().close()
+        self._was_opened.clear()
+
+
+def _has_content(path: Path) -> bool:
+    try:
+        return path.stat().st_size > 0
+    except OSError:
+        return False
+
+
+def _is_mount_point(path: Path) -> bool:
+    """Return whether a file is mounted by itself. Its device may be that of its directory."""
+    try:
+        mounts = _MOUNTS.read_bytes().splitlines()
+    except OSError:
+        return False
+    escaped = re.sub(rb"[ \t\n\\]", lambda match: b"\\%03o" % match[0][0], os.fsencode(path))
+    return any(mount.split(b" ")[4] == escaped for mount in mounts)
 
 
 class _Connection:
@@ -276,6 +311,11 @@ class _Connection:
         elif not path.is_file():
             kind = "a directory" if path.is_dir() else "not a regular file"
             raise ConfigError(f"{self._name} is not a Holon store: it is {kind}")
+        elif create and os.access(path, os.W_OK) and _is_mount_point(path):
+            raise ConfigError(
+                f"the store {self._name} is mounted as a single file, so its latest commits would"
+                f" stay in the container, in {path.name}-wal: mount its directory"
+            )
         elif not os.access(path, os.R_OK):
             raise ConfigError(f"cannot read the store {self._name}: permission denied")
         elif path.stat().st_size == 1:  # SQLite would overwrite it as an empty file

@@ -94,6 +94,23 @@ async def test_a_commit_that_the_synchronous_replica_lacks_is_not_confirmed(serv
     assert primary.sql("SELECT 1 FROM holon_rows WHERE key = '\\x00'") == []
 
 
+async def test_a_cancelled_wait_for_the_replica_confirms_nothing(servers):
+    primary, replica = servers
+    async with AsyncExitStack() as stack:
+        write = await open_stored_actor(stack, primary.url)
+        await write()
+        replica.stop()
+        writing = asyncio.ensure_future(write())
+        waits = WAITING.replace("SELECT pid", "SELECT pid, query_start")
+        await until(lambda: primary.sql(waits))
+        first_wait = primary.sql(waits)
+        primary.sql(f"SELECT pg_cancel_backend({first_wait[0][0]})")
+        await until(lambda: writing.done() or primary.sql(waits) not in ([], first_wait))
+        is_confirmed_early = writing.done()
+        replica.start()
+        assert (await writing, is_confirmed_early) == (2, False)
+
+
 async def test_a_failover_to_a_lagging_replica_is_logged_and_the_key_goes_on(servers, caplog):
     primary, replica = servers
     async with ActorSystem("bank", ask_timeout=60) as system:

@@ -359,3 +359,17 @@ def test_the_connect_timeout_of_the_environment_outranks_the_default(monkeypatch
 def test_the_working_server_comes_first_in_all_lists_of_an_address(query, address, expected):
     options = psycopg.conninfo.conninfo_to_dict(f"postgresql://?{query}")
     assert postgres_store._put_server_first(options, (*address, "db")) == expected
+
+
+@pytest.mark.parametrize(
+    ("first_attempt", "is_refusal"),
+    [
+        ("connection to server at db failed: SSL SYSCALL error: EOF detected ", False),
+        ('connection to server at db failed: FATAL: password authentication failed for "a" ', True),
+        ("", True),
+    ],
+)
+def test_the_refusal_of_an_attempt_without_tls_counts_only_by_itself(first_attempt, is_refusal):
+    second_attempt = "connection to server at db failed: FATAL: no pg_hba.conf entry, no encryption"
+    text = f"connection failed: {first_attempt}{second_attempt}"
+    assert postgres_store._is_refusal(text) == is_refusal

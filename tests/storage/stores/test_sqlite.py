@@ -213,8 +213,25 @@ async def test_commits_do_not_go_to_a_file_that_was_deleted(path):
         await store.commit([insert(b"a")])
         for each in path.parent.iterdir():
             each.unlink()
+        with pytest.raises(StoreFailure, match="its file has disappeared"):
+            await store.commit([insert(b"b")])
+        assert not path.exists()
+        store.close()
         await store.commit([insert(b"b")])
         assert sql(path, "SELECT key FROM holon_rows") == [(b"b",)]
+
+
+async def test_a_file_that_is_mounted_by_itself_can_only_be_read(tmp_path, monkeypatch):
+    path = tmp_path / "my bank.db"
+    with opened(path) as store:
+        await store.commit([insert(b"a")])
+    mounts = tmp_path / "mountinfo"
+    mounts.write_text(f"36 35 8:1 /bank.db {tmp_path}/my\\040bank.db rw - ext4 /dev/sda1 rw\n")
+    monkeypatch.setattr(sqlite_store, "_MOUNTS", mounts)
+    with opened(path) as store, pytest.raises(ConfigError, match="mount its directory"):
+        await store.read([])
+    with opened(path, create=False) as store:
+        await store.read([])
 
 
 @pytest.mark.slow
