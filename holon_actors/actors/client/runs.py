@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import threading
 from collections.abc import AsyncGenerator
 from contextlib import suppress
@@ -50,7 +51,7 @@ class ClientRun:
         self.caller = context.run(LaneCaller, ActorSystem(**system_options), origin)
         self.loop = asyncio.get_running_loop()
         self.is_abandoned = False  # If so, the client gets a new run when it uses the loop again.
-        self.is_inherited = False  # If so, this is the copy in a forked process.
+        self.pid = os.getpid()  # With another one, this is the copy in a forked process.
         self.is_closed_by_exit = False
         self._closing: asyncio.Task[None] | None = None
         self._thread = threading.current_thread()
@@ -162,12 +163,14 @@ class ClientRun:
 
 
 def _abandon_leftovers() -> None:
+    _forget_runs_of_parent()
     for run in list(_open_runs):
         if run.is_left_over():
             run.abandon()
 
 
 def _close_all() -> None:
+    _forget_runs_of_parent()
     running = []
     for run in list(_open_runs):
         if run.loop.is_running():
@@ -181,11 +184,12 @@ def _close_all() -> None:
 
 
 def _forget_runs_of_parent() -> None:
-    for run in _open_runs:
-        run.is_inherited = True
-        run.caller.is_closing = True
-        _left_in_fork.append(run)
-    _open_runs.clear()
+    """Leave inherited runs alone. A fork by C code, as in uWSGI, calls no handler of Python."""
+    for run in list(_open_runs):
+        if run.pid != os.getpid():
+            run.caller.is_closing = True
+            _left_in_fork.append(run)
+            _open_runs.pop(run, None)
 
 
 at_exit(CLIENTS, _close_all)
