@@ -4,7 +4,8 @@ Until the copy is verified, the target has a *mark*: a format number that every 
 rejects. Each row keeps its *stamp*, the version number that changes with each write of the row. So
 comparing the `Totals` of both stores at the end reveals any write that came in between.
 
-The roster of the hosts of stored actors is left out, as those hosts belong to the source.
+The roster of the hosts of stored actors is left out, as those hosts belong to the source. For the
+same reason the copy gets an id of its own, so a cluster rejects a host that uses the other store.
 """
 
 from __future__ import annotations
@@ -15,10 +16,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Literal, TypeVar
 
+from holon_actors.actors.keyed.own_socket import has_ended
 from holon_actors.durable.claiming import is_gone
 from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import EngineProcess, Peers, keys
+from holon_actors.durable.stored.roster_rows import decode_entries, identify_copy
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage.copy_support import (
     INCOMPLETE,
@@ -86,6 +89,10 @@ class _Side:
 
     async def commit(self, writes: Sequence[Write]) -> None:
         await self._retried(partial(self._store.commit, writes))
+
+    @property
+    def identity_of_copy(self) -> bytes:
+        return identify_copy(self._store)
 
     async def totals(self) -> Totals:
         return await self.query(lambda queries: queries.totals())
@@ -171,6 +178,7 @@ class StoreCopy:
         self._on_progress = on_progress
         # Releases that know no copies show this text as the version that the store needs.
         nonce = StoreConnection(target).new_row_version()
+        self._new_id = keys.number(nonce)
         self._mark = Format(INCOMPLETE, f"(none: it is the incomplete copy {nonce:x})")
 
     async def run(self) -> CopyReport:
@@ -181,6 +189,7 @@ class StoreCopy:
         target = self._target
         identity = await source.query(lambda queries: queries.identity())
         await self._check_no_engine()
+        await self._check_no_host()
         if await target.query(lambda queries: queries.identity()) == identity:
             raise ConfigError(f"the source and the target are the same store, {source.name}")
 
@@ -200,6 +209,9 @@ class StoreCopy:
                 f"the target {target.name} differs from the source: another process has written to"
                 " one of them"
             )
+        await self._check_no_host()  # One may have started meanwhile, and written nothing yet.
+        for row in (await target.read(keys.only(keys.STORE_ID))).rows[0]:
+            await target.commit([Write(row.key, row.stamp, row.stamp, self._new_id)])
         if not await target.swap_format(self._mark, source_format):
             raise CopyFailed(f"another copy has taken over the target {target.name}")
         self.is_incomplete = False
@@ -214,6 +226,19 @@ class StoreCopy:
                     f"the source {self._source.name} has the running engine {lease.engine}"
                     f"{process}: stop it. If it has crashed, its lease expires within"
                     f" {lease.lease_s:g} s"
+                )
+
+    async def _check_no_host(self) -> None:
+        source = self._source
+        (rows,) = (await source.read(keys.under(keys.HOST_ENTRIES))).rows
+        for entry, _ in decode_entries(rows).values():
+            # A backup lists the hosts of the store from which it was taken.
+            is_of_source = entry.store_identity == source.identity_of_copy
+            if entry.names and is_of_source and not has_ended(entry):
+                raise ConfigError(
+                    f"the source {source.name} has the running host {entry.system_name!r} of"
+                    f" {', '.join(entry.names)}, at {entry.address}: stop it. If it has crashed,"
+                    f" run `holon entities prune {entry.names[0]}` on the source"
                 )
 
     async def _reserve_target(self) -> None:

@@ -17,6 +17,7 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import ABSENT, Range, StoreFailure, Write
 from tests.cli.conftest import environment, holon
 from tests.durable.bank import Account, Deposit
+from tests.durable.stored.kit import Account as StoredAccount
 from tests.support.ports import free_ports
 
 __all__ = ["environment", "holon"]
@@ -65,6 +66,16 @@ def during(monkeypatch, phase, action):
         return await original(copy, *arguments)
 
     monkeypatch.setattr(StoreCopy, phase, disturbed)
+
+
+def test_a_copy_is_refused_while_a_host_runs_and_then_has_an_id_of_its_own(holon):
+    with blocking.ActorSystem("till") as system:
+        system.cluster.host(StoredAccount, store="old.db")
+        system.cluster.ref(StoredAccount, "ada").ask(StoredAccount.add(5), timeout=30)
+        refused = holon("store", "copy", "old.db", "new.db")
+    assert (refused.code, "the running host 'till' of Account" in refused.err) == (2, True)
+    assert holon("store", "copy", "old.db", "new.db").code == 0
+    assert [row.key for row in set(rows_in("new.db")) - set(rows_in("old.db"))] == [b"vi"]
 
 
 def test_jobs_entities_and_schedules_continue_on_a_copy_and_on_its_copy(holon, store_url):
