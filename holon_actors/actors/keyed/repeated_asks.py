@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import math
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, AskTimeout, NodeUnreachable
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, ExtensibleLimit, parse_timeout
+from holon_actors.actors.kernel.asks.loop_asks import await_from_other_loop, start_on_system_loop
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.keyed.addresses import is_valid_key
-from holon_actors.actors.keyed.stored_messages import RAISED_BY_HANDLER, AskWithId
+from holon_actors.actors.keyed.stored_messages import RAISED_BY_HANDLER, RAISED_BY_HOST, AskWithId
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import Duration
 
@@ -18,9 +20,11 @@ if TYPE_CHECKING:
     from holon_actors.actors.keyed.router import KeyRef
 
 # A handler may be what kills its host. It must not go on to kill all the others.
-LOST_HOSTS_MAX = 2
+LOST_HOSTS_MAX = 1
 _FIRST_BACKOFF_S = 0.02
 _BACKOFF_MAX_S = 1.0
+
+_ranks = itertools.count()
 
 
 async def ask_with_id(
@@ -29,12 +33,19 @@ async def ask_with_id(
     """See `StoredRef.ask`."""
     request = AskWithId(ask_id if is_valid_key(ask_id) else _check_id(ask_id), message)
     loop = asyncio.get_running_loop()
+    if loop is not ref.system._loop:
+        crossing = start_on_system_loop(ref, ref.ask, message, timeout, sender=sender, id=ask_id)
+        return await await_from_other_loop(crossing, ref, message, timeout)
+    router = ref._router
     began_at = loop.time()
+    rank = next(_ranks)
     repeats: _Repeats | None = None
-    attempt_timeout = timeout
     while True:
+        router.open_id_asks += 1
         try:
-            return await ref.ask(request, attempt_timeout, sender=sender)
+            if repeats is None:
+                return await ref.ask(request, timeout, sender=sender)
+            return await _repeat(ref, request, repeats.find_timeout(loop.time()), sender, rank)
         except AskTimeout as error:
             if error.message_type != AskWithId.__name__:
                 raise  # The handler has raised it, for an ask of its own.
@@ -42,14 +53,29 @@ async def ask_with_id(
             details = (type(message).__name__, waited_s, error.depth, error.doing)
             raise AskTimeout(ref.address, *details, is_remote=ref._has_remote_mailbox()) from None
         except (NodeUnreachable, ActorStopped) as error:
-            if vars(error).pop(RAISED_BY_HANDLER, False) or ref._router.is_closed:
+            if vars(error).pop(RAISED_BY_HANDLER, False) or router.is_closed:
                 raise
             repeats = repeats or _Repeats(ref, timeout, began_at)
             backoff_s = repeats.plan_next(error, loop.time())
             if backoff_s is None:
                 raise
-        await asyncio.sleep(backoff_s)
-        attempt_timeout = repeats.find_timeout(loop.time())
+        finally:
+            router.open_id_asks -= 1
+        # Without a route the ask waits for one. A backoff would let later messages overtake it.
+        if router.routes[ref._shard] is not None:
+            await asyncio.sleep(backoff_s)
+
+
+async def _repeat(
+    ref: KeyRef, request: AskWithId, timeout: float | None, sender: ActorRef[Any] | None, rank: int
+) -> Any:
+    router = ref._router
+    if router.routes[ref._shard] is not None:
+        return await ref.ask(request, timeout, sender=sender)
+    if router.copy_message is not None:
+        request = router.copy_message(request)
+    limit = ref._get_default_limit() if timeout is None else timeout
+    return await ref._ask_later(request, limit, sender, rank)
 
 
 def _check_id(ask_id: object) -> str:
@@ -76,7 +102,8 @@ class _Repeats:
 
     def plan_next(self, error: Exception, now: float) -> float | None:
         """Return the seconds until the next attempt, or None if the caller gets the error."""
-        self._lost_host_count += isinstance(error, NodeUnreachable)
+        has_host_replied = vars(error).pop(RAISED_BY_HOST, False)
+        self._lost_host_count += isinstance(error, NodeUnreachable) and not has_host_replied
         backoff_s = self._backoff_s
         self._backoff_s = min(2 * backoff_s, _BACKOFF_MAX_S)
         is_late = self._deadline - now <= 2 * backoff_s

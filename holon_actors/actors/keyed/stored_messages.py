@@ -18,6 +18,8 @@ from holon_actors.actors.kernel.message import (
 # The host sets this attribute on an `ActorStopped` or a `NodeUnreachable` that is not its own, but
 # that the handler of an ask with an id has raised. The caller removes it.
 RAISED_BY_HANDLER = "is_raised_by_handler"
+# A host sets this attribute on a `NodeUnreachable` of its own, which shows that it still runs.
+RAISED_BY_HOST = "is_raised_by_host"
 
 
 @dataclass(slots=True)

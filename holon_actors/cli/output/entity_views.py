@@ -3,7 +3,8 @@
 A function that ends in `_text` returns what people read, and one in `_data` the form for `--json`.
 
 An *entity* is an actor whose state is kept in a store. A *host* is an engine that runs entities,
-and an entity's *owner* is the host on which it is active. A *reminder* is a stored timer.
+and an entity's *owner* is the host on which it is active. A *reminder* is a stored timer. A
+stored actor has neither in its rows, so no text says that they are missing.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ def types_text(types: Sequence[admin.TypeInfo], width: int | None) -> str:
             "type": info.type,
             "entities": info.count,
             "waiting messages": info.waiting,
-            "hosts": ", ".join(map(_host_text, info.hosts)) or "none",
+            "hosts": ", ".join(map(_host_text, info.hosts)) or None,
         }
         for info in types
     ]
@@ -87,7 +88,7 @@ def details_text(entity: admin.EntityDetails, width: int | None) -> str:
         "key": entity.key,
         "version": entity.version or None,
         "state": json_line(entity.state) if entity.version else "(none is stored)",
-        "owner": "(not active)" if entity.owner is None else _host_text(entity.owner),
+        "owner": None if entity.owner is None else _host_text(entity.owner),
         "events": f"up to number {entity.events}" if entity.events else 0,
         "waiting": entity.waiting or None,
         "failure": failure_text,

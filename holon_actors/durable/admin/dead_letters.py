@@ -97,9 +97,13 @@ async def find_dead_letter(
 async def replay_dead_letters(connection: StoreConnection, ids: Sequence[str]) -> list[str]:
     """Put each message behind those that wait for its entity, and each job back into the outbox.
     The same write removes the dead letter, so it is replayed once. Returns the ids that were found.
+
+    A dead letter that a `delete` has erased is only removed.
     """
 
     def rows_of(dead_letter: DeadLetter) -> list[tuple[bytes, bytes]]:
+        if dead_letter.is_erased:
+            return []
         now = connection.ordered(connection.now())
         unique = keys.number(connection.new_row_version())
         if dead_letter.kind == "job":

@@ -123,7 +123,7 @@ async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
     """
     connection = jobs.connection
     async with connection.time_limit():
-        await connection.catch_up()
+        await connection.catch_up(None)
         lists = await jobs.lists(_UNFINISHED)
     starts = [keys.listed(status) for status in _UNFINISHED]
     names: set[bytes] = set()

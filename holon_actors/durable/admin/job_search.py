@@ -95,7 +95,7 @@ async def find_jobs(jobs: JobStore, search: Search) -> Found:
     """Return a page of the jobs that match."""
     if not search.prefix:
         return await _newest(jobs, search)
-    await jobs.connection.catch_up()
+    await jobs.connection.catch_up(None)
     page = None
     if search.filter != JobFilter():
         page = await _by_id_in_lists(jobs, search)

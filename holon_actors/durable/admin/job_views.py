@@ -268,7 +268,7 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
     """Return the numbers of jobs, engines and dead letters, the suspended flows, the newest
     paused jobs, and for each flow the newest job that has failed recently.
     """
-    await jobs.connection.catch_up()
+    await jobs.connection.catch_up(None)
     counted = [keys.under(keys.listed(status), COUNT_MAX) for status in STATUSES]
     snapshot = await jobs.connection.read([keys.under(keys.LEASES)], counted)
     counts = dict(zip(STATUSES, snapshot.counts, strict=True))
@@ -298,7 +298,7 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
 
 async def flows(jobs: JobStore) -> dict[str, Any]:
     """Return the names of the flows that have jobs."""
-    await jobs.connection.catch_up()
+    await jobs.connection.catch_up(None)
     heads = await _firsts(jobs, await jobs.lists())
     return {"flows": sorted({head.flow for head in heads})}
 

@@ -278,7 +278,7 @@ class JobLists:
         they are those of the one with fewer jobs.
         """
         async with self._connection.time_limit():
-            await self._connection.catch_up()
+            await self._connection.catch_up(None)
         roots = []
         if selected.key is not None:
             roots.append(keys.lists_of_key(selected.key))

@@ -132,7 +132,7 @@ class JobStreams:
         job_id = position.job_id
         page = await self._pages.read(job_id, position.after, position.chunks)
         last_head = position.head
-        if last_head is None and page is None and await self._connection.catch_up():
+        if last_head is None and page is None and await self._connection.catch_up(job_id):
             page = await self._pages.read(job_id, position.after, position.chunks)
         if last_head is not None:
             is_same_job = page is not None and page.head.nonce == last_head.nonce

@@ -137,7 +137,7 @@ class Outcomes:
         """Return a job if it has finished or paused. Raises as `wait` does."""
         async with self._connection.time_limit(job_id):
             (state,) = await self._read([job_id])
-            if isinstance(state, JobNotFound) and await self._connection.catch_up():
+            if isinstance(state, JobNotFound) and await self._connection.catch_up(job_id):
                 (state,) = await self._read([job_id])
         if isinstance(state, Exception):
             raise state

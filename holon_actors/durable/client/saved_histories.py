@@ -79,7 +79,7 @@ async def read_history(
 ) -> History:
     """Return the rows that a job had at one moment. Raises `JobNotFound`."""
     async with connection.time_limit(job_id, timeout_s):
-        await connection.catch_up()
+        await connection.catch_up(job_id)
     reader = _Reader(connection, job_id, timeout_s)
     rows = await reader.in_pages() or await reader.at_once()
     by_key = {row.key: row.value for row in rows}

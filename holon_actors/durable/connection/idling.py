@@ -59,17 +59,17 @@ def park(store: Store, idle: Idle, took_s: float, wake: Callable[[], None]) -> C
     return parked
 
 
-async def sleep(store: Store, idle: Idle, took_s: float) -> None:
-    """Return when the work is due again."""
-    is_due = asyncio.Event()
-    parked = park(store, idle, took_s, is_due.set)
-    if parked is None:
-        await asyncio.sleep(idle.delay_s)
-        return
+async def sleep(
+    store: Store, idle: Idle, took_s: float, is_due: asyncio.Event | None = None
+) -> None:
+    """Return when the work is due again, or when `is_due` is set."""
+    is_due = is_due or asyncio.Event()
+    timer = park(store, idle, took_s, is_due.set)
+    timer = timer or asyncio.get_running_loop().call_later(idle.delay_s, is_due.set)
     try:
         await is_due.wait()
     finally:
-        parked.cancel()
+        timer.cancel()
 
 
 # --- for the simulation ---

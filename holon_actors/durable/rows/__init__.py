@@ -57,7 +57,7 @@ from holon_actors.durable.rows.job_rows import (
     request_to,
 )
 from holon_actors.durable.rows.job_spans import JobSpan
-from holon_actors.durable.rows.key_buffer import RETRY_DELAYS_S, KeyBuffer, Work
+from holon_actors.durable.rows.key_buffer import FULL_WRITE_BYTES, RETRY_DELAYS_S, KeyBuffer, Work
 from holon_actors.durable.rows.key_queues import (
     KeyLimits,
     KeyQueue,
@@ -103,6 +103,7 @@ from holon_actors.durable.rows.schedule_times import (
     schedule_of,
     time_of,
 )
+from holon_actors.durable.rows.seeds import SEED_BYTES, Seeds
 from holon_actors.durable.rows.staged_rows import (
     IfQueued,
     StagedCall,
@@ -115,12 +116,14 @@ __all__ = [
     "CLOCKS_DIFFER_S",
     "DEAD_LETTERS",
     "EMPTY_HEADS",
+    "FULL_WRITE_BYTES",
     "HEADS",
     "HOLON_VERSION",
     "INBOX_MARKERS",
     "RETRY_DELAYS_S",
     "SCHEDULING",
     "SECOND",
+    "SEED_BYTES",
     "DeadLetter",
     "EngineProcess",
     "EntityHead",
@@ -150,6 +153,7 @@ __all__ = [
     "Resumption",
     "Retry",
     "ScheduleRow",
+    "Seeds",
     "SendId",
     "Source",
     "StagedCall",

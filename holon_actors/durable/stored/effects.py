@@ -1,6 +1,6 @@
 """Stages the *effects* of a hosted actor: its messages, jobs and events.
 
-In an outage they wait in memory, so they have a bound. It also lets the write fit into one commit.
+In an outage they wait in memory, so they have a bound.
 """
 
 from __future__ import annotations
@@ -8,8 +8,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.cells.state import State
-from holon_actors.durable.entities import Effects
+from holon_actors.durable.entities import EFFECTS_BYTES_MAX, Effects
 from holon_actors.durable.errors import StoreUnavailable
+from holon_actors.durable.rows import FULL_WRITE_BYTES
 from holon_actors.telemetry.tracer import sender_span
 
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 _OUTAGE_BYTES_MAX = 128 << 20  # for all keys of a name on one host
 _OUTAGE_EFFECTS_MAX = 50_000  # for one key
 _ROW_BYTES = 200  # An unsaved effect takes about this much beside its own bytes.
+_INTERVAL_BYTES_MAX = 64 << 20  # With `save_every`, so many bytes of events end the interval.
 
 
 def send(instance: Instance, ref: object, message: object) -> None:
@@ -56,6 +58,13 @@ def emit(instance: Instance, event: object) -> None:
         _check_room(instance, effects)
     effects.emit(event)
     _stage(instance, effects, None if is_replacement else len(effects.events[-1]))
+    if effects.size > _INTERVAL_BYTES_MAX:
+        instance.transactions.end_interval()
+
+
+def make_seed(instance: Instance, reminder_name: str) -> bytes:
+    """Return the seed for a new reminder."""
+    return _open_effects(instance).make_seed("remind", reminder_name)
 
 
 def erase_history(instance: Instance) -> None:
@@ -64,12 +73,15 @@ def erase_history(instance: Instance) -> None:
 
 
 def _open_effects(instance: Instance) -> Effects:
-    effects = instance.transactions.effects
-    if effects is not None:
-        return effects
-    key = instance.key
-    # A host has no engine, so it knows no registered names of flows and no versions of entities.
-    return Effects(key.name, key.states.connection.rng, lambda _flow: None, lambda _type: 0)
+    transactions = instance.transactions
+    effects = transactions.effects
+    if effects is None:
+        key = instance.key
+        # A host has no engine, so it knows no registered names of flows or versions of entities.
+        effects = Effects(key.name, key.states.connection.rng, lambda _flow: None, lambda _type: 0)
+    # A step that passes the turn has a checkpoint without the position of the seeds.
+    effects.seeds = instance.seeds if transactions.is_turn_open else None
+    return effects
 
 
 def _count_events(instance: Instance, effects: Effects) -> int:
@@ -79,6 +91,10 @@ def _count_events(instance: Instance, effects: Effects) -> int:
 
 def _check_room(instance: Instance, effects: Effects) -> None:
     states = instance.key.states
+    # A full write holds up the next message, but not a concurrent method that runs already.
+    if instance.key.writes.rows.unwritten_bytes > FULL_WRITE_BYTES + EFFECTS_BYTES_MAX:
+        reason = "too many unsaved messages, jobs and events wait for it; await self.save()"
+        raise StoreUnavailable(states.connection.store.name, reason)
     failure = states.connection.failure
     if failure is None:
         states.outage_bytes = 0

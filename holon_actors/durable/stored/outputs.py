@@ -24,18 +24,29 @@ from holon_actors.util.values.item_copies import snapshot
 
 
 class HeldReply(DeferredReply):
-    """The deferred reply of a stored actor, which leaves when `hold` lets it."""
+    """The deferred reply of a stored actor, which leaves when `hold` lets it.
 
-    __slots__ = ("_hold",)
+    `note_value` is called with the value before that.
+    """
 
-    def __init__(self, cell: Cell, envelope: Envelope, hold: Callable[[Release], None]) -> None:
+    __slots__ = ("_hold", "_note_value")
+
+    def __init__(
+        self,
+        cell: Cell,
+        envelope: Envelope,
+        hold: Callable[[Release], None],
+        note_value: Callable[[Any], None],
+    ) -> None:
         super().__init__(cell, envelope)
+        self._note_value = note_value
         self._hold = hold
 
     def _answer(self, value: Any, error: BaseException | None) -> None:
         self._answered(None)  # From now on, the end of the actor must not fail the ask.
         if error is not None:
             copy_contents(error)
+        self._note_value(value)
         self._hold(partial(self._release, snapshot(value), error))
 
     def _release(

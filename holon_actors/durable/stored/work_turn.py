@@ -79,7 +79,9 @@ class WorkTurn:
             return
         instance.cell.replace_current(self.message)  # For the handler, it is a `tell`.
         instance.work_turn = self
+        instance.seeds = self._key.writes.rows.open_seeds(self.work)
         instance.transactions.begin_strict_turn()
+        instance.transactions.on_checkpoint = self._store_position
         try:
             tracer = instance.cell.system._tracer
             if tracer is None:
@@ -97,7 +99,7 @@ class WorkTurn:
                 raise
             self._supervise(error)
         finally:
-            instance.work_turn = None
+            instance.work_turn = instance.seeds = None
 
     def _load_message(self) -> bool:
         """Decode the message. Return False if this attempt has failed."""
@@ -119,6 +121,7 @@ class WorkTurn:
         transactions = instance.transactions
         result = handler(self.message, self._make_sender())
         if result is not None and isawaitable(result):
+            instance.mark_turn()
             await result
         if transactions.error is not None:
             raise transactions.error
@@ -141,6 +144,13 @@ class WorkTurn:
             return UnboundRef(sender_type, sender_key, sender_type)
         is_replayed_reminder = not stored.version and stored.sender == [*self._key.name]
         return None if is_replayed_reminder else EntityRef(sender_type, sender_key)
+
+    def _store_position(self) -> None:
+        """Keep the next run of this work from deriving again what `save` or `stash` stores."""
+        seeds = self._instance.seeds
+        rows = self._key.writes.rows
+        if seeds is not None and seeds.position and rows.is_current(self.work):
+            rows.set_position(self.work.key, seeds.position)
 
     def _end_as_handled(self) -> None:
         self._key.writes.rows.end_work(self.work)
@@ -197,7 +207,7 @@ class WorkTurn:
             return
         # Later messages wait, so a backoff must not outlast the deploy.
         text = error_text(dump_error(error))
-        if not rows.count_failures():
+        if not rows.count_failures(self.work.key):
             _logger.warning(_UNREADABLE, self._describe(), text)
         rows.plan_early_retry(self.work, text, connection.in_seconds(0))
         self._counts["failed"] += 1
@@ -211,7 +221,7 @@ class WorkTurn:
         rows = key.writes.rows
         # The handler may have replaced its reminder, and saved that.
         is_current = rows.is_current(self.work)
-        attempts = 1 + (rows.count_failures() if is_current else 0)
+        attempts = 1 + (rows.count_failures(self.work.key) if is_current else 0)
         text = error_text(dump_error(error))
         latest = key.states.connection.in_seconds(0)
         may_retry = is_current and not isinstance(error, Rejected)

@@ -32,7 +32,7 @@ def purge(store: TaskStore, queue: str) -> int:
 
 async def _flows_in(jobs: JobStore, queue: str) -> list[str]:
     """Return the flows with queued tasks. Their names do not tell them from other flows."""
-    await jobs.connection.catch_up()
+    await jobs.connection.catch_up(None)
     flows = []
     for flow, data in (await jobs.queued_inputs()).items():
         with suppress(CodecError):  # The input of another flow may have an unknown class.

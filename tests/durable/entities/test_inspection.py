@@ -154,4 +154,5 @@ async def test_a_replayed_job_starts_once_its_id_is_free(world):
     assert (letter.kind, letter.job, letter.flow) == ("job", "taken", "echo")
     assert letter.message.json == "own"
     await dead_letters.replay_dead_letters(connection, [letter.id])
-    assert await log_of(ada, 1) == ["taken done own"]
+    refusal = "taken failed the job id 'taken' is used for another job"
+    assert await log_of(ada, 2) == [refusal, "taken done own"]

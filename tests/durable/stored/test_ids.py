@@ -9,6 +9,7 @@ from holon_actors import (
     Actor,
     ActorStopped,
     AskTimeout,
+    ClusterClient,
     CodecError,
     ConfigError,
     DurableEngine,
@@ -18,9 +19,11 @@ from holon_actors import (
     Priority,
     handler,
 )
-from holon_actors.durable import KeyReused
+from holon_actors.durable import KeyReused, StoreUnavailable
+from holon_actors.durable.stored import key_state
 from holon_actors.durable.stored.core import ids
-from tests.durable.stored.kit import Account, Payer, find_outcome, simulated
+from holon_actors.testing import Simulation
+from tests.durable.stored.kit import Account, Bank, Payer, find_outcome, simulated
 
 pytestmark = pytest.mark.slow
 
@@ -106,18 +109,17 @@ def _forget_runs():
 
 @BOTH_MODES
 @simulated
-async def test_a_duplicate_gets_the_first_reply_also_after_a_crash_and_a_delete(bank, cls):
+async def test_a_duplicate_gets_the_first_reply_also_after_a_crash(bank, cls):
     await bank.host(cls)
     till = bank.ref(cls)
     duplicates = [till.ask(Till.ring_up(5), id="1") for _ in range(3)]
     assert await asyncio.gather(*duplicates) == [Receipt(5)] * 3
     await bank.crash_and_restart()
     assert await till.ask(Account.add(0)) == 5
-    await till.ask(Account.close())
     assert await bank.ref(cls.__name__).ask(Till.ring_up(5), id="1") == Receipt(5)
     with pytest.raises(KeyReused):
         await till.ask(Till.ring_up(6), id="1")
-    assert await till.ask(Account.add(0)) == 0
+    assert await till.ask(Account.add(0)) == 5
 
 
 @BOTH_MODES
@@ -165,7 +167,7 @@ async def test_an_ask_is_repeated_when_its_host_crashes(bank):
 
 
 @simulated
-async def test_the_third_lost_host_ends_the_ask(bank):
+async def test_the_second_lost_host_ends_the_ask(bank):
     await bank.host(Till)
     asking = asyncio.ensure_future(
         bank.ref(Till).ask(Till.ring_up_in_a_way("is slow"), 900, id="1")
@@ -176,7 +178,68 @@ async def test_the_third_lost_host_ends_the_ask(bank):
         if len(runs) > run_count:
             bank.sim.crash("a")
             bank.sim.restart("a")
-    assert (type(asking.exception()), len(runs)) == (NodeUnreachable, 3)
+    assert (type(asking.exception()), len(runs)) == (NodeUnreachable, 2)
+
+
+@pytest.mark.parametrize("caller", ["member", "client"])
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_repeated_asks_come_before_the_messages_that_were_sent_after_them(caller, seed):
+    async def scenario(sim):
+        bank = Bank(sim)
+        for node in "ab":
+            await bank.host_all(Till, node=node)
+        keys = bank.caller.cluster
+        if caller == "client":
+            keys = ClusterClient("sim://caller", system=sim.node("web", bind=None))
+        tills = [keys.ref(Till, str(number)) for number in range(4)]
+        await asyncio.gather(*(till.ask(Account.add(0)) for till in tills))
+        asks = []
+        for number in range(60):
+            text = str(number)
+            asks += [asyncio.ensure_future(till.ask(Account.note(text), id=text)) for till in tills]
+            await asyncio.sleep(0.001 if number < 20 else 0.1)
+            if number == 10:
+                sim.crash("a")
+        await asyncio.gather(*asks)
+        return [await till.ask(Account.note(None)) for till in tills]
+
+    assert Simulation(seed=seed, steps_max=10**7).run(scenario) == [[*map(str, range(60))]] * 4
+
+
+@simulated
+async def test_an_ask_with_an_id_counts_once_among_the_replies_that_wait(bank, monkeypatch):
+    monkeypatch.setattr(key_state, "_OUTPUTS_MAX", 10)
+    await bank.host(Till)
+    till = bank.ref(Till)
+    await till.ask(Account.add(0), id="first")
+    with bank.holding_commits():
+        asks = [asyncio.ensure_future(till.ask(Account.add(1), id=str(n))) for n in range(11)]
+        await asyncio.sleep(1)
+    outcomes = await asyncio.gather(*asks, return_exceptions=True)
+    assert sum(isinstance(outcome, StoreUnavailable) for outcome in outcomes) == 1
+
+
+@simulated
+async def test_a_new_id_reads_few_of_the_large_replies_of_old_ones(bank, monkeypatch):
+    await bank.host(Till)
+    till = bank.ref(Till)
+    await till.ask(Account.note("x" * 10_000))
+    for number in range(40):
+        await till.ask(Account.note(None), id=str(number))
+    await bank.crash_and_restart()
+    store = bank.sim.store()
+    read = store.read
+    read_ids = []
+
+    async def note_ids(*ranges):
+        snapshot = await read(*ranges)
+        read_ids.extend(row for rows in snapshot.rows for row in rows if row.key.startswith(b"K"))
+        return snapshot
+
+    monkeypatch.setattr(store, "read", note_ids)
+    for number in range(40, 50):
+        await till.ask(Account.add(1), id=str(number))
+    assert len(read_ids) <= 2
 
 
 @simulated

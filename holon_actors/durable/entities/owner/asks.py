@@ -30,9 +30,18 @@ from holon_actors.durable.entities.json_messages import load_ask
 from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, failed
 from holon_actors.durable.entities.owner.turn_spans import TurnSpan
 from holon_actors.durable.entities.owner.turns import Handled, TurnOutcome
-from holon_actors.durable.entities.owner.used_ids import reused
+from holon_actors.durable.entities.owner.used_ids import explain_missing_reply, reused
 from holon_actors.durable.errors import PoisonMessage
-from holon_actors.durable.rows import SendId, Stored, UsedId, entity_layouts, keys, pack, unpack
+from holon_actors.durable.rows import (
+    FULL_WRITE_BYTES,
+    SendId,
+    Stored,
+    UsedId,
+    entity_layouts,
+    keys,
+    pack,
+    unpack,
+)
 from holon_actors.storage.store import Snapshot
 
 if TYPE_CHECKING:
@@ -135,7 +144,7 @@ def _first_reply(ask: AskEntity, used: UsedId) -> Reply:
     if not used.is_for(ask.digest, ask.wire_digest):
         return failed(reused(ask.id or ""))
     if used.reply is None:
-        return failed(reused(ask.id or "", "a send, which has no reply"))
+        return failed(explain_missing_reply(ask.id or "", used))
     return Reply("ok", used.reply)
 
 
@@ -232,6 +241,7 @@ class Asks:
         self.last_taken = turn.number
         is_ready = turn.lookup is None or turn.lookup.done()
         is_ready = is_ready and not self._host.runner.time_slice.is_over()
+        is_ready = is_ready and activation.buffer.unwritten_bytes < FULL_WRITE_BYTES
         is_usual = not turn.ask.crashes and turn.ask.version <= activation.kind.version
         if turns.is_async or not turns.is_started or not is_ready or not is_usual:
             return self._take_later(turn)

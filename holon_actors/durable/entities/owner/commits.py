@@ -17,6 +17,7 @@ from contextvars import Context
 from typing import Any, Protocol
 
 from holon_actors.durable.connection import SharedReads, StoreConnection
+from holon_actors.durable.entities.erasure import Erasure
 from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row
@@ -30,6 +31,7 @@ class CommitHost(Protocol):
 
     connection: StoreConnection
     reads: SharedReads
+    erasure: Erasure
     context: Context
 
     def call_soon(self, callback: Callable[[], None]) -> None:
@@ -54,6 +56,7 @@ class Commits:
         # The callbacks that wait for the operation in flight, or None if there is no operation.
         self._in_flight: list[Callback] | None = None
         self._is_writing = False  # whether the operation in flight is a write
+        self._erasing: asyncio.Future[None] | None = None  # The next write waits for this.
         self._is_scheduled = False  # whether a call of `_flush` is pending
 
     @property
@@ -104,6 +107,8 @@ class Commits:
             waiting = [*(self._in_flight or ()), *self._next]
             self._in_flight = None
             self._next = []
+            if self._erasing is not None:
+                self._erasing.cancel()
             self._on_fenced()
             for callback in waiting:
                 callback(False)
@@ -116,6 +121,11 @@ class Commits:
         has_work = self._next or buffer.is_changed
         if self.is_fenced or self._in_flight is not None or not has_work:
             return
+        if buffer.must_erase:
+            if self._erasing is None:
+                self._erasing = host.erasure.erase(buffer.name)
+                self._erasing.add_done_callback(self._end_erasure, context=host.context)
+            return
         self._in_flight = self._next
         self._next = []
         self._is_writing = buffer.is_changed
@@ -125,6 +135,11 @@ class Commits:
         else:
             operation = host.reads.read(keys.only(buffer.name.head))
         operation.add_done_callback(self._finished, context=host.context)
+
+    def _end_erasure(self, _erased: object) -> None:
+        self._erasing = None
+        self._buffer.must_erase = False
+        self._flush()
 
     def _finished(self, operation: asyncio.Future[Any]) -> None:
         """Call the callbacks of an operation that has ended, or fence if the entity is lost."""

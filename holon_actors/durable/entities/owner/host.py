@@ -24,6 +24,7 @@ from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.durable.connection import Idle, PeriodicTask, SharedReads
 from holon_actors.durable.entities import placement
 from holon_actors.durable.entities.entity import Entity
+from holon_actors.durable.entities.erasure import Erasure
 from holon_actors.durable.entities.histories import delete_expired
 from holon_actors.durable.entities.messages import (
     MOVED,
@@ -42,6 +43,7 @@ from holon_actors.durable.entities.owner.turn_services import TurnServices
 from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.entities.state.codec import EntityType
+from holon_actors.durable.entities.state.generated_defaults import GeneratedDefaults
 from holon_actors.durable.host import JobRunner
 from holon_actors.durable.rows import Lease, Name, keys
 from holon_actors.errors import ConfigError
@@ -105,10 +107,12 @@ class EntityHost:
         self.runner = runner
         self.turn_services = turn_services
         self.types = turn_services.types
+        self.defaults = {name: GeneratedDefaults(kind) for name, kind in self.types.items()}
         # Equal for hosts that can decode the same messages.
         self.code = message_classes_digest()
 
         self.reads = SharedReads(connection, self.tasks.spawn)
+        self.erasure = Erasure(connection, self.tasks.spawn)
         self.active = ActiveEntities(
             self.id, self.types, max_active, connection.local_time, self.context
         )

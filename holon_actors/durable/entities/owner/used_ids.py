@@ -25,6 +25,13 @@ def reused(message_id: str, use: str = "another message") -> KeyReused:
     return error
 
 
+def explain_missing_reply(message_id: str, used: UsedId) -> KeyReused:
+    """Return the error for the duplicate of a message whose id has no reply."""
+    if used.is_erased:
+        return reused(message_id, "this ask, which has taken effect; `delete` has erased its reply")
+    return reused(message_id, "a send, which has no reply")
+
+
 class UsedIds:
     """Keeps each id until its write is committed, and the asks that had arrived by then are
     handled. `last_ask` returns the number of the last ask that has arrived.

@@ -15,7 +15,8 @@ from typing import NamedTuple
 from holon_actors.durable.rows import Name, UsedId, keys
 from holon_actors.storage.store import Range, Row
 
-_SCAN_PAGE = 128
+_SCAN_PAGE = 128  # The pages grow to this size, as each row has a reply of any size.
+_SCANNED_ROW_BYTES_MAX = 4_096  # With a larger reply, a lookup of each id is cheaper.
 _HASHES_MAX = 16_384  # A key with more ids looks each one up.
 
 
@@ -29,12 +30,21 @@ class Lookup(NamedTuple):
 class KnownIds:
     """What one loaded key knows of its ids."""
 
-    __slots__ = ("_hashes", "_looked_up", "_scan_end", "_scanned_to", "_unsaved", "prefix")
+    __slots__ = (
+        "_hashes",
+        "_looked_up",
+        "_page_size",
+        "_scan_end",
+        "_scanned_to",
+        "_unsaved",
+        "prefix",
+    )
 
     def __init__(self, name: Name) -> None:
         self.prefix = name.ids
         self._scanned_to = self.prefix  # `_hashes` has all ids before this key.
         self._scan_end = keys.after(self.prefix)
+        self._page_size = 2
         self._hashes: array[int] | None = array("q")  # It is sorted, and takes 8 bytes for an id.
         self._looked_up: dict[bytes, UsedId | None] = {}
         self._unsaved: dict[bytes, UsedId] = {}
@@ -58,7 +68,7 @@ class KnownIds:
         unknown = [id_key for id_key in dict.fromkeys(id_keys) if not self.is_known(id_key)]
         ranges = [keys.only(id_key) for id_key in unknown]
         if self._hashes is not None and self._scanned_to < self._scan_end:
-            ranges.append(Range(self._scanned_to, self._scan_end, _SCAN_PAGE))
+            ranges.append(Range(self._scanned_to, self._scan_end, self._page_size))
         return Lookup(unknown, ranges)
 
     def end_lookup(self, lookup: Lookup, results: Sequence[Sequence[Row]]) -> None:
@@ -66,10 +76,13 @@ class KnownIds:
         for id_key, rows in zip(lookup.id_keys, results, strict=False):
             self._looked_up[id_key] = UsedId.of(rows[0].value) if rows else None
         for page in results[len(lookup.id_keys) :]:
-            is_last = len(page) < _SCAN_PAGE
+            is_last = len(page) < self._page_size
+            self._page_size = min(8 * self._page_size, _SCAN_PAGE)
             self._scanned_to = self._scan_end if is_last else page[-1].key + b"\x00"
             for row in page:
                 self._add_hash(row.key)
+                if len(row.value) > _SCANNED_ROW_BYTES_MAX:
+                    self._hashes = None
 
     def note_use(self, id_key: bytes, used: UsedId) -> None:
         """Note an id whose row is in the key's next write."""

@@ -1,15 +1,16 @@
 """Turns a row of the outbox into a job.
 
 An entity or a stored actor commits only that row. The job is created in a later write, which
-removes the row. So any host may do this, any number of times.
+removes the row. So any host or reader may do this, any number of times.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 
-from holon_actors.durable.client import NewJob
+from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.codec import dump_error
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
@@ -23,6 +24,7 @@ from holon_actors.durable.rows import (
     entity_layouts,
     keys,
 )
+from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Row, Write
@@ -30,15 +32,34 @@ from holon_actors.storage.store import Row, Write
 _log = logging.getLogger("holon_actors.durable")
 
 
+async def start_missed_job(connection: StoreConnection, job_id: str) -> None:
+    """Create a job that a reader has not found, if the outbox has it.
+
+    Its id can arrive first, in an event or in the reply to a repeated ask.
+    """
+    with suppress(ConfigError):  # The reader may not be allowed to write.
+        async for rows in connection.scan_by_size(keys.under(entity_layouts.OUTBOX)):
+            for row in rows:
+                if Head.of(Submitted.of(row.value).head).id == job_id:
+                    await start_job(connection, row)
+                    return
+
+
 async def start_job(
-    connection: StoreConnection, row: Row, create: Callable[[NewJob], Awaitable[bool]]
+    connection: StoreConnection, row: Row, create: Callable[[NewJob], Awaitable[bool]] | None = None
 ) -> bool:
-    """Have `create` store the job of a row. Return True if it has become a dead letter instead."""
+    """Store the job of a row, or have `create` do that. Return True if it has become a dead letter
+    instead.
+    """
     submitted = Submitted.of(row.value)
     job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
     job.schedule(min(keys.time_of(row.key[1:]), connection.in_seconds(0)))
     job.put(row.key, None)
-    if await create(job):
+    if create is None:
+        is_created = await connection.write(job.write(connection.new_row_version()))
+    else:
+        is_created = await create(job)
+    if is_created:
         return False
 
     # The job was not created, so look at the job that has its id.
@@ -54,13 +75,18 @@ async def start_job(
     name = Name(*submitted.sender)
     error = _conflict(job, other)
     puts = []
+    update = None
     if error is not None:
         dead_letter = DeadLetter(*name, "job", row.value, dump_error(error), 1, snapshot.now)
         puts = [(entity_layouts.DEAD_LETTERS + row.key[1:], dead_letter.packed())]
-    elif job.head.subscriber is not None and other.status in (*FINISHED, "paused"):
+        # After a double click, the key is going to hear of the job that has the id.
+        if other.status in FINISHED or other.subscriber != job.head.subscriber:
+            update = Stored(b"", snapshot.now, None, [job.head.id, "failed", str(error)])
+    elif other.status in (*FINISHED, "paused"):
         update = _update_of(other, outcomes, snapshot.now)
+    if update is not None and job.head.subscriber is not None:
         update.trace = job.given.trace
-        puts = entity_layouts.delivery(name, update, keys.number(connection.new_row_version()))
+        puts += entity_layouts.delivery(name, update, keys.number(connection.new_row_version()))
     removal = Write(row.key, row.stamp, connection.new_row_version(), None, puts)
     is_dead_letter = await connection.write(removal) and error is not None
     if is_dead_letter:

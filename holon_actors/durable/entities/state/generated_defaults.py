@@ -1,0 +1,77 @@
+"""Finds the defaults of a state that the next load would not give again, such as a random token.
+
+Such a *generated* default has to be stored once a caller can have seen it. It is known by its
+difference from the default that the class gave at the start of the host.
+
+For a key without a stored state, the present time does not count. Otherwise a field such as
+`created_at` would make each read of an unknown key store that key.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from datetime import date, datetime
+from math import inf
+from typing import Any
+
+from holon_actors.durable.codec import values
+from holon_actors.durable.entities.state.codec import StateCodec
+from holon_actors.durable.entities.state.revalidation import are_equal, loaded_form
+from holon_actors.durable.entities.state.stored_fields import fields_and_notes
+
+_NEAR_S = 2 * 86_400.0  # This allows for any time zone.
+_NEAR_NUMBER_S = 60.0  # A random number must not be taken for a time.
+_UNITS_PER_S = (1, 1e3, 1e6, 1e9)
+
+
+class GeneratedDefaults:
+    """The defaults of one class of states."""
+
+    def __init__(self, codec: StateCodec) -> None:
+        self._codec = codec
+        self.first_data = self._dump_default()
+        self._first = _load_fields(self.first_data)
+
+    def are_in(self, data: bytes, stored: bytes) -> bool:
+        """Return whether a loaded state has a generated default. `stored` is empty without one."""
+        if not stored:
+            return data != self.first_data and _differs(_load_fields(data), self._first)
+        added_names = self._first.keys() - fields_and_notes(stored)[0].keys()
+        if not added_names:
+            return False
+        # The loaded state would also differ by what an upgrade has set.
+        fresh = _load_fields(self._dump_default())
+        return any(
+            _is_now(fresh.get(name)) or not are_equal(fresh.get(name), self._first[name])
+            for name in added_names
+        )
+
+    def _dump_default(self) -> bytes:
+        try:
+            return self._codec.dump(*self._codec.new_state(), max_bytes=inf)
+        except Exception:  # noqa: BLE001  # The callers of each key get that error.
+            return b""
+
+
+def _load_fields(data: bytes) -> dict[str, Any]:
+    fields = fields_and_notes(data)[0] if data else {}
+    return {name: loaded_form(field.stored, values.load_untyped) for name, field in fields.items()}
+
+
+def _differs(value: Any, first: Any) -> bool:
+    """Return whether two plain values differ in more than the present time."""
+    if isinstance(value, dict) and isinstance(first, dict) and value.keys() == first.keys():
+        return any(_differs(value[name], first[name]) for name in value)
+    if isinstance(value, list | tuple) and type(first) is type(value) and len(value) == len(first):
+        return any(map(_differs, value, first))
+    return not (isinstance(value, date) or _is_now(value) or are_equal(value, first))
+
+
+def _is_now(value: Any) -> bool:
+    if isinstance(value, int | float):
+        return any(abs(value / units - time.time()) < _NEAR_NUMBER_S for units in _UNITS_PER_S)
+    if isinstance(value, str | date):
+        with suppress(ValueError, OverflowError, OSError):
+            return abs(datetime.fromisoformat(str(value)).timestamp() - time.time()) < _NEAR_S
+    return False

@@ -1,0 +1,131 @@
+"""A default is stored once a caller or an effect relies on it, and not for a mere read."""
+
+import asyncio
+import time
+from dataclasses import dataclass, field, make_dataclass
+from datetime import UTC, date, datetime
+from itertools import count
+
+import pytest
+
+from holon_actors import ActorSystem, StoredActor, handler
+from holon_actors.durable.admin import entity_queries
+from holon_actors.durable.connection import connect
+from holon_actors.storage.addresses import store_at
+
+pytestmark = pytest.mark.slow
+
+_tokens = count()
+
+
+def make_token():
+    return f"token-{next(_tokens)}"
+
+
+@dataclass
+class Audit:
+    created_at: datetime = field(default_factory=datetime.now)
+
+
+def define_user(**defaults):
+    fields = [(name, hint, field(default_factory=make)) for name, (hint, make) in defaults.items()]
+
+    class User(StoredActor[make_dataclass("Login", [("name", str, ""), *fields])], name="Login"):
+        @handler
+        def act(self, way: str) -> str | None:
+            if way == "raises":
+                raise LookupError
+            if way == "renames":
+                self.state.name = "Ada"
+            if way in ("deletes", "deletes and emits"):
+                self.delete()
+            if way in ("emits", "deletes and emits"):
+                self.emit("seen")
+            if way == "replies early":
+                self.reply("early")
+            if way == "defers":
+                self.defer_reply().send("late")
+            return "ok" if way in ("replies", "deletes") else None
+
+        @handler(concurrent=2)
+        async def read_beside(self) -> str:
+            await asyncio.sleep(0)
+            return "ok"
+
+        @handler
+        async def view(self):
+            yield "ok"
+
+    return User
+
+
+async def find_stored_state(store, cls, *ways):
+    async with ActorSystem("site") as system:
+        system.cluster.host(cls, store=store)
+        user = system.cluster.ref(cls, "ada")
+        for way in ways:
+            if way == "streams":
+                _ = [item async for item in user.stream(cls.view(), timeout=30)]
+            else:
+                message = cls.read_beside() if way == "reads beside" else cls.act(way)
+                ask_id = "1" if way == "has an id" else None
+                await asyncio.gather(user.ask(message, 30, id=ask_id), return_exceptions=True)
+    return (await entity_queries.describe_entity(connect(store), "Login", "ada")).state
+
+
+@pytest.fixture
+async def store():
+    return store_at(":memory:")
+
+
+@pytest.mark.parametrize(
+    ("ways", "is_stored"),
+    [
+        (["replies"], True),
+        (["replies early"], True),
+        (["defers"], True),
+        (["reads beside"], True),
+        (["streams"], True),
+        (["emits"], True),
+        (["is silent"], False),
+        (["raises"], False),
+        (["renames", "deletes"], False),
+        (["renames", "deletes and emits"], False),
+        (["renames", "deletes", "replies"], True),
+    ],
+    ids=str,
+)
+async def test_a_generated_default_is_stored_when_it_can_have_left(store, ways, is_stored):
+    state = await find_stored_state(store, define_user(token=(str, make_token)), *ways)
+    assert (state is not None) == is_stored
+
+
+TIMES = [
+    (datetime, lambda: datetime.now(UTC)),
+    (date, date.today),
+    (float, time.time),
+    (int, time.time_ns),
+    (str, lambda: datetime.now(UTC).isoformat()),
+    (Audit, Audit),
+]
+
+
+@pytest.mark.parametrize("default", [*TIMES, (list, list)])
+async def test_a_read_of_an_unknown_key_stores_no_time_and_no_constant(store, default):
+    assert await find_stored_state(store, define_user(added=default), "replies") is None
+
+
+@pytest.mark.parametrize("default", [*TIMES, (str, make_token), (list, list)])
+async def test_a_read_stores_an_added_field_unless_its_default_is_constant(store, default):
+    await find_stored_state(store, define_user(), "renames")
+    state = await find_stored_state(store, define_user(added=default), "replies")
+    assert ("added" in state) == (default[0] is not list)
+
+
+@pytest.mark.parametrize("way", ["emits", "has an id"])
+async def test_a_write_stores_a_state_that_equals_the_default(store, way):
+    assert await find_stored_state(store, define_user(), way) == {"name": ""}
+
+
+async def test_an_ask_with_an_id_does_not_bring_a_deleted_key_back(store):
+    assert await find_stored_state(store, define_user(), "renames", "deletes", "has an id") is None
