@@ -19,6 +19,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, Self, is_typeddict
 
+from holon_transports.codec.classes.own_fields import check_flow_hints
 from holon_transports.codec.registry import REGISTRY, allowed_classes
 from holon_transports.codec.stored import REGISTRY_LOCK
 
@@ -56,7 +57,9 @@ def allow_hinted_classes(flow: Flow[Any, Any], *, owners: bool = False) -> None:
     if generation == REGISTRY.generation:
         return
     if classes is None:
-        classes = allowed_classes(_hints_in(flow, owners))
+        hints = list(_hints_in(flow, owners))
+        check_flow_hints(flow.label, hints)
+        classes = allowed_classes(hints)
     # The classes are added again whenever the registry has changed, because another version of
     # their file may have replaced them.
     flow.body.__dict__[_CACHE_KEYS[owners]] = classes, allow_classes(classes)

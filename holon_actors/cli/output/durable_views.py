@@ -167,5 +167,9 @@ def check_text(report: CheckReport) -> str:
         visible(f"{job.id} ({job.flow}, {job.status}): {job.reason}: {job.detail}")
         for job in report.problems
     ]
-    verdict = f"{len(lines)} would not continue" if lines else "no problems"
+    results = sum(job.reason == "result-unreadable" for job in report.problems)
+    verdicts = [f"{len(lines) - results} would not continue"] if len(lines) > results else []
+    if results:
+        verdicts.append("some results of finished jobs would be refused")
+    verdict = ", and ".join(verdicts) or "no problems"
     return "\n".join([*lines, f"checked {counted(report.checked, 'unfinished job')}: {verdict}"])

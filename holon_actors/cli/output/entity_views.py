@@ -164,7 +164,8 @@ def _problem_text(problem: admin.StateProblem) -> str:
     if problem.key is None:
         return f"{problem.type} ({problem.count} stored): {problem.reason}: {problem.detail}"
     if problem.id is not None:
-        unread = counted(problem.count, problem.reason.removeprefix("unreadable-"))
+        noun = problem.reason.removeprefix("unreadable-")
+        unread = counted(problem.count, "stored result" if noun == "reply" else noun)
         of_class = "" if problem.message_type is None else f" of class {problem.message_type}"
         first = f"{problem.id!r} of {problem.key!r}"
         if problem.count != 1:

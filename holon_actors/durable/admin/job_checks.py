@@ -4,13 +4,15 @@ Each job is *replayed*: the new code runs, and takes the results of its steps fr
 records. A job is a problem if it would pause, for example because the code calls other steps than
 those recorded. The jobs are the unfinished ones of a store (`check_jobs`), or *histories*, which
 are jobs exported to files (`check_histories`). The store is not changed.
+
+A store's check also reads the events that wait for a job, and the results of finished jobs.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from contextlib import aclosing, suppress
 from contextvars import copy_context
 from dataclasses import dataclass
 from heapq import merge
@@ -18,16 +20,19 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from holon_transports.errors import ClassChanged, CodecError
+
 from holon_actors.durable.client import History, JobStore, load_history
+from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import check_job
-from holon_actors.durable.replay import Pause, Registry, variants_of
-from holon_actors.durable.rows import Head, Peers, keys, unpack
+from holon_actors.durable.replay import Pause, Registry, pause_for, variants_of
+from holon_actors.durable.rows import Event, Head, Outcome, Peers, keys, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.requirements import labels_of
-from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.jobs import FINISHED, STATUSES, JobStatus
 from holon_actors.runtime import Engine
 from holon_actors.serving.catalog import Catalog, Flows
 from holon_actors.storage.addresses import store_at
@@ -44,6 +49,8 @@ if TYPE_CHECKING:
 _UNFINISHED = tuple(status for status in STATUSES if status not in FINISHED)
 # The jobs in one read.
 _PAGE = 1_000
+# The results or events in one read, each of up to 16 MB.
+_VALUES_PAGE = 64
 # The jobs that are replayed at the same time.
 _AT_ONCE = 16
 # The time between two checks that the store still responds.
@@ -53,7 +60,10 @@ _PROBE_S = 1.0
 @wire_named("holon_actors.durable.inspection.JobProblem")
 @dataclass(frozen=True, slots=True)
 class JobProblem:
-    """A job that would not continue. `reason` is that of `JobPaused`, or "flow-missing"."""
+    """A job that would not continue. `reason` is that of `JobPaused`, or "flow-missing".
+
+    With "result-unreadable" it is the first finished job of its flow whose result has this problem.
+    """
 
     id: str
     flow: str
@@ -67,7 +77,7 @@ class JobProblem:
 @wire_named("holon_actors.durable.inspection.CheckReport")
 @dataclass(frozen=True, slots=True)
 class CheckReport:
-    """The number of unfinished jobs that were replayed, and those that would not continue."""
+    """The number of unfinished jobs that were replayed, and the jobs that have a problem."""
 
     checked: int
     problems: list[JobProblem]
@@ -77,7 +87,8 @@ async def check_jobs(
     store: str | os.PathLike[str] | Store, flows: Flows, schedules: Iterable[Schedule] = ()
 ) -> CheckReport:
     """Replay all unfinished jobs of a store, as if `flows` were the only code: a job runs on its
-    own version, or else on the last one. It runs only pure steps, and writes nothing.
+    own version, or else on the last one. It runs only pure steps, and writes nothing. It also
+    finds the results of finished jobs that a changed class would refuse.
 
     Raises `StoreUnavailable`, and `ConfigError` if the store does not exist or cannot be used.
     """
@@ -87,10 +98,11 @@ async def check_jobs(
     checked = 0
     problems = list[JobProblem]()
     try:
-        async with Engine() as engine, aclosing(_unfinished(jobs)) as pages:
+        async with Engine() as engine, aclosing(_list_jobs(jobs, _UNFINISHED)) as pages:
             async for heads in pages:
                 problems += await _check_page(jobs.connection, engine, registry, heads)
                 checked += len(heads)
+        problems += await _check_results(jobs)
     finally:
         if opened is not store:
             opened.close()
@@ -117,15 +129,17 @@ def registry_of(flows: Flows, schedules: Iterable[Schedule] = ()) -> Registry:
     return registry
 
 
-async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
-    """Yield the unfinished jobs in pages. A page is one snapshot of all statuses of a flow, so a
-    job that changes its status meanwhile is neither missed nor repeated.
+async def _list_jobs(
+    jobs: JobStore, statuses: Sequence[JobStatus]
+) -> AsyncGenerator[list[Head], None]:
+    """Yield the jobs with some statuses in pages. A page is one snapshot of these for one flow, so
+    a job that changes its status meanwhile is neither missed nor repeated.
     """
     connection = jobs.connection
     async with connection.time_limit():
         await connection.catch_up(None)
-        lists = await jobs.lists(_UNFINISHED)
-    starts = [keys.listed(status) for status in _UNFINISHED]
+        lists = await jobs.lists(statuses)
+    starts = [keys.listed(status) for status in statuses]
     names: set[bytes] = set()
     for start in starts:
         names.update(prefix[len(start) :] for prefix in lists if prefix.startswith(start))
@@ -145,7 +159,7 @@ async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
                 job_ids = [unpack(value)[0] for _, value in page]
                 rows = await connection.get([keys.head(job_id) for job_id in job_ids])
             heads = (Head.of(row.value) for row in rows if row is not None)
-            yield [head for head in heads if head.status not in FINISHED]
+            yield [head for head in heads if head.status in statuses]
             if len(page) < _PAGE:
                 break
             last_position, _ = page[-1]
@@ -189,6 +203,7 @@ async def _problem_of(
     pause: Pause | None = Pause("flow-missing", None, f"there is no flow {head.flow!r}")
     if flow is not None:
         pause = await check_job(connection, engine, flow, head, copy_context())
+    pause = pause or await _check_unread_events(connection, head)
     if pause is None:
         return None
     return JobProblem(
@@ -200,6 +215,47 @@ async def _problem_of(
         step=pause.step,
         detail=pause.detail,
     )
+
+
+async def _check_unread_events(connection: StoreConnection, head: Head) -> Pause | None:
+    """Return why a job would pause when it takes one of the events that wait for it, or None."""
+    async for rows in connection.scan(keys.under(keys.events(head.id, head.nonce)), _VALUES_PAGE):
+        for event in (Event.of(row.value) for row in rows):
+            refusal = _find_refusal(values.check_job_event, event.value)
+            if refusal is not None:
+                return pause_for(refusal, f"its event {event.name!r} cannot be read", event.name)
+    return None
+
+
+async def _check_results(jobs: JobStore) -> list[JobProblem]:
+    """Return one problem for each flow and each reason for which its results would be refused."""
+    connection = jobs.connection
+    problems: dict[tuple[str, str], JobProblem] = {}
+    async with aclosing(_list_jobs(jobs, ["done"])) as pages:
+        async for heads in pages:
+            for start in range(0, len(heads), _VALUES_PAGE):
+                part = heads[start : start + _VALUES_PAGE]
+                async with connection.time_limit():
+                    rows = await connection.get([keys.outcome(head.id) for head in part])
+                for head, row in zip(part, rows, strict=True):
+                    refusal = row and _find_refusal(
+                        values.load_for_caller, Outcome.of(row.value).data
+                    )
+                    if refusal:
+                        job = head.id, head.flow, head.version, head.status
+                        problem = JobProblem(*job, "result-unreadable", None, str(refusal))
+                        problems.setdefault((head.flow, problem.detail), problem)
+    return list(problems.values())
+
+
+def _find_refusal(load: Callable[[bytes], object], data: bytes) -> ClassChanged | None:
+    """Return the error of a stored value, if a changed class is its cause."""
+    with suppress(CodecError):
+        try:
+            load(data)
+        except ClassChanged as error:
+            return error
+    return None
 
 
 async def check_histories(files: Iterable[Path], flows: Flows) -> list[JobPaused]:
@@ -225,6 +281,7 @@ async def _check(engine: Engine, registry: Registry, file: Path) -> JobPaused | 
         )
     connection = StoreConnection(_store_with(history))
     pause = await check_job(connection, engine, flow, head, copy_context())
+    pause = pause or await _check_unread_events(connection, head)
     if pause is None:
         return None
     if _was_rejected(head) and pause.reason == "flow-changed" and not pause.step:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.codec import dump_error
+from holon_actors.durable.codec import dump_error, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
     DeadLetter,
@@ -53,6 +53,7 @@ async def start_job(
     """
     submitted = Submitted.of(row.value)
     job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
+    job.head.has_typed_update = values.is_validated(job.given.value)
     job.schedule(min(keys.time_of(row.key[1:]), connection.in_seconds(0)))
     job.put(row.key, None)
     if create is None:
@@ -85,6 +86,7 @@ async def start_job(
     elif other.status in (*FINISHED, "paused"):
         update = _update_of(other, outcomes, snapshot.now)
     if update is not None and job.head.subscriber is not None:
+        update.is_typed_update = job.head.has_typed_update
         update.trace = job.given.trace
         puts += entity_layouts.delivery(name, update, keys.number(connection.new_row_version()))
     removal = Write(row.key, row.stamp, connection.new_row_version(), None, puts)

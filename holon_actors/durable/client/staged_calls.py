@@ -275,13 +275,15 @@ class StagedCalls:
     def _send(self, call: StagedSend, used: Row | None, now: float) -> _Effect:
         name = Name(call.type, call.key)
         if used is not None:
-            if UsedId.of(used.value).is_for(call.digest, call.wire_digest):
+            if UsedId.of(used.value).is_for(call.digest, call.wire_digest, call.request_digest):
                 return None
             return _Rejection("send", f"{name}: the id {call.id!r} was used for another message")
         message = Stored.of(call.message)
         message.sent_at = now
         version = self._connection.new_row_version()
-        use = UsedId(call.digest, None, wire_digest=call.wire_digest)
+        use = UsedId(
+            call.digest, None, wire_digest=call.wire_digest, request_digest=call.request_digest
+        )
         return entity_layouts.send_write(name, message, call.id, use, version, call.retention_s)
 
     async def _submit_alone(self, staged: _Staged, call: _Submit) -> bool:

@@ -78,8 +78,9 @@ class AskEntity(Request[Reply]):
     # The number of hosts that were lost during earlier attempts.
     crashes: int = 0
     trace: list[str] | None = None  # traceparent, tracestate and baggage
-    # A second digest of the message, if the ask has an id; see `UsedId`.
+    # Further digests of the message, if the ask has an id; see `UsedId`.
     wire_digest: bytes = b""
+    request_digest: bytes = b""
 
 
 # These two are plain dataclasses because each ask creates both, and a frozen `@message` takes

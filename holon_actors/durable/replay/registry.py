@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from holon_actors.durable.codec import globals_named, names_in, values
+from holon_actors.durable.codec import values
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.replay.namesakes import is_for_namesake
 from holon_actors.durable.replay.same_flows import have_one_source, implements, is_same_flow
@@ -39,6 +39,7 @@ from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.requirements import labels_of, stages_of
 from holon_actors.serving.catalog import Catalog, Flows, module_of
+from holon_actors.util.code_names import globals_named, names_in
 from holon_actors.util.loops.asyncio_private import running_loop
 from holon_actors.util.loops.loop_clock import is_simulated
 

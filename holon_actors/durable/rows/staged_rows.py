@@ -68,6 +68,7 @@ class StagedSend(Layout):
     digest: bytes
     retention_s: float
     wire_digest: bytes = b""  # see `UsedId`
+    request_digest: bytes = b""
 
 
 StagedCall = StagedSubmit | StagedEvent | StagedSend

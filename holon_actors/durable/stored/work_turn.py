@@ -170,7 +170,7 @@ class WorkTurn:
             return False
         rows = key.writes.rows
         rows.cancel_sender_expiry(send_id)
-        if used.is_for(send_id.digest, stored.wire_digest):
+        if used.is_for(send_id.digest, stored.wire_digest, stored.request_digest):
             rows.end_work(self.work)
         else:
             error = dump_error(reused(send_id.id))

@@ -398,7 +398,7 @@ class Login(BaseModel):
 
 
 @simulated
-async def test_a_value_has_its_class_if_a_hint_names_it_and_is_plain_data_otherwise(world):
+async def test_a_value_has_its_class_if_that_is_imported_although_no_hint_names_it(world):
     @flow
     async def job() -> Named | None:
         flows.emit(Named("a"))
@@ -407,7 +407,7 @@ async def test_a_value_has_its_class_if_a_hint_names_it_and_is_plain_data_otherw
 
     await world.start(job)
     handle = await world.client.submit("job")
-    assert await values_of(handle) == [Named("a"), {"text": "b"}]
+    assert await values_of(handle) == [Named("a"), Unnamed("b")]
     assert await progress_of(world.client, handle) == Named("c")
     assert await stored(world, handle) == [{"text": "a"}, {"text": "b"}]
 

@@ -141,7 +141,7 @@ class HeldAsks(Generic[T]):
 
 def _first_reply(ask: AskEntity, used: UsedId) -> Reply:
     """Return the reply to an ask whose id has been used."""
-    if not used.is_for(ask.digest, ask.wire_digest):
+    if not used.is_for(ask.digest, ask.wire_digest, ask.request_digest):
         return failed(reused(ask.id or ""))
     if used.reply is None:
         return failed(explain_missing_reply(ask.id or "", used))
@@ -319,6 +319,7 @@ class Asks:
             stored = Stored(
                 ask.data, now, sender, None, given_id, ask.version, ask.trace, ask.wire_digest
             )
+            stored.request_digest = ask.request_digest
             activation.give_up_ask(stored, error, ask.crashes)
         self._reply(turn, failed(error))
 
@@ -374,6 +375,7 @@ class Asks:
         ask = turn.ask
         activation = self._activation
         used = UsedId(ask.digest, handled.reply, ask.job, wire_digest=ask.wire_digest)
+        used.request_digest = ask.request_digest
         is_changed = activation.apply(handled)
         if ask.id is not None and turn.id_key is not None:
             activation.use_id(turn.id_key, used)

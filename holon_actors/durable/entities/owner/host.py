@@ -163,6 +163,8 @@ class EntityHost:
         if system.endpoint is not None:
             self._address = str(ref.address).partition("#")[0]
         self.announce()
+        for baseline in self.activator.baselines.values():
+            self.tasks.spawn(baseline.establish(self.connection))
 
     def announce(self) -> None:
         """Have the next renewal of the lease say what this host takes, and where."""

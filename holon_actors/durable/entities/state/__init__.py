@@ -1,1 +1,1 @@
-"""How an entity's state is stored, loaded and upgraded."""
+"""How an entity's state is stored, loaded and upgraded. `codec.py` is the way in."""

@@ -1,0 +1,91 @@
+"""Runs the user's `upgrade` on the fields of a stored state.
+
+An upgrade works on *plain* values, which have dicts in place of the user's classes, and wire names
+as their keys. How its result is matched with the stored values is frozen: see `upgraded_dicts.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from holon_transports.errors import CodecError
+
+from holon_actors.durable.codec import values
+from holon_actors.durable.entities.state.declarations import reason_of
+from holon_actors.durable.entities.state.field_loading import NO_HINT, Load, choose_cause
+from holon_actors.durable.entities.state.lost_classes import has_classes
+from holon_actors.durable.entities.state.revalidation import loaded_form, stored_form
+from holon_actors.durable.entities.state.stored_fields import Fields, StoredField
+from holon_actors.durable.entities.state.upgraded_dicts import Origins
+from holon_actors.durable.errors import StateUnreadable
+from holon_actors.durable.rows import Name
+
+_UNSET = object()
+
+
+def upgrade_fields(
+    load: Load, cls: Any, versions: range, classes: Mapping[str, Sequence[type]]
+) -> Fields:
+    """Run the upgrades of `cls` from some versions, and return the fields by their wire names.
+
+    A value that they leave as it is keeps its classes and its checksum, also under another name.
+    `classes` has those that the hint of each field names.
+    """
+    fields = load.old
+    state: Any = {
+        name: loaded_form(field.stored, values.load_untyped) for name, field in fields.items()
+    }
+    before = {name: stored_form(value) for name, value in state.items()}
+    arguments = dict(state)
+    origins = Origins(load.kept_places)
+    for name, (_, stored) in fields.items():
+        load.leaves.add(arguments[name], (name,))
+        with suppress(CodecError):  # a class is unknown here, or has changed
+            typed = loaded_form(stored, values.load_exact)
+            origins.add(arguments[name], loaded_form(stored, values.load_untyped), typed)
+
+    for version in versions:
+        state = _call_upgrade(load.entity, cls, state, version)
+
+    upgraded: Fields = {}
+    origins.note_result(state)
+    for name, value in state.items():
+        new = stored_form(value, any_class=True)
+        old_name = _stored_name_of(name, arguments, state)
+        if old_name in before and type(new) is type(before[old_name]) and new == before[old_name]:
+            upgraded[name] = fields[old_name]
+        else:
+            place = origins.origin_of(arguments.get(name))
+            typed = origins.with_classes(value, tuple(classes.get(name, ())), place)
+            upgraded[name] = StoredField(NO_HINT, stored_form(typed, any_class=True))
+    load.returned = state
+    replaced = [field for field in fields.values() if field not in upgraded.values()]
+    load.has_replaced_classes = any(has_classes(stored) for _, stored in replaced)
+    return upgraded
+
+
+def _call_upgrade(entity: Name, cls: Any, state: Any, version: int) -> dict[str, Any]:
+    try:
+        state = cls.upgrade(state, version)
+    except Exception as error:  # noqa: BLE001  # The user's code may raise anything.
+        cause = choose_cause(error)
+        text = f"ValidationError: {reason_of(error)}" if cause is None else repr(error)
+        reason = f"its upgrade from version {version} raised {text}"
+        raise StateUnreadable(*entity, None, reason) from cause
+    if not (isinstance(state, dict) and all(type(name) is str for name in state)):
+        text = "None" if state is None else f"a {type(state).__name__}"
+        reason = f"its upgrade from version {version} returned {text}, not a dict"
+        raise StateUnreadable(*entity, None, f"{reason} of fields")
+    return state
+
+
+def _stored_name_of(name: str, before: dict[str, Any], after: dict[str, Any]) -> str:
+    """Return the field from which an upgrade has moved a value, or else its present `name`."""
+    value = after[name]
+    if before.get(name, _UNSET) is value:
+        return name
+    sources = [old for old in before if before[old] is value]
+    left = [old for old in sources if after.get(old, _UNSET) is not value]
+    return left[0] if len(left) == 1 else name

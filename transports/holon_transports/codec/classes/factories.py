@@ -1,0 +1,121 @@
+"""Finds the defaults of a class's fields, and tells which factories always give the same value.
+
+A factory is never called to find that out: `date.today` would pass such a test, and a counter would
+advance.
+"""
+
+from __future__ import annotations
+
+import builtins
+import dataclasses
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterator
+from copy import deepcopy
+from datetime import timedelta
+from decimal import Decimal
+from enum import Enum, EnumType
+from functools import partial
+from types import FunctionType
+from typing import Any, cast, get_origin
+
+from holon_actors.util.code_names import names_in
+from holon_transports.codec.classes.models import is_model
+
+Factory = Callable[[], Any]
+
+_CONTAINERS = (list, tuple, dict, set, frozenset)
+_SCALARS = (str, bytes, int, float, bool, Decimal, timedelta)
+# Calling one of these has no side effect, and always gives the same value.
+_CONSTANT_CLASSES = (*_CONTAINERS, *_SCALARS, deque, defaultdict, Counter, OrderedDict, bytearray)
+
+
+def has_fields(cls: type) -> bool:
+    """Return whether a class is a dataclass, a pydantic model or a named tuple."""
+    is_named_tuple = issubclass(cls, tuple) and hasattr(cls, "_field_defaults")
+    return is_named_tuple or dataclasses.is_dataclass(cls) or is_model(cls)
+
+
+def find_factories(cls: Any) -> Iterator[tuple[str, Factory | None]]:
+    """Yield each field, with a function that returns its default if it has one."""
+    if is_model(cls):
+        for name, info in cls.model_fields.items():
+            yield name, _find_factory(info)
+    elif dataclasses.is_dataclass(cls):
+        for field in dataclasses.fields(cls):
+            is_info = type(field.default).__name__ == "FieldInfo"
+            yield field.name, _find_factory(field.default if is_info else field)
+    elif has_fields(cls):
+        defaults = cls._field_defaults
+        for name in cls._fields:
+            yield name, partial(deepcopy, defaults[name]) if name in defaults else None
+
+
+def _find_factory(field: Any) -> Factory | None:
+    if field.default_factory not in (None, dataclasses.MISSING):
+        return cast("Factory", field.default_factory)
+    is_undefined = type(field.default).__name__ == "PydanticUndefinedType"
+    if is_undefined or field.default is dataclasses.MISSING:
+        return None
+    return partial(deepcopy, field.default)
+
+
+def builds_builtins(factory: Any) -> bool:
+    """Return whether a factory only builds containers and scalars.
+
+    Stored digests depend on the answer, so it must never change.
+    """
+    return _uses_only(factory, _is_constant_class, _is_container)
+
+
+def is_constant(factory: Any) -> bool:
+    """Like `builds_builtins`, but the factory may also use constants and plain classes."""
+    # Another function could assign to what it reads, as a counter does.
+    is_lambda = getattr(factory, "__name__", "") == "<lambda>"
+    may_read = _is_constant_value if is_lambda else _is_constant_maker
+    return _uses_only(get_origin(factory) or factory, _is_constant_maker, may_read)
+
+
+def _uses_only(
+    factory: Any, may_call: Callable[[Any], bool], may_read: Callable[[Any], bool]
+) -> bool:
+    if isinstance(factory, partial):
+        return _uses_only(factory.func, may_call, may_read)
+    if type(factory) is not FunctionType or factory is deepcopy:
+        if getattr(factory, "__name__", "") == "copy":
+            return _is_container(getattr(factory, "__self__", None))
+        return may_call(factory)
+    if factory.__closure__:
+        return False
+    names = set(names_in(factory.__code__)) - {"copy"}
+    namespace = vars(builtins) | factory.__globals__
+    used = {name: namespace.get(name) for name in names}
+    for cls in [value for value in used.values() if type(value) is EnumType]:
+        used |= {name: cls[name] for name in names & cls.__members__.keys() if used[name] is None}
+    return all(may_read(value) or may_call(value) for value in used.values())
+
+
+def _is_container(value: Any) -> bool:
+    return type(value) in _CONTAINERS
+
+
+def _is_constant_class(value: Any) -> bool:
+    return any(value is cls for cls in _CONSTANT_CLASSES)
+
+
+def _is_constant_value(value: Any) -> bool:
+    return type(value) in (*_CONTAINERS, *_SCALARS, EnumType) or issubclass(type(value), Enum)
+
+
+def _is_constant_maker(value: Any) -> bool:
+    if value is deepcopy or _is_constant_class(value):
+        return True
+    if not (isinstance(value, type) and has_fields(value)) or _runs_own_code(value):
+        return False
+    return all(is_constant(factory) for _, factory in find_factories(value) if factory)
+
+
+def _runs_own_code(cls: Any) -> bool:
+    if is_model(cls):
+        has_hook = cls.__pydantic_post_init__ or cls.__pydantic_custom_init__
+        return bool(has_hook or cls.__pydantic_decorators__.model_validators)
+    return hasattr(cls, "__post_init__")
