@@ -194,7 +194,10 @@ class QueryHandler:
     def _inspect(self, path: str) -> Any:
         tops = [] if self.is_root(path) else self.tops(path)
         if not tops:
-            return not_found(path)
+            refusal = not_found(path)
+            if error := self._history.find_final_error(path):
+                return replace(refusal, text=f"{refusal.text}: it was stopped after {error}")
+            return refusal
         cell = tops[0]
         return detail_of(cell, self._system.clock(), self._history.last_failure(cell.path))
 

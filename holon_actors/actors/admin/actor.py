@@ -54,9 +54,9 @@ class Admin(Actor):
     """Handles the requests in `messages`. With `local`, also at a local socket."""
 
     def __init__(self, local: bool) -> None:
-        self._history = EventHistory(self.system.clock)
+        self._history = EventHistory(self.system.clock, self.system.heartbeat)
         self._queries = QueryHandler(self.system, self._history)
-        self._live = LiveView(self.system, self._queries, keep_log=local)
+        self._live = LiveView(self.system, self._queries, self._history, keep_log=local)
         self._pausing = Pausing(self.system, self._queries)
         self._tracer = ActiveTraces(self.system)
         self._trace_number = 0

@@ -86,7 +86,7 @@ class GetKeyed:
 @message(name="holon.admin.GetNodes")
 class GetNodes:
     """Asks for the other nodes. The reply is a dictionary of "members" and "links", as in the
-    reply to `GetFacts`.
+    reply to `GetFacts`. A member that is down `is_replaced` once a successor has joined.
     """
 
 
