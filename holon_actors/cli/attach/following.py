@@ -11,9 +11,10 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
-import click
+import psutil
 
-from holon_actors.actors.admin import ListActors, LoopBlocked
+from holon_actors.actors.admin import ListActors, LoopBlocked, local_systems
+from holon_actors.actors.runtime_folder import LocalSystem, systems_elsewhere
 from holon_actors.cli.attach.connection import Attached, attached
 from holon_actors.cli.attach.errors import NodeNotReached
 from holon_actors.cli.attach.targets import Access, AttachTarget, find_target
@@ -26,8 +27,11 @@ _SMALL_REQUEST = ListActors("/system", "path", 0, 1, 1)  # lists at most one act
 class FollowedSystem:
     """A connection that is opened again whenever it is lost. Made by `followed`."""
 
-    def __init__(self, target: AttachTarget, access: Access) -> None:
+    def __init__(self, target: AttachTarget, access: Access, *, is_named: bool = False) -> None:
         self.label = target.label
+        self._is_named = is_named  # The user has chosen the system by its name.
+        self._program = None if target.local is None else _identify_program(target.local)
+        self._neighbours: set[LocalSystem] = set()  # These have run beside it.
         self._target = target
         self._access = access
         self._system: Attached | None = None  # None while there is no connection
@@ -58,7 +62,8 @@ class FollowedSystem:
         """
         system = self._system
         if system is None:
-            raise NodeNotReached(self.label, f"the system is unreachable ({self._last_error})")
+            error = self._last_error
+            raise NodeNotReached(self.label, getattr(error, "reason", str(error)))
         try:
             return await system.ask(request, timeout_s)
         except NodeNotReached as error:
@@ -75,6 +80,8 @@ class FollowedSystem:
             try:
                 async with attached(target, self._access) as self._system:
                     self._lost.clear()
+                    if target.local is not None:
+                        self._neighbours = _list_local_systems() - {target.local}
                     if not self._first_connection.done():
                         self._first_connection.set_result(None)
                     await self._lost.wait()
@@ -82,24 +89,55 @@ class FollowedSystem:
                 if not self._first_connection.done():
                     raise
                 self._last_error = error
-            await asyncio.sleep(_PAUSE_S)
-            target = self._find_again(target)
+            successor = None
+            while successor is None:
+                await asyncio.sleep(_PAUSE_S)
+                successor = self._find_again(target)
+            target = successor
 
-    def _find_again(self, target: AttachTarget) -> AttachTarget:
-        """Look up a local system by its name again, because a new process has another socket."""
+    def _find_again(self, target: AttachTarget) -> AttachTarget | None:
+        """Return the successor of a local system, as a new process has another socket."""
         if target.local is None:
             return target
-        try:
-            return find_target(target.local.name)
-        except (HolonError, click.UsageError) as error:
-            self._last_error = error
-            return target
+        successors = [system for system in _list_local_systems() if self._is_successor(system)]
+        if len(successors) != 1:
+            reason = "several systems could be its successor" if successors else "it has ended"
+            self._last_error = NodeNotReached(self.label, reason)
+            return None
+        (successor,) = successors
+        self.label = f"{successor.name} (pid {successor.pid})"
+        return AttachTarget(self.label, successor)
+
+    def _is_successor(self, system: LocalSystem) -> bool:
+        """Many programs have a system with a default name. So the name suffices only if the user
+        has given it.
+        """
+        first = self._target.local
+        assert first is not None
+        if system.name != first.name or system in self._neighbours:
+            return False
+        has_same_endpoint = first.endpoint is not None and system.endpoint == first.endpoint
+        is_same_program = self._program is not None and _identify_program(system) == self._program
+        return self._is_named or has_same_endpoint or is_same_program
 
     async def wait_connected(self, keeping: asyncio.Task[None]) -> None:
         """Wait for the first connection that `keep` makes in a task. Raises its error."""
         await asyncio.wait((self._first_connection, keeping), return_when=asyncio.FIRST_COMPLETED)
         if keeping.done():
             keeping.result()
+
+
+def _list_local_systems() -> set[LocalSystem]:
+    return {*local_systems(), *systems_elsewhere()}
+
+
+def _identify_program(system: LocalSystem) -> tuple[str, ...] | None:
+    """Return the directory and the command line of a system's process, or None if it is gone."""
+    try:
+        process = psutil.Process(system.pid)
+        return process.cwd(), *process.cmdline()
+    except psutil.Error:
+        return None
 
 
 @asynccontextmanager
@@ -109,7 +147,9 @@ async def followed(
     """Follow a system for as long as the block runs. With `checks`, `why_unreachable` stays up to
     date. Raises the errors of `find_target`, and `NodeNotReached`.
     """
-    system = FollowedSystem(find_target(endpoint), access)
+    target = find_target(endpoint)
+    is_named = target.local is not None and endpoint == target.local.name
+    system = FollowedSystem(target, access, is_named=is_named)
     # One task both opens and closes the connection, because the connection has tasks of its own.
     keeping = asyncio.create_task(system.keep())
     tasks = [keeping]

@@ -7,8 +7,9 @@ the hosts are dialled in turn, and the first one that responds counts.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing
+from functools import partial
 from typing import Any
 
 import click
@@ -23,13 +24,15 @@ from holon_actors.cli.attach.errors import NodeNotAnswering, NodeNotReached, NoS
 from holon_actors.cli.attach.targets import Access, AttachTarget
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.stored.roster_rows import identify_copy, read_entries
-from holon_actors.errors import ConfigError
+from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store
 
 _HEAD_START_S = 0.25  # The next host is dialled so much later than the previous one.
 _POLL_S = 0.1  # The time between two searches for a host that is starting.
 _FAILURES_MAX = 3  # An error names so many hosts.
+
+_Dial = Callable[[], Awaitable[Attached]]
 
 
 async def find_host(address: str, name: str | None, access: Access, *, waits: bool) -> AttachTarget:
@@ -55,27 +58,48 @@ async def find_host(address: str, name: str | None, access: Access, *, waits: bo
 
 
 class AnyHost:
-    """A connection to whichever host of a store runs, as a `SystemSource` of the dashboard."""
+    """A connection to whichever host responds, as the `KeyHosts` of the dashboard. It tries those
+    of the last survey, and then those of the store.
+    """
 
     blocked = None
 
-    def __init__(self, system: ActorSystem, store: Store, timeout_s: float) -> None:
+    def __init__(self, system: ActorSystem, store: Store | None, timeout_s: float) -> None:
         self._system = system
         self._store = store
         self._timeout_s = timeout_s
         self._host: Attached | None = None
+        self._names_by_address: Mapping[str, str] = {}
+
+    def note_hosts(self, names_by_address: Mapping[str, str]) -> None:
+        """See `KeyHosts`."""
+        self._names_by_address = names_by_address
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
         """Send a request and return the response. Raises `HolonError`."""
-        host = self._host
-        if host is None:
-            host = await _attach_to_host(self._system, self._store, None, self._timeout_s)
-            self._host = host
+        host = self._host = self._host or await self._attach()
         try:
             return await host.ask(request, timeout_s)
         except (NodeNotReached, NodeNotAnswering):
             self._host = None
             raise
+
+    async def _attach(self) -> Attached:
+        surveyed = [
+            partial(self._attach_at, AttachTarget(f"{name}@{address}", None, address, name))
+            for address, name in self._names_by_address.items()
+        ]
+        if self._store is not None:
+            # The store knows best, but only of its own stored actors.
+            try:
+                return await _attach_to_host(self._system, self._store, None, self._timeout_s)
+            except HolonError:
+                if not surveyed:
+                    raise
+        return await _attach_to_first(surveyed, "no host can be reached", "none is known")
+
+    async def _attach_at(self, target: AttachTarget) -> Attached:
+        return await attach_to_process(self._system, target, None, self._timeout_s)
 
 
 async def _attach_to_host(
@@ -88,10 +112,19 @@ async def _attach_to_host(
     except TimeoutError:
         raise StoreUnavailable(store.name, f"no response within {timeout_s:g} s") from None
     candidates = _list_candidates(entries, name, identify_copy(store))
-    attempts = [
-        asyncio.create_task(_attach_later(system, entry, index * _HEAD_START_S, timeout_s))
-        for index, entry in enumerate(candidates)
-    ]
+    text = f"no host of {name or 'stored actors'} can be reached through the store {store.name}"
+    dials = [partial(_attach_to_entry, system, entry, timeout_s) for entry in candidates]
+    return await _attach_to_first(dials, text, _advise(entries, name))
+
+
+async def _attach_to_first(dials: Sequence[_Dial], problem: str, advice: str) -> Attached:
+    """Return the first connection that succeeds. Raises `NoSystem`, and `InputRejected`."""
+
+    async def dial_in_turn(index: int) -> Attached:
+        await asyncio.sleep(index * _HEAD_START_S)
+        return await dials[index]()
+
+    attempts = [asyncio.create_task(dial_in_turn(index)) for index in range(len(dials))]
     failures = []
     try:
         for attempt in asyncio.as_completed(attempts):
@@ -103,10 +136,7 @@ async def _attach_to_host(
         for task in attempts:
             task.cancel()
         await asyncio.gather(*attempts, return_exceptions=True)
-
-    text = f"no host of {name or 'stored actors'} can be reached through the store {store.name}"
-    advice = "; ".join(failures[:_FAILURES_MAX]) or _advise(entries, name)
-    raise NoSystem(f"{text}: {advice}")
+    raise NoSystem(f"{problem}: {'; '.join(failures[:_FAILURES_MAX]) or advice}")
 
 
 def _list_candidates(entries: Sequence[Entry], name: str | None, identity: bytes) -> list[Entry]:
@@ -126,10 +156,7 @@ def _advise(entries: Sequence[Entry], name: str | None) -> str:
     return "start one"
 
 
-async def _attach_later(
-    system: ActorSystem, entry: Entry, delay_s: float, timeout_s: float
-) -> Attached:
-    await asyncio.sleep(delay_s)
+async def _attach_to_entry(system: ActorSystem, entry: Entry, timeout_s: float) -> Attached:
     url = endpoint_url(entry.endpoint)
     target = AttachTarget(label=f"{entry.system_name}@{url}", endpoint=url, peer=entry.system_name)
     host = await attach_to_process(system, target, entry.process, timeout_s)

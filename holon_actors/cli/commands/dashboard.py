@@ -111,9 +111,8 @@ def command(
                 system = await stack.enter_async_context(following)
                 system_field["system"] = system.label
             dashboard = Dashboard(system, store=store_address, port=port, tokens=control_tokens)
-            if dashboard._store is not None:
-                client = await stack.enter_async_context(client_system(access))
-                dashboard._store_host = AnyHost(client, dashboard._store, access.timeout_s)
+            client = await stack.enter_async_context(client_system(access))
+            dashboard._key_hosts = AnyHost(client, dashboard._store, access.timeout_s)
             yield await stack.enter_async_context(dashboard)
 
     def describe(dashboard: Dashboard) -> Announcement:

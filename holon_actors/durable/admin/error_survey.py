@@ -53,6 +53,8 @@ class ErrorSurvey:
         self._jobs = jobs
         self._reading = asyncio.Lock()
         self._read_at = 0.0
+        # The last jobs that have failed with a cause of their own, as of the last call of `alerts`.
+        self.lone_failures: list[dict[str, str]] = []
         self.forget()
 
     def forget(self) -> None:
@@ -79,6 +81,12 @@ class ErrorSurvey:
         """
         groups, is_complete = await self._read(1)
         since = self._jobs.connection.now() - RECENT_S
+        lone = [each for each in groups.largest_first() if each.failed == each.count == 1]
+        self.lone_failures = [
+            {"id": group.example, "flow": group.flow, "error": group.error}
+            for group in lone[:_ALERTS_MAX]
+            if group.last_at > since
+        ]
         alerts: list[dict[str, Any]] = []
         for group in _with_frequent_classes(groups.largest_first()):
             is_serious = _is_serious(group)

@@ -161,7 +161,7 @@ class _Application:
             routes = {}
             for api in apis:
                 routes |= {f"/api/{route.name}": route for route in api.routes}
-            routes["/api/facts"] = ApiRoute("facts", lambda _: facts.read())
+            routes["/api/facts"] = ApiRoute("facts", facts.read)
             self._routes_of_loop = asyncio.get_running_loop(), routes
         return routes
 

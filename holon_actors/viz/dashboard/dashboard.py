@@ -22,7 +22,7 @@ from holon_actors.errors import ConfigError, HolonError, MissingExtra
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.lifecycle import DRAIN_S, DRAINING, STARTING, Lifecycle, check_first_start
 from holon_actors.storage.addresses import store_at
-from holon_actors.viz.dashboard.routes import OwnSystem, Shown, SystemSource
+from holon_actors.viz.dashboard.routes import KeyHosts, OwnSystem, Shown, SystemSource
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -73,6 +73,8 @@ class Dashboard(Lifecycle):
       tests 400 at a time. Finished iterations of `flows.loop` are not shown.
     - If a system has more than 20,000 actors, the page shows only the first ones and those that
       have messages.
+    - One command changes up to 100,000 jobs, the oldest first.
+    - It counts the failures and the dead letters of the last 200 actors that had any.
     - Of several clusters with keyed actors, it shows the keys of the first.
     """
 
@@ -91,7 +93,7 @@ class Dashboard(Lifecycle):
         self._own_store = None if self._store is store else self._store
         self.port = port
         self._system = system
-        self._store_host: SystemSource | None = None  # `holon dashboard` sets this: see `Shown`.
+        self._key_hosts: KeyHosts | None = None  # `holon dashboard` sets this: see `Shown`.
         self._tokens = BearerTokens(tokens)
         self._server: PageServer | None = None
         self._runner: web.AppRunner | None = None
@@ -118,7 +120,7 @@ class Dashboard(Lifecycle):
         for source in list(sources.values()):
             with suppress(HolonError):  # the system may be unreachable just now
                 await source.ask(GetSystemLog())  # the system keeps log lines from this request on
-        self._server = PageServer(Shown(sources, self._store, self._store_host), self._tokens)
+        self._server = PageServer(Shown(sources, self._store, self._key_hosts), self._tokens)
         admission = self._server.admission
         application = self._server.application()
         self._runner = web.AppRunner(

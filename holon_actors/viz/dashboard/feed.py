@@ -12,10 +12,18 @@ then misses nothing. So the server keeps nothing for pages that are gone.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Self
 
-from holon_actors.actors.admin import ActorChanges, LoopBlocked, SystemEventPage, SystemLogPage
+from holon_actors.actors.admin import (
+    ActorChanges,
+    LoopBlocked,
+    SystemEvent,
+    SystemEventPage,
+    SystemLogLine,
+    SystemLogPage,
+)
 
 PAUSE_S = 1.0  # the shortest regular pause between two looks
 PAUSE_MAX_S = 60.0
@@ -26,7 +34,6 @@ _WALK_SHARE = 0.05
 _ROWS_PER_S = 5_000
 # The directory that Python and its packages are in.
 _LIBRARY = re.compile(r"^.*[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]")
-_LINES_MAX = 200  # The most log lines in one piece of news, and the most events.
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +101,7 @@ class Feed:
             news["actors"] = self._actors(look.actors)
         if look.events is not None:
             news["events"] = self._events(look.events)
+            news["tallies"] = look.events.tallies
         if look.log is not None:
             news["log"] = self._log(look.log)
         changed = {
@@ -130,16 +138,29 @@ class Feed:
         }
 
     def _events(self, page: SystemEventPage) -> list[dict[str, Any]]:
-        events = page.events[-_LINES_MAX:]
-        if events:
-            self.cursor = replace(self.cursor, event=events[-1].number)
-        return [asdict(event) for event in events]
+        entries = _mark_gaps(page.events, self.cursor.event)
+        last = page.events[-1].number if page.events else self.cursor.event
+        if page.last_number > last:
+            entries.append({"missing": page.last_number - last})
+        self.cursor = replace(self.cursor, event=max(last, page.last_number))
+        return entries
 
     def _log(self, page: SystemLogPage) -> list[dict[str, Any]]:
-        lines = page.lines[-_LINES_MAX:]
-        if lines:
-            self.cursor = replace(self.cursor, line=lines[-1].number)
-        return [asdict(line) for line in lines]
+        entries = _mark_gaps(page.lines, self.cursor.line)
+        if page.lines:
+            self.cursor = replace(self.cursor, line=page.lines[-1].number)
+        return entries
+
+
+def _mark_gaps(entries: Sequence[SystemEvent | SystemLogLine], last: int) -> list[dict[str, Any]]:
+    """Return the entries behind the number `last`, with `{"missing": count}` for each gap."""
+    marked: list[dict[str, Any]] = []
+    for entry in entries:
+        if entry.number > last + 1:
+            marked.append({"missing": entry.number - last - 1})
+        marked.append(asdict(entry))
+        last = entry.number
+    return marked
 
 
 def _trouble(look: Look) -> dict[str, Any] | None:

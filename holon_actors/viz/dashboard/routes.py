@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
@@ -30,6 +31,11 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 5.0
 _WAIT_S = 0.5  # A page waits so long for fresh facts.
+_STALE_S = 10.0  # Facts are outdated if the next ones take longer than this.
+# Matches the invalid value that an error of Holon or of pydantic quotes, and the text before it.
+_QUOTED_VALUE = re.compile(
+    r"^(.*?(?:, parameter \\?'.{0,2000}?, got |, input_value=)).*", re.MULTILINE
+)
 _Read = Callable[[], Awaitable[Mapping[str, Any]]]  # the function `facts` of an `Api`
 
 BODY_MAX = 1_000_000  # The most bytes in the body of a request.
@@ -61,6 +67,13 @@ class SystemSource(Protocol):
         ...
 
 
+class KeyHosts(SystemSource, Protocol):
+    """A connection to whichever host of keyed actors responds."""
+
+    def note_hosts(self, names_by_address: Mapping[str, str]) -> None:
+        """Note the hosts of the last survey, which may be asked in place of a lost system."""
+
+
 class OwnSystem:
     """A system of this process."""
 
@@ -82,12 +95,12 @@ class OwnSystem:
 class Shown:
     """What a dashboard shows. `sources` has the processes by name, and may change at any time.
 
-    `store_host` leads to some host of the store's stored actors, and is asked only for keys.
+    `key_hosts` is asked only for keys, and only if none of the processes can tell.
     """
 
     sources: Mapping[str, SystemSource]
     store: Store | None = None
-    store_host: SystemSource | None = None
+    key_hosts: KeyHosts | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,10 +135,22 @@ class ApiRoute:
         if not isinstance(command, dict):
             return 400, {"error": "the body must be a JSON object"}
         try:
-            return 200, await self.respond(Request(query, command, may_control))
+            data = await self.respond(Request(query, command, may_control))
         except (HolonError, ValueError) as error:
             # Browsers log any status from 400 on as an error of the page.
-            return 200, {"error": str(error)}
+            data = {"error": str(error)}
+        return 200, data if may_control else without_quoted_values(data)
+
+
+def without_quoted_values(data: Any) -> Any:
+    """Return JSON data for a visitor without control rights, whose errors then quote no input."""
+    if isinstance(data, str):
+        return _QUOTED_VALUE.sub(r"\1(hidden)", data) if ", " in data else data
+    if isinstance(data, dict):
+        return {key: without_quoted_values(value) for key, value in data.items()}
+    if isinstance(data, list | tuple):
+        return [without_quoted_values(value) for value in data]
+    return data
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,24 +183,32 @@ class Facts:
         self._running: dict[_Read, asyncio.Task[None]] = {}
         self._latest: dict[_Read, Mapping[str, Any]] = {}
         self._errors: dict[_Read, str] = {}
+        self._began_at: dict[_Read, float] = {}
 
-    async def read(self) -> dict[str, Any]:
+    async def read(self, request: Request) -> dict[str, Any]:
         """Return the facts. `complete` is false until every module has responded once."""
+        now = asyncio.get_running_loop().time()
         for read in self._reads:
             if read not in self._running or self._running[read].done():
                 self._running[read] = asyncio.create_task(self._update(read))
+                self._began_at[read] = now
         if self._running:
             await asyncio.wait(self._running.values(), timeout=_WAIT_S)
         of_modules: dict[str, Any] = {}
         for facts in self._latest.values():
             of_modules.update(facts)
+        errors = list(self._errors.values())
+        waited_s = now - min(self._began_at.values(), default=now)
+        if waited_s > _STALE_S:
+            errors.append(f"A process or the store has not responded for {waited_s:.0f} s.")
         return {
             **of_modules,
+            "may_control": request.may_control,
             "system": bool(self._shown.sources),
             "store": self._shown.store is not None,
             "processes": list(self._shown.sources),
             "complete": len(self._latest) == len(self._reads),
-            "errors": list(self._errors.values()),
+            "errors": errors,
         }
 
     async def _update(self, read: _Read) -> None:

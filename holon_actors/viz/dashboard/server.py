@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict
@@ -48,13 +47,12 @@ from holon_actors.viz.dashboard.routes import (
     Shown,
     SystemSource,
     apis_of,
+    without_quoted_values,
 )
 
 PAGES_MAX = 50  # The most pages that may be open at a time.
 _UNREAD_MAX = 20  # the most messages of an actor's mailbox that are shown
-# Matches the classes of Holon's own actors outside of `holon_actors.actors`. Their messages contain
-# the inputs of flows and entities.
-_WITH_INPUTS = re.compile(r"holon_actors\.(?!actors\.)")
+_COMMAND_S = 8.0  # This exceeds the time for which a system waits for the effect of a command.
 # The headers of an event stream. Without `X-Accel-Buffering`, nginx holds the events back until its
 # buffer is full.
 _OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no", **HEADERS}
@@ -87,7 +85,7 @@ class PageServer:
         application.router.add_post("/control", self._control)
         routes = list(chain.from_iterable(api.routes for api in self._apis))
         routes += [
-            ApiRoute("facts", lambda _: self.facts.read()),
+            ApiRoute("facts", self.facts.read),
             ApiRoute("news", self._news_once),
         ]
         for route in routes:
@@ -145,6 +143,9 @@ class PageServer:
             await response.prepare(request)
             while not self._ended.is_set():
                 news = feed.news(await self._look(request.query, feed))
+                # A browser sends no token for a stream.
+                for name in news.keys() & {"events", "tallies", "log"}:
+                    news[name] = without_quoted_values(news[name])
                 await response.write(f"id: {feed.cursor}\ndata: {json.dumps(news)}\n\n".encode())
                 await self._pause(feed.pause_s)
         except ConnectionResetError:
@@ -167,18 +168,19 @@ class PageServer:
                 await self._ended.wait()
 
     async def _actor(self, request: web.Request) -> web.Response:
-        """Return everything about one actor, with its first unread messages."""
+        """Return everything about one actor, and with control rights its first unread messages."""
         path = request.query.get("path", "")
         answer = await self._ask(request, Inspect(path))
+        if "error" in answer:  # The actor may have been stopped after a failure.
+            events = (await self._ask(request, GetSystemEvents())).get("events", [])
+            for event in events:
+                if (event["kind"], event["path"]) == ("ActorFailed", path):
+                    answer["last_failure"] = event["text"]
+        if not self._allows(request):
+            return web.json_response(without_quoted_values(answer))
         row = answer.get("row", {})
-        is_paused = row.get("state") == "paused"
-        has_inputs = _WITH_INPUTS.match(answer.get("class_name", ""))
-        # Reading the mailbox of a paused actor puts off its automatic resume, and the inputs of
-        # flows are users' data.
-        needs_token = is_paused or has_inputs
-        may_read = self._allows(request) or not needs_token
-        is_worth_reading = is_paused or row.get("mailbox_depth")
-        if may_read and is_worth_reading:
+        # Reading the mailbox of a paused actor also puts off its automatic resume.
+        if row.get("state") == "paused" or row.get("mailbox_depth"):
             answer["mailbox_page"] = await self._ask(request, ReadMailbox(path, _UNREAD_MAX))
         return web.json_response(answer)
 
@@ -197,9 +199,11 @@ class PageServer:
             command = request_of(json.loads(await request.read()))
         except ValueError as error:
             return web.json_response({"error": str(error)}, status=400)
-        return web.json_response(await self._ask(request, command))
+        return web.json_response(await self._ask(request, command, _COMMAND_S))
 
-    async def _ask(self, request: web.Request, question: Any) -> dict[str, Any]:
+    async def _ask(
+        self, request: web.Request, question: Any, timeout_s: float | None = None
+    ) -> dict[str, Any]:
         """Return the system's reply as a dict, or `{"error": text}` if the request has failed.
 
         Such an error is sent with the status 200, because browsers log any status from 400 on as an
@@ -207,7 +211,7 @@ class PageServer:
         """
         try:
             _, source = self._process(request.query)
-            answer = await source.ask(question)
+            answer = await source.ask(question, timeout_s)
         except HolonError as error:
             return {"error": str(error)}
         return asdict(answer)

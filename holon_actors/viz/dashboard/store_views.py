@@ -17,7 +17,7 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from functools import partial
 from typing import Any
 
@@ -27,7 +27,6 @@ from holon_actors.durable import StoreUnavailable
 from holon_actors.durable.admin import (
     COUNT_MAX,
     FILTERS,
-    SEARCH_FIELDS,
     ErrorSurvey,
     Plain,
     Window,
@@ -38,26 +37,26 @@ from holon_actors.durable.admin import (
     json_text,
     read_timeline,
     replay_dead_letters,
-    resume_selected,
     search_of,
-    selected_by,
 )
+from holon_actors.durable.admin.overdue_work import find_overdue_work
 from holon_actors.durable.client import (
-    JobFilter,
     JobStore,
     check_flow_name,
     check_id,
     fork_job,
     needs_force,
 )
+from holon_actors.durable.stored.roster_rows import identify_copy
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
+from holon_actors.viz.dashboard.many_jobs import change_many_jobs, is_for_many_jobs
 from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown
 
 PAGE = 50  # the rows in one page of a list
 
-_FOR_MANY_JOBS = ("resume_many", "cancel_many", "retry_many")
+_OVERDUE_S = 30.0  # A message or a reminder needs attention once it has been due for this long.
 
 Query = Mapping[str, str]
 Data = dict[str, Any]
@@ -157,57 +156,6 @@ def _message(message: Plain, with_values: bool) -> dict[str, Any]:
     return {"class": message.type, "value": json_text(message.value) if with_values else None}
 
 
-# --- commands for many jobs ---
-
-
-def _is_for_many_jobs(command: Any) -> bool:
-    """Return whether a command is for many jobs."""
-    return isinstance(command, Mapping) and command.get("do") in _FOR_MANY_JOBS
-
-
-async def _change_many_jobs(jobs: JobStore, command: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the `count` of the changed jobs, and how many were `refused`. Raises `ValueError`.
-
-    A command has one of `_FOR_MANY_JOBS` as `do`, a boolean `dry_run`, and either `ids` or
-    `filter`. The page first counts with a dry run, and passes the time of that as `until`. So a job
-    that is submitted while the user reads the confirmation is left alone.
-    """
-    dry_run = command.get("dry_run")
-    until = command.get("until")
-    is_time = isinstance(until, (int, float)) and 0 <= until < 1e12
-    is_until_valid = until is None or is_time
-    if not isinstance(dry_run, bool) or not is_until_valid:
-        raise ValueError("not a valid command")
-    selected = replace(await _selected(jobs, command), until=until)
-    if command["do"] == "cancel_many":
-        return {"count": await jobs.selections.cancel_all(selected, dry_run=dry_run), "refused": 0}
-    if command["do"] == "retry_many":
-        return {"count": await jobs.selections.retry_now(selected, dry_run=dry_run), "refused": 0}
-    outcome = await resume_selected(jobs, selected, dry_run=dry_run)
-    return {
-        "count": len(outcome.resumed),
-        "refused": len(outcome.refused),
-        "refusal": outcome.refused[0]["message"] if outcome.refused else None,
-    }
-
-
-async def _selected(jobs: JobStore, command: Mapping[str, Any]) -> JobFilter:
-    """Return the jobs that a command's `ids` or `filter` selects. Raises `ValueError`."""
-    match command.get("ids"), command.get("filter"):
-        case list(ids), None if all(isinstance(job_id, str) for job_id in ids):
-            return JobFilter(ids=frozenset(ids))
-        case None, dict(query) if _is_filter(query):
-            return await selected_by(jobs, search_of(query))
-    names = ", ".join(sorted(SEARCH_FIELDS))
-    raise ValueError(f"the command needs either ids, or a filter by {names}")
-
-
-def _is_filter(query: Mapping[str, Any]) -> bool:
-    """Return whether a filter is valid. An unknown or empty condition would select too much."""
-    are_strings = all(isinstance(text, str) and text for text in query.values())
-    return bool(query) and query.keys() <= SEARCH_FIELDS and are_strings
-
-
 # --- the routes ---
 
 
@@ -253,7 +201,17 @@ class _Views:
         return {"durable": await self._respond(self._summary)}
 
     async def _summary(self) -> Data:
-        return await job_views.summary(self._jobs) | {"causes": await self._errors.alerts()}
+        overdue = await find_overdue_work(self._jobs.connection, _OVERDUE_S)
+        summary = await job_views.summary(self._jobs)
+        causes = await self._errors.alerts()
+        # The summary looks only at the newest jobs, and a long job may fail after those.
+        flows = {job["flow"] for job in summary["failed"]}
+        summary["failed"] += [job for job in self._errors.lone_failures if job["flow"] not in flows]
+        return summary | {
+            "causes": causes,
+            "overdue": list(map(asdict, overdue)),
+            "identity": identify_copy(self._store).hex(),
+        }
 
     async def errors(self, _: Request) -> Data:
         return await self._respond(self._errors.view)
@@ -264,8 +222,8 @@ class _Views:
 
     async def carry_out(self, request: Request) -> Data:
         advice = ". The command may have taken effect."
-        if _is_for_many_jobs(request.body):  # each batch of jobs has its own time limit
-            work = partial(_change_many_jobs, self._jobs, request.body)
+        if is_for_many_jobs(request.body):  # each batch of jobs has its own time limit
+            work = partial(change_many_jobs, self._jobs, request.body)
             response = await self._respond(work, advice, limit_s=None)
             if not request.body.get("dry_run"):
                 self._errors.forget()
@@ -395,6 +353,13 @@ async def _carry_out(jobs: JobStore, command: Any) -> Data:
             if not await replay_dead_letters(jobs.connection, [letter_id]):
                 raise ValueError("the dead letter has already been replayed or deleted")
             return {"message": "The dead letter is replayed."}
+        case {"do": "replay_letters" | "delete_letters" as verb, "ids": list(ids)} if all(
+            isinstance(letter_id, str) for letter_id in ids
+        ):
+            is_replay = verb == "replay_letters"
+            remove = replay_dead_letters if is_replay else dead_letters.delete_dead_letters
+            count = len(await remove(jobs.connection, ids))
+            return {"message": f"{'Replayed' if is_replay else 'Deleted'} {count} of {len(ids)}."}
     raise ValueError("not a valid command")
 
 

@@ -206,7 +206,7 @@ async def test_what_needs_attention_and_how_it_is_shown(dashboard: Dashboard) ->
         common = {"events": [event("ActorFailed", "/user/x")], "parts": {"nodes": [DOWN]}}
         assert await page.evaluate(OF_PROCESSES, [common, {"c": "it has ended"}]) == [
             ["Process c is not responding", None],
-            ["a: Node n is down", None],
+            ["a: Node n is down", "#/actors?section=nodes"],
             ["a: /user/x failed once recently", None],
             ["b: /user/x failed once recently", "?process=b&actor=%2Fuser%2Fx#/actors"],
         ]

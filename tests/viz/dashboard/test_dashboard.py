@@ -101,13 +101,10 @@ async def test_unread_messages_are_shown_and_a_pause_goes_on_only_with_the_token
     assert detail["mailbox_page"]["messages"][0]["text"] == "'x'"
 
 
-@pytest.mark.parametrize(("module", "is_open"), [("shop", True), ("holon_actors.durable", False)])
-async def test_unread_messages_of_holons_actors_need_the_token_as_they_have_inputs(
-    shop: ActorSystem, client: aiohttp.ClientSession, module: str, is_open: bool
+async def test_unread_messages_need_the_token(
+    shop: ActorSystem, client: aiohttp.ClientSession
 ) -> None:
     class Busy(Actor):
-        __module__ = module
-
         async def receive(self, message: Any, sender: Any) -> None:
             await asyncio.Event().wait()
 
@@ -116,7 +113,7 @@ async def test_unread_messages_of_holons_actors_need_the_token_as_they_have_inpu
     busy.tell("4111")
     for headers in ({}, {"Authorization": f"Bearer {TOKEN}"}):
         async with client.get("/actor?path=/user/busy", headers=headers) as answer:
-            assert ("'4111'" in await answer.text()) == (is_open or bool(headers))
+            assert ("'4111'" in await answer.text()) == bool(headers)
 
 
 async def test_the_pause_of_an_actor_without_messages_goes_on_too(

@@ -67,10 +67,10 @@ def test_a_system_that_was_started_again_is_shown_anew() -> None:
     assert feed.cursor == Cursor("8-0.1", 1, 1, 0)
 
 
-def test_of_many_lines_the_last_are_sent() -> None:
+def test_all_kept_lines_are_sent_with_a_mark_for_the_others() -> None:
     feed = Feed(Cursor())
-    news = feed.news(Look(events=events(*range(1, 401)), log=log(*range(1, 401))))
-    assert [news["events"][0]["number"], news["log"][0]["number"]] == [201, 201]
+    news = feed.news(Look(events=events(*range(1, 401)), log=log(*range(101, 401))))
+    assert (len(news["events"]), len(news["log"]), news["log"][0]) == (400, 301, {"missing": 100})
     assert (feed.cursor.event, feed.cursor.line) == (400, 400)
 
 

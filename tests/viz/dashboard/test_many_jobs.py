@@ -143,7 +143,9 @@ async def test_a_selection_changes_only_the_jobs_that_were_counted(store_url):
             counted = await many(page, "cancel", **selection, dry_run=True)
             assert (counted["count"], await engine.count(status="cancelled")) == (10, 0)
             await engine.submit("report", id="r1-late", key="bob", tags=["eu"])
-            assert (await many(page, "cancel", **selection, until=counted["now"]))["count"] == 10
+            assert (await many(page, "cancel", **selection, digests=counted["digests"]))[
+                "count"
+            ] == 10
             assert (await many(page, "cancel", ids=["r00", "r10", "w0", "nobody"]))["count"] == 1
             assert (await many(page, "cancel", ids=[]))["count"] == 0
             assert await engine.count(status="cancelled") == 11
@@ -166,7 +168,7 @@ async def test_a_selection_changes_only_the_jobs_that_were_counted(store_url):
         {"ids": "a"},
         {"ids": ["a", 1]},
         {"ids": ["a"], "dry_run": "yes"},
-        {"ids": ["a"], "until": float("nan")},
+        {"ids": ["a"], "digests": 5},
     ],
 )
 @simulated

@@ -12,7 +12,7 @@ const LABELS = { pause: "Pause", resume: "Resume", step: "Step", stop: "Stop", k
 export class ActorCommands {
   constructor(control, onDone) {
     this.control = control;
-    this.onDone = onDone; // It is called after each command.
+    this.onDone = onDone; // It is called before and after each command.
     this.draft = ""; // The text in the message field, which outlives each rendering of the form.
     this.outcome = ""; // The text that reports the result of the last command.
   }
@@ -28,6 +28,8 @@ export class ActorCommands {
       const isConfirmed = await this.control.confirm(LABELS[command.do], command.path, warning);
       if (!isConfirmed) return;
     }
+    this.outcome = "Waiting for the actor…";
+    this.onDone();
     this.outcome = outcomeText(await this.control.send(command));
     this.onDone();
   }
@@ -70,5 +72,5 @@ export class ActorCommands {
 // Only the response to a "step" command has a message and its outcome.
 function outcomeText({ error, message, outcome }) {
   const success = outcome ? `${message ?? "No message"}: ${outcome}` : "Done.";
-  return error ?? success;
+  return error?.replace("--kill", LABELS.kill) ?? success;
 }

@@ -4,13 +4,15 @@
 
 import { ActorCommands } from "./actor_commands.js";
 import { isFrozen } from "./api.js";
-import { fill, h } from "./dom.js";
+import { fill, h, hasSelection } from "./dom.js";
 import { count, duration, frameLocation } from "./format.js";
 import { MessageTrace, NO_SENDER } from "./messages.js";
 import { PROCESS_QUERY } from "./process.js";
+import { withoutHolonFrames } from "./traceback.js";
 import { block, quiet } from "./widgets.js";
 
 const REFRESH_MS = 2_000;
+const LOCKED_NOTE = "Unread messages are shown only with control rights.";
 
 export class ActorDetail {
   constructor(container, control) {
@@ -44,7 +46,7 @@ export class ActorDetail {
     } catch {
       return; // The header already shows that the connection is lost.
     }
-    if (isPeriodic && isFrozen()) return;
+    if (isPeriodic && (isFrozen() || hasSelection(this.container))) return;
     this.render();
   }
 
@@ -52,8 +54,9 @@ export class ActorDetail {
     const { description, path } = this;
     const canTrace = this.control.allowed && !description.error;
     this.messages.setActor(canTrace ? path : null);
+    const failure = titledBlock("Last failure", withoutHolonFrames(description.last_failure ?? ""));
     if (description.error) {
-      fill(this.container, h("h2", {}, path), quiet(description.error));
+      fill(this.container, h("h2", {}, path), quiet(description.error), failure);
       return;
     }
     const isTyping = document.activeElement?.id === "message";
@@ -63,9 +66,10 @@ export class ActorDetail {
       h("h2", { class: "path" }, path),
       this.control.allowed ? this.commands.form(path, description.row.state) : null,
       propertyList(description),
+      description.row.mailbox_depth && !this.control.allowed ? quiet(LOCKED_NOTE) : null,
       ...titledBlock("Unread messages", mailboxText(description.mailbox_page)),
       ...titledBlock("Stack", stackText(description.stack)),
-      ...titledBlock("Last failure", description.last_failure),
+      failure,
     );
   }
 }

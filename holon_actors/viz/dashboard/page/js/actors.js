@@ -52,6 +52,7 @@ export class Actors {
       children: NO_CHILDREN,
       rate: 0, // The messages per second since the previous changes.
       state: "",
+      stateSince: 0, // When the page first saw the actor in this state.
       unread: 0,
       handled: null, // The number of handled messages, or null until the server has sent it.
       restarts: 0,
@@ -88,6 +89,7 @@ export class Actors {
         this.activeRows.push(row);
         handledByAll += newlyHandled;
       }
+      if (state !== row.state) row.stateSince = this.now;
       row.state = state;
       row.unread = unread;
       row.handled = handled;

@@ -9,9 +9,12 @@ export function isAvailable(facts) {
   return facts.system;
 }
 
-export function render() {
+// `section` is the ID of the element to which an alert leads.
+export function render(element, { section }) {
   find("system").hidden = false;
   find("view").hidden = true;
+  // The router scrolls to the top after this function.
+  if (section) setTimeout(() => find(section)?.scrollIntoView());
   return () => {
     find("system").hidden = true;
     find("view").hidden = false;

@@ -3,11 +3,14 @@
 import { fill, h } from "./dom.js";
 import { plural } from "./format.js";
 
+const ALL_IS_WELL = "Nothing needs attention";
+
 // The worst of `alerts` must come first. A click on an actor's alert calls `selectActor(path)`.
-export function showAlerts(section, container, alerts, selectActor) {
-  section.dataset.level = alerts.length ? alerts[0].level : "good";
+// `doubt` is null, or says why a lack of alerts proves nothing.
+export function showAlerts(section, container, alerts, selectActor, doubt) {
+  section.dataset.level = alerts[0]?.level ?? (doubt ? "unknown" : "good");
   const heading = section.querySelector("h2");
-  const title = alerts.length ? plural(alerts.length, "problem") : "Nothing needs attention";
+  const title = alerts.length ? plural(alerts.length, "problem") : (doubt ?? ALL_IS_WELL);
   if (heading.textContent !== title) heading.textContent = title;
   const elements = alerts.map((alert) => alertElement(alert, selectActor));
   fill(container, elements);

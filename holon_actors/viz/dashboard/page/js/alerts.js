@@ -9,10 +9,12 @@ import { href } from "./router.js";
 
 const STUCK_S = 5; // An actor is stuck if it handles one message for longer.
 const BEHIND_S = 5; // An actor is behind if a message waits for longer in its mailbox.
+const QUEUED_S = 3; // An engine counts as full if a call has waited for a slot for longer.
 const RECENT_S = 300; // Older events and log lines cause no alert.
 const SHOWN_MAX = 3; // Further alerts of the same kind are summarized in one.
 const SUMMARY_NAMES_MAX = 5; // Such a summary names so many actors or classes.
-const QUEUED_PER_SLOT_MAX = 2; // An engine with a longer queue counts as full.
+const TALLIES_MAX = 200; // It must equal _ACTORS_MAX in _tallies.py.
+const QUEUED_PER_SLOT_MAX = 2; // So does an engine with a longer queue.
 // An executor is an actor that runs the async flows of an engine.
 const EXECUTOR_PATH = /\/enginesupervisor~[^/]*\/executor-\d+$/;
 
@@ -22,7 +24,7 @@ export function systemAlerts({ actors, parts, trouble, events, log = [], now }) 
     ...troubleAlerts(trouble),
     ...actorAlerts(actors, trouble?.path),
     ...blocking,
-    ...eventAlerts(events, now, blocking.length > 0),
+    ...eventAlerts(events, actors, now, blocking.length > 0),
     ...engineAlerts(parts.flows ?? []),
     ...meshAlerts(parts.mesh ?? []),
     ...raftAlerts(parts.raft ?? []),
@@ -62,6 +64,7 @@ function actorAlerts(actors, blockingPath) {
   const stuck = [];
   const behind = [];
   const down = [];
+  const inHook = [];
   const paused = [];
   const unplaced = [];
   for (const row of actors.rows.values()) {
@@ -69,6 +72,7 @@ function actorAlerts(actors, blockingPath) {
     if (row.state === "paused") paused.push(row);
     else if (row.state === "waiting") unplaced.push(row);
     else if (row.state === "failed" || row.state === "restarting") down.push(row);
+    else if (isStuckInHook(row, now)) inHook.push(row);
     else if (isStuck(row, now)) stuck.push(row);
     else if (unreadAge(row, now) > BEHIND_S) behind.push(row);
   }
@@ -80,6 +84,10 @@ function actorAlerts(actors, blockingPath) {
     ...alertsForRows(down, "bad", "not running", (row) => ({
       title: `${row.path} is ${row.state}`,
       text: row.label,
+    })),
+    ...alertsForRows(inHook, "bad", "stuck in starting or stopping", (row) => ({
+      title: `${row.path} has been ${row.state} for at least ${duration(now - row.stateSince)}`,
+      text: plural(row.unread, "unread message"),
     })),
     ...alertsForRows(paused, "warn", "paused", (row) => ({
       title: `${row.path} is paused`,
@@ -102,6 +110,10 @@ function actorAlerts(actors, blockingPath) {
   ];
 }
 
+function isStuckInHook(row, now) {
+  return ["starting", "stopping"].includes(row.state) && now - row.stateSince > STUCK_S;
+}
+
 function isStuck(row, now) {
   if (handlingAge(row, now) <= STUCK_S) return false;
   // Holon's executors handle one message for as long as a flow runs, which alone is no problem.
@@ -117,7 +129,8 @@ function alertsForRows(rows, level, problem, describe) {
     const classes = [...new Set(others.map((row) => row.label))];
     let text = classes.slice(0, SUMMARY_NAMES_MAX).join(", ");
     if (classes.length > SUMMARY_NAMES_MAX) text += ", ...";
-    alerts.push({ level, title: `${plural(others.length, "more actor")} ${problem}`, text });
+    const title = `${plural(others.length, "more actor")} ${problem}`;
+    alerts.push({ level, title, text, href: sectionHref("actors") });
   }
   return alerts;
 }
@@ -136,10 +149,20 @@ function blockingFlowAlerts(log, now) {
   }));
 }
 
-// `isFlowNamed` is true if another alert already names a flow that has blocked the event loop.
-function eventAlerts(events, now, isFlowNamed) {
+// Each of `events` is one event, or a tally of several. `isFlowNamed` is true if another alert
+// already names a flow that has blocked the event loop.
+function eventAlerts(events, actors, now, isFlowNamed) {
   const recent = events.filter((event) => now - event.at < RECENT_S);
-  const failures = groupByActor(recent, "ActorFailed").map(({ path, latest, times }) => {
+  // The alert of a stopped actor lasts while messages still go to it.
+  const stops = events.filter(
+    ({ path, has_stopped_actor: isFinal }) =>
+      isFinal && recent.some((event) => event.path === path) && !actors.byPath(path),
+  );
+  const stopped = stops.map(({ path, text }) => {
+    return { level: "bad", title: `${path} was stopped after a failure`, text, path };
+  });
+  const others = recent.filter((event) => !stops.includes(event));
+  const failures = groupByActor(others, "ActorFailed").map(({ path, latest, times }) => {
     const howOften = times === 1 ? "once" : `${count(times)} times`;
     const title = `${path} failed ${howOften} recently`;
     return { level: "warn", title, text: errorIn(latest.text), path };
@@ -149,6 +172,7 @@ function eventAlerts(events, now, isFlowNamed) {
     return { level: "warn", title, text: latest.text, path };
   });
   return [
+    ...summarizeExcess(stopped, "stopped after a failure"),
     ...summarizeExcess(failures, "failed recently"),
     ...summarizeExcess(
       blockingHandlerAlerts(recent, isFlowNamed),
@@ -178,9 +202,11 @@ function blockingHandlerAlerts(events, isFlowNamed) {
 function summarizeExcess(alerts, problem) {
   const others = alerts.slice(SHOWN_MAX);
   if (!others.length) return alerts;
-  const title = `${plural(others.length, "more actor")} ${problem}`;
+  const qualifier = alerts.length < TALLIES_MAX ? "" : "At least ";
+  const title = `${qualifier}${plural(others.length, "more actor")} ${problem}`;
   const paths = others.slice(0, SUMMARY_NAMES_MAX).map((alert) => alert.path);
-  return [...alerts.slice(0, SHOWN_MAX), { level: "warn", title, text: paths.join(", ") }];
+  const summary = { level: "warn", title, text: paths.join(", "), href: sectionHref("events") };
+  return [...alerts.slice(0, SHOWN_MAX), summary];
 }
 
 // Counts each actor's events of one kind. The actor with the most comes first.
@@ -189,7 +215,8 @@ function groupByActor(events, kind) {
   for (const event of events) {
     if (event.kind !== kind) continue;
     const timesBefore = groups.get(event.path)?.times ?? 0;
-    groups.set(event.path, { path: event.path, latest: event, times: timesBefore + 1 });
+    const times = timesBefore + (event.times ?? 1);
+    groups.set(event.path, { path: event.path, latest: event, times });
   }
   return [...groups.values()].sort((a, b) => b.times - a.times);
 }
@@ -197,12 +224,26 @@ function groupByActor(events, kind) {
 function engineAlerts(engines) {
   return engines
     .map(({ found: engine }) => engine)
-    .filter(({ stats }) => stats.queued > QUEUED_PER_SLOT_MAX * stats.max_concurrency)
-    .map(({ name, stats }) => ({
-      level: "warn",
-      title: `Engine ${name} is full: ${plural(stats.queued, "flow")} waiting`,
-      text: `${stats.running} of ${stats.max_concurrency} slots in use`,
-    }));
+    .filter(isFull)
+    .map(({ name, stats, slots }) => {
+      const holders = slots?.holders.map(([flow, number]) => `${count(number)} by ${flow}`) ?? [];
+      return {
+        level: "warn",
+        title: `Engine ${name} is full: ${plural(stats.queued, "flow")} waiting`,
+        text: [`${stats.running} of ${stats.max_concurrency} slots in use`, ...holders].join(", "),
+        href: href(holders.length ? ["flows", slots.holders[0][0]] : ["flows"]),
+      };
+    });
+}
+
+function isFull({ stats, slots }) {
+  const hasFreeSlot = stats.running + stats.abandoned < stats.max_concurrency;
+  const hasLongWait = stats.queued > 0 && !hasFreeSlot && slots?.wait_s > QUEUED_S;
+  return hasLongWait || stats.queued > QUEUED_PER_SLOT_MAX * stats.max_concurrency;
+}
+
+function sectionHref(section) {
+  return href(["actors"], { section });
 }
 
 function meshAlerts(nodes) {
@@ -217,18 +258,20 @@ function meshAlerts(nodes) {
     level: "warn",
     title: `Service ${name} gets no calls`,
     text: `${endpoint.address}: ${endpoint.health}`,
+    href: sectionHref("mesh"),
   }));
 }
 
 function raftAlerts(members) {
   const alerts = [];
-  for (const { path, found: member } of members) {
+  const to = sectionHref("raft");
+  for (const { found: member } of members) {
     const group = `Raft group ${member.group}`;
     if (member.stopped) {
-      alerts.push({ level: "bad", title: `${group} stopped`, text: member.stopped, path });
+      alerts.push({ level: "bad", title: `${group} stopped`, text: member.stopped, href: to });
     } else if (!member.leader) {
       const text = `${member.node} is ${member.role} in term ${member.term}`;
-      alerts.push({ level: "bad", title: `${group} has no leader`, text, path });
+      alerts.push({ level: "bad", title: `${group} has no leader`, text, href: to });
     }
   }
   return alerts;
@@ -236,10 +279,11 @@ function raftAlerts(members) {
 
 function nodeAlerts(members) {
   return members
-    .filter((member) => !["alive", "left"].includes(member.state))
+    .filter((member) => !["alive", "left"].includes(member.state) && !member.is_replaced)
     .map((member) => ({
       level: member.state === "suspect" ? "warn" : "bad",
       title: `Node ${member.name} is ${member.state}`,
       text: member.address,
+      href: sectionHref("nodes"),
     }));
 }

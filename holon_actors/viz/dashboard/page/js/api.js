@@ -23,7 +23,9 @@ export function post(name, body) {
 }
 
 async function request(url, options) {
-  const response = await fetch(url, { ...options, headers: control.headers() });
+  const response = await fetch(url, { ...options, headers: control.headers() }).catch(() => {
+    throw new Error("The dashboard does not respond.");
+  });
   const isJson = response.headers.get("Content-Type")?.startsWith("application/json");
   // With JSON, a 403 rejects only a command, of a user who may still read.
   const isRejectedCommand = isJson && options.method === "POST";

@@ -68,6 +68,8 @@ export function fill(container, ...children) {
     deferredFills.set(container, children);
     return;
   }
+  // Replacing equal content would only clear the text that the user has selected.
+  if (hasSelection(container) && isUnchanged(container, children.flat())) return;
   const focused = document.activeElement;
   const focusedKey = container.contains(focused) ? focused.dataset.key : undefined;
   const positions = scrollPositionsByKey(container);
@@ -77,6 +79,16 @@ export function fill(container, ...children) {
     if (key === focusedKey) element.focus({ preventScroll: true });
     if (positions.has(key)) element.scrollTo(positions.get(key));
   }
+}
+
+export function hasSelection(container) {
+  const selection = getSelection();
+  return !selection.isCollapsed && container.contains(selection.anchorNode);
+}
+
+function isUnchanged(container, children) {
+  const texts = children.map((child) => child?.textContent ?? child ?? "");
+  return texts.join("") === container.textContent;
 }
 
 function scrollPositionsByKey(container) {

@@ -51,15 +51,17 @@ export class Flows {
   }
 }
 
-export function engineLine({ name, stats }) {
+export function engineLine({ name, stats, rejections }) {
+  const failed = stats.failed - (rejections ?? 0); // As in the charts, a rejection is no failure.
   const counts = [
     `${stats.running} of ${plural(stats.max_concurrency, "slot")} in use`,
     `${count(stats.queued)} waiting`,
     `${count(stats.succeeded)} done`,
   ];
-  if (stats.failed) counts.push(`${count(stats.failed)} failed`);
+  if (failed) counts.push(`${count(failed)} failed`);
+  if (rejections) counts.push(`${count(rejections)} rejected`);
   if (stats.timed_out) counts.push(`${count(stats.timed_out)} timed out`);
-  if (stats.rejected) counts.push(`${count(stats.rejected)} rejected`);
+  if (stats.rejected) counts.push(`${count(stats.rejected)} overloaded`);
   if (stats.retries) counts.push(`${count(stats.retries)} retries`);
   const meter = h("meter", {
     min: 0,

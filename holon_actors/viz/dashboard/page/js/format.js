@@ -85,6 +85,10 @@ export function plural(number, one, many = `${one}s`) {
   return `${count(number)} ${number === 1 ? one : many}`;
 }
 
+export function shortened(text, lengthMax) {
+  return text.length > lengthMax ? `${text.slice(0, lengthMax)}…` : text;
+}
+
 // Removes the escape sequences that color a line of a log in a terminal.
 export function uncolored(text) {
   return text.replace(/\x1b\[[\d;]*[A-Za-z]/g, "");

@@ -1,11 +1,12 @@
 // A scrolling list that grows at its end, for events, the log and traced messages.
 //
-// An *entry* is the data of one item, and a *line* is its element.
+// An *entry* is the data of one item, and a *line* is its element. An entry with `missing` stands
+// for so many that the system has not kept.
 
 import { h } from "./dom.js";
-import { errorIn, uncolored } from "./format.js";
+import { errorIn, plural, uncolored } from "./format.js";
 
-const ENTRIES_MAX = 500;
+const ENTRIES_MAX = 1_100; // This exceeds what a system keeps, so that the first gap stays in view.
 const NEAR_END_PX = 8; // A list that is scrolled so close to its end counts as being there.
 
 export class Lines {
@@ -27,13 +28,13 @@ export class Lines {
     if (replace) this.entries = [];
     this.entries = [...this.entries, ...entries].slice(-ENTRIES_MAX);
     if (replace) this.setFilter(this.isShown);
-    else if (entries.length) this.appendLines(entries.filter(this.isShown));
+    else if (entries.length) this.appendLines(entries);
   }
 
   setFilter(isShown) {
     this.isShown = isShown;
     this.container.replaceChildren();
-    this.appendLines(this.entries.filter(isShown));
+    this.appendLines(this.entries);
   }
 
   // Follows the end, unless the reader has scrolled away from it.
@@ -42,11 +43,17 @@ export class Lines {
     const isAtEnd =
       container.scrollTop + container.clientHeight >= container.scrollHeight - NEAR_END_PX;
     container.querySelector(".quiet.empty")?.remove();
-    container.append(...entries.map(this.lineOf));
+    const shown = entries.filter((entry) => entry.missing || this.isShown(entry));
+    container.append(...shown.map((entry) => (entry.missing ? gap(entry) : this.lineOf(entry))));
     while (container.childElementCount > ENTRIES_MAX) container.firstElementChild.remove();
     if (!container.childElementCount) container.append(placeholder());
     if (isAtEnd) container.scrollTop = container.scrollHeight;
   }
+}
+
+function gap({ missing }) {
+  const text = `${plural(missing, "entry was", "entries were")} not kept.`;
+  return h("p", { class: "line quiet" }, text);
 }
 
 function placeholder() {

@@ -20,7 +20,7 @@ import { count, duration, nowSeconds, timeOfDay } from "./format.js";
 import { expandableLine, Lines } from "./lines.js";
 import { subscribe, withTimestamps } from "./news.js";
 import { OtherProcesses } from "./other_processes.js";
-import { INITIAL_ACTOR, showProcesses } from "./process.js";
+import { INITIAL_ACTOR, rememberActor, showProcesses } from "./process.js";
 import { decoded, navigate, Router } from "./router.js";
 import { Sections } from "./sections.js";
 import { setUpThemeButton } from "./theme.js";
@@ -29,6 +29,8 @@ import { Tree } from "./tree.js";
 import { VIEWS } from "./views.js";
 
 const FACTS_POLL_S = 2;
+const STALE_S = 8; // Without facts for so long, the page shows that its data is old.
+const STALE_CHECK_MS = 1_000;
 const LOADING_POLL_S = 0.2; // The facts are polled faster until they are complete.
 const OTHER_PROCESSES_POLL_S = 0.5;
 
@@ -56,11 +58,16 @@ const otherProcesses = new OtherProcesses(facts);
 let subscription = null; // The stream of news. It is null until the facts report an actor system.
 let trouble = null; // Why the system does not respond normally, according to the last news.
 let startedAt = 0; // When the system started, in seconds since 1970.
+let tallies = null; // The counts of the recent events, or null if the system reports none.
+let freshAt = nowSeconds(); // When the facts have last arrived.
+let expectedAt = freshAt; // Since when facts have been expected without a pause.
+let hasFailedToRead = false; // Whether the last request for the facts has failed.
 
 const tiles = new Tiles(find("tiles"));
 const detail = new ActorDetail(find("about"), control);
 const tree = new Tree(find("tree"), actors, (row, clicked) => {
   detail.show(row.path);
+  rememberActor(row.path);
   if (clicked && narrowScreen.matches) find("detail").scrollIntoView();
 });
 const sections = new Sections();
@@ -70,6 +77,7 @@ const log = new Lines(find("log-lines"), logLine);
 function applyNews(news) {
   if (news.actors) applyActorChanges(news.actors);
   if (news.events) addEvents(news.events, news.anew);
+  if (news.tallies) tallies = withTimestamps(news.tallies);
   if (news.log) log.add(news.log, { replace: news.anew });
   if (news.parts) {
     Object.assign(parts, news.parts);
@@ -103,15 +111,41 @@ async function readFacts() {
   } catch {
     // A subscription reports the state of the connection itself.
     if (!subscription && !router.denial) showConnection("lost");
+    hasFailedToRead = true;
+    updateAlertsAndHeader();
     return;
   }
+  hasFailedToRead = false;
+  freshAt = nowSeconds();
+  expectedAt = freshAt;
   if (router.denial) await restoreAccess();
   if (facts.system) subscription ??= subscribe(applyNews, showConnection);
   if (!subscription) showConnection(isFrozen() ? "frozen" : "live");
   showProcesses(facts.processes);
   await control.firstCheck; // What a view shows depends on the control rights.
+  if (facts.may_control !== control.allowed) await control.check();
   router.update();
   updateAlertsAndHeader();
+}
+
+function isStale() {
+  return hasFailedToRead || nowSeconds() - expectedAt > STALE_S;
+}
+
+function checkFreshness() {
+  if (isFrozen() || document.hidden) expectedAt = nowSeconds();
+  else if (isStale()) updateAlertsAndHeader();
+}
+
+function staleAlert() {
+  const text = `All that this page shows is from ${timeOfDay(freshAt)}.`;
+  return { level: "bad", title: "The dashboard does not respond", text };
+}
+
+function findDoubt() {
+  if (isFrozen()) return `Frozen at ${timeOfDay(freshAt)}`;
+  const hasNews = !facts.system || facts.hasActors !== undefined;
+  return facts.complete && facts.calls?.complete && hasNews ? null : "Waiting for data";
 }
 
 function showDenial({ detail: text }) {
@@ -136,7 +170,7 @@ async function readOtherProcess() {
 function addEvents(newEvents, replace) {
   events.add(withTimestamps(newEvents), { replace });
   const select = find("event-kind");
-  for (const { kind } of newEvents) {
+  for (const { kind } of newEvents.filter((event) => !event.missing)) {
     const isListed = [...select.options].some((option) => option.value === kind);
     if (!isListed) select.add(new Option(kind, kind));
   }
@@ -184,14 +218,20 @@ function selectActor(path) {
 
 function updateAlertsAndHeader() {
   if (router.denial) return;
+  const staleAlerts = isStale() ? [staleAlert()] : [];
+  if (!facts.processes) {
+    showAlerts(find("attention"), find("findings"), staleAlerts, selectActor, findDoubt());
+    return;
+  }
   const availableViews = VIEWS.filter((view) => view.isAvailable(facts));
-  const shown = { actors, parts, trouble, events: events.entries, log: log.entries };
+  const shown = { actors, parts, trouble, events: tallies ?? events.entries, log: log.entries };
   const alerts = worstFirst([
+    ...staleAlerts,
     ...availableViews.flatMap((view) => view.alerts?.(facts) ?? []),
     ...facts.errors.map((text) => ({ level: "bad", title: "Some data cannot be read", text })),
     ...otherProcesses.alerts(shown, nowSeconds()),
   ]);
-  showAlerts(find("attention"), find("findings"), alerts, selectActor);
+  showAlerts(find("attention"), find("findings"), alerts, selectActor, findDoubt());
   const title = parts.system ? `${parts.system.name} · Holon` : "Holon";
   document.title = alerts.length ? `(${alerts.length}) ${title}` : title;
   updateHeader();
@@ -207,8 +247,9 @@ function updateHeader() {
   if (!system) return;
   find("name").textContent = system.name;
   const endpoint = decoded(system.endpoint ?? "no endpoint");
-  const uptime = duration(nowSeconds() - startedAt);
-  subtitle.textContent = `pid ${system.pid} · up ${uptime} · holon ${system.version} · ${endpoint}`;
+  const isLost = isStale() || trouble?.kind === "lost";
+  const uptime = isLost ? "not responding" : `up ${duration(nowSeconds() - startedAt)}`;
+  subtitle.textContent = `pid ${system.pid} · ${uptime} · holon ${system.version} · ${endpoint}`;
   subtitle.title = subtitle.textContent;
 }
 
@@ -226,6 +267,12 @@ function arrangeTree() {
 find("own").addEventListener("change", arrangeTree);
 find("order").addEventListener("change", arrangeTree);
 find("filter").addEventListener("input", arrangeTree);
+find("filter").addEventListener("keydown", (event) => {
+  if (event.key !== "ArrowDown") return;
+  event.preventDefault();
+  tree.element.focus();
+  tree.selectNearest(0);
+});
 find("event-kind").addEventListener("change", ({ target }) => {
   events.setFilter((event) => !target.value || event.kind === target.value);
 });
@@ -243,6 +290,10 @@ document.addEventListener("keydown", (event) => {
 });
 
 access.addEventListener("denied", showDenial);
+setInterval(checkFreshness, STALE_CHECK_MS);
+document.addEventListener("visibilitychange", () => {
+  expectedAt = nowSeconds(); // The timers of a hidden page run rarely.
+});
 setUpThemeButton(find("theme"));
 poll(readFacts, () => (facts.processes && router.isLoading ? LOADING_POLL_S : FACTS_POLL_S));
 // Errors are ignored, because the header already shows that the connection is lost.
@@ -260,4 +311,5 @@ find("freeze").addEventListener("click", ({ target }) => {
   target.setAttribute("aria-pressed", String(isFrozen()));
   if (subscription) subscription.reopen();
   else showConnection(isFrozen() ? "frozen" : "live");
+  updateAlertsAndHeader();
 });

@@ -4,6 +4,7 @@
 //
 //   actors        The changes of the table of actors (see actors.js).
 //   events, log   The new system events and log lines.
+//   tallies       For each actor, the numbers of its recent events of a kind (see _tallies.py).
 //   parts         The descriptions of engines, mesh nodes and the like that have changed.
 //   anew          True if this is a restarted or another system, so that older data is outdated.
 //   trouble       Null, or an object whose `kind` is "blocked" (the event loop) or "lost".

@@ -45,17 +45,24 @@ export class OtherProcesses {
     const seenTitles = new Set();
     for (const process of [{ ...shown, name: shownName }, ...this.states.values()]) {
       if (process.trouble?.kind === "lost") continue;
-      for (const alert of systemAlerts({ ...process, now })) {
+      const events = process.tallies ?? process.events;
+      for (const alert of systemAlerts({ ...process, events, now })) {
         // Every process reports a general problem, such as a lost node. It is shown only once.
         if (!alert.path && seenTitles.has(alert.title)) continue;
         seenTitles.add(alert.title);
         const labelled = { ...alert, title: `${process.name}: ${alert.title}` };
-        if (process.name !== shownName) labelled.href ??= actorsHref(process.name, alert.path);
+        if (process.name !== shownName) labelled.href = hrefIn(process.name, alert);
         alerts.push(labelled);
       }
     }
     return alerts;
   }
+}
+
+// Returns where an alert of another process leads. The Actors view has to load that process first.
+function hrefIn(process, { href, path }) {
+  if (!href) return actorsHref(process, path);
+  return href.startsWith("#/actors") ? actorsHref(process).replace("#/actors", href) : href;
 }
 
 class ProcessState {
@@ -66,18 +73,20 @@ class ProcessState {
     // The other fields accumulate the fields of the news with the same names.
     this.actors = new Actors();
     this.events = [];
+    this.tallies = null;
     this.log = [];
     this.parts = {};
     this.trouble = null;
   }
 
-  apply({ cursor, next, anew, actors, events = [], log = [], parts, trouble }) {
+  apply({ cursor, next, anew, actors, events = [], tallies, log = [], parts, trouble }) {
     if (actors) this.actors.apply(actors);
     if (anew) {
       this.events = [];
       this.log = [];
     }
     this.events = [...this.events, ...withTimestamps(events)].slice(-ENTRIES_MAX);
+    if (tallies) this.tallies = withTimestamps(tallies);
     this.log = [...this.log, ...log].slice(-ENTRIES_MAX);
     this.dueMs = Math.max(this.dueMs, performance.now() + next * 1e3);
     Object.assign(this.parts, parts);

@@ -17,6 +17,14 @@ export function actorsHref(process, actor) {
   return `?${new URLSearchParams(actor ? { process, actor } : { process })}#/actors`;
 }
 
+// Puts the selected actor into the URL, so that a reload selects it again.
+export function rememberActor(path) {
+  const url = new URL(location.href);
+  url.searchParams.set("actor", path);
+  url.hash = "#/actors";
+  history.replaceState(null, "", url);
+}
+
 // Updates the drop-down list. The chosen process stays in it even after it has exited.
 export function showProcesses(names) {
   const select = find("process");

@@ -18,7 +18,7 @@ export function tracebackPanel(text) {
 }
 
 // The lines of a frame are indented more deeply than its first one.
-function withoutHolonFrames(text) {
+export function withoutHolonFrames(text) {
   const indent = (line) => line.match(/^[ |]*/)[0].length;
   const lines = [];
   let hiddenIndent = null; // Within one of Holon's frames, this is the indent of its first line.

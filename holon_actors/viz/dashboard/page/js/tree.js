@@ -251,8 +251,9 @@ function ageClass(seconds) {
 
 function handlingCell(row, now) {
   const age = handlingAge(row, now);
-  const text = row.handling ? `${row.handling} ${duration(age)}` : "";
-  return h("span", { role: "gridcell", class: `handling ${ageClass(age)}` }, text);
+  const texts = [h("span", {}, row.handling), " ", h("span", {}, duration(age))];
+  const attributes = { role: "gridcell", class: `handling ${ageClass(age)}` };
+  return h("span", attributes, row.handling ? texts : null);
 }
 
 function unreadCell(row, now) {

@@ -97,7 +97,7 @@ function chart(title, course, series, format, headline) {
       "p",
       { class: "axis" },
       h("span", {}, timeOfDay(now - course[0].age_s)),
-      h("span", {}, "now"),
+      h("span", {}, timeOfDay(now)),
     ),
   );
 }

@@ -37,18 +37,32 @@ export function showFlow(element, params) {
 
   async function update() {
     const response = await get("flow", { name: flow, window: params.window });
-    error.show(null);
+    const unknown = { message: "No flow with this name has had a call in the last ten minutes." };
+    error.show(response.is_known ? null : unknown);
     showCharts(charts, response.figures, response.course);
-    const none = () => quiet("None.");
-    fill(causes, response.causes.length ? response.causes.map(causeElement) : none());
+    fill(causes, response.causes.map(causeElement), unlistedNote(response));
     const columns = ["Duration", "Finished", "Trace"];
     if (response.slow.length) showTable(slow, "Slowest calls", columns, response.slow.map(slowRow));
-    else fill(slow, none());
+    else fill(slow, quiet("None."));
     const hasSeveralNodes = response.graph?.nodes.length > 1;
     graphPanel.hidden = !hasSeveralNodes;
     if (response.graph) fill(nodes, graph(response.graph));
   }
   return poll(update, POLL_S, error.show);
+}
+
+// Accounts for the failures that the charts have, and the list of causes does not.
+function unlistedNote({ figures, causes, last_failure: last, ...engines }) {
+  const unlisted = figures.failed - causes.reduce((sum, cause) => sum + cause.count, 0);
+  if (unlisted <= 0) {
+    const age = engines.engine_age_s;
+    const none = age === null ? "None." : `None since the start, ${duration(age)} ago.`;
+    return causes.length ? null : quiet(none);
+  }
+  const why = engines.has_ended_engine ? "as their process has ended" : "as they were not kept";
+  const where = last?.raised ? ` at ${frameLocation(last.raised)}` : "";
+  const example = last && !causes.length ? ` The last was ${last.error}${where}.` : "";
+  return quiet(`${plural(unlisted, "failure is", "failures are")} not listed, ${why}.${example}`);
 }
 
 function callHref(call) {

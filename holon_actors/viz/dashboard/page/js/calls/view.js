@@ -37,8 +37,8 @@ export function alerts({ calls }) {
   const shown = calls.alerts.slice(0, ALERTS_MAX).map(alertOf);
   const others = calls.alerts.slice(ALERTS_MAX).map(({ flow }) => flow);
   if (others.length) {
-    const text = others.join(", ");
-    shown.push({ level: "warn", title: "More flows need attention", text, href: "#/flows" });
+    const summary = `${plural(calls.alert_count - ALERTS_MAX, "more problem")} of flows`;
+    shown.push({ level: "warn", title: summary, text: others.join(", "), href: "#/flows" });
   }
   return shown;
 }
@@ -48,8 +48,14 @@ function raisedAt({ file, line }) {
   return `${fileName}:${line}`;
 }
 
-function alertOf({ flow, kind, serious, calls, failed, minutes, failure, p95, before }) {
+function alertOf({ flow, kind, serious, calls, failed, minutes, failure, p95, before, ...rest }) {
+  const holders = rest.held_up_by;
   const alert = { level: serious ? "bad" : "warn", href: href(["flows", flow]) };
+  if (kind === "slow" && holders.length) {
+    const problem = `Calls of ${flow} have waited for a full engine`;
+    const text = `Its slots were held by ${holders.join(", ")}`;
+    return { ...alert, title: problem, text, href: href(["flows", holders[0]]) };
+  }
   if (kind === "slow") {
     const text = `p95 is ${duration(p95)} in the last minute, and was ${duration(before)} before`;
     return { ...alert, title: `Flow ${flow} has become slow`, text };

@@ -4,7 +4,7 @@
 
 import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
-import { nowSeconds } from "../format.js";
+import { count, nowSeconds, plural, shortened } from "../format.js";
 import { href, replaceUrl } from "../router.js";
 import { numeric, showTable } from "../tables.js";
 import { badge, link, pager, panel, quiet, relativeTime, showError } from "../widgets.js";
@@ -12,6 +12,8 @@ import { elapsedTime, progress, renderJob } from "./job.js";
 
 const STATUSES = ["running", "done", "failed", "cancelled"];
 const RECENT_S = 300; // A job that failed longer ago causes no alert.
+const UNSERVED_S = 3; // A job may wait so long for its first worker.
+const ALERTS_MAX = 3; // Further failed jobs are summarized in one alert.
 const DEBOUNCE_MS = 200; // The search starts when the user has not typed for so long.
 const POLL_S = 1.5;
 const SEARCH_POLL_S = 5; // A search costs the coordinator more than a plain list does.
@@ -27,15 +29,35 @@ export function isAvailable(facts) {
   return Boolean(facts.cluster);
 }
 
-export function alerts(facts) {
-  return (facts.cluster?.failed ?? [])
-    .filter((job) => nowSeconds() - job.finished_at < RECENT_S)
-    .map((job) => ({
-      level: "warn",
-      title: `Job ${job.id} (${job.flow}) failed`,
-      text: job.error.slice(0, ALERT_ERROR_MAX),
-      href: href(["jobs", job.id]),
-    }));
+export function alerts({ cluster }) {
+  if (cluster.error) {
+    return [{ level: "bad", title: "The coordinator does not respond", text: cluster.error }];
+  }
+  return [...unservedAlerts(cluster), ...failureAlerts(cluster)];
+}
+
+function unservedAlerts({ unserved = [], workers, has_more_running: hasMore }) {
+  const jobs = unserved.filter((job) => nowSeconds() - job.accepted_at > UNSERVED_S);
+  if (!jobs.length) return [];
+  const subject = `${hasMore ? "At least " : ""}${plural(jobs.length, "job has", "jobs have")}`;
+  const text = workers ? `No worker runs ${jobs[0].flow}.` : "No worker responds.";
+  return [{ level: "bad", title: `${subject} no worker`, text, href: href(["workers"]) }];
+}
+
+function failureAlerts({ failed = [], has_more_failed: hasMore }) {
+  const recent = failed.filter((job) => nowSeconds() - job.finished_at < RECENT_S);
+  const shown = recent.slice(0, ALERTS_MAX).map((job) => ({
+    level: "warn",
+    title: `Job ${job.id} (${job.flow}) failed`,
+    text: shortened(job.error, ALERT_ERROR_MAX),
+    href: href(["jobs", job.id]),
+  }));
+  if (recent.length <= ALERTS_MAX) return shown;
+  const qualifier = hasMore && recent.length === failed.length ? "At least " : "";
+  const summary = `${qualifier}${count(recent.length)} jobs failed recently`;
+  const text = [...new Set(recent.map((job) => job.flow))].join(", ");
+  const to = href(["jobs"], { status: "failed" });
+  return [...shown, { level: "warn", title: summary, text, href: to }];
 }
 
 export function render(element, params) {
@@ -108,6 +130,6 @@ function rowOf(job) {
     progress(job),
     relativeTime(job.accepted_at),
     elapsedTime(job),
-    job.error.slice(0, ROW_ERROR_MAX),
+    shortened(job.error, ROW_ERROR_MAX),
   ];
 }

@@ -23,8 +23,17 @@ export function isAvailable(facts) {
   return Boolean(facts.cluster);
 }
 
-export function alerts(facts) {
-  const differences = facts.cluster?.differences ?? [];
+export function alerts({ cluster: { differences = [], unresponsive = [] } }) {
+  return [...unresponsiveAlerts(unresponsive), ...codeAlerts(differences)];
+}
+
+function unresponsiveAlerts(names) {
+  if (!names.length) return [];
+  const problem = `${plural(names.length, "worker does", "workers do")} not respond`;
+  return [{ level: "warn", title: problem, text: shortList(names), href: href(["workers"]) }];
+}
+
+function codeAlerts(differences) {
   if (!differences.length) return [];
   const text = Object.entries(differences[0].workers)
     .map(([code, names]) => `${fingerprint(code)} on ${shortList(names)}`)

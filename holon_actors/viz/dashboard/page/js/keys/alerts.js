@@ -1,8 +1,8 @@
 // Derives the alerts of keyed actors (see ../alerts.js) from a survey of their cluster.
 //
-// An alert is about a name, and never about a key.
+// Each problem has one alert for a name, which leads to the worst `key` if there is one.
 
-import { count, duration, plural } from "../format.js";
+import { count, duration, escapeControls, plural } from "../format.js";
 import { href } from "../router.js";
 
 const WAITING_S = 2; // An ask leaves at its timeout, so even in an outage no message may be old.
@@ -19,6 +19,7 @@ const CHECKS = [
   takenOver,
   withoutLease,
   withoutStore,
+  failing,
   stuck,
   waiting,
   unsaved,
@@ -27,14 +28,39 @@ const CHECKS = [
   unhandled,
 ];
 
-export function keyedAlerts({ keyed }) {
-  return CHECKS.flatMap((check) => alertsOfNames(keyed?.names ?? [], check));
+export function keyedAlerts({ keyed, store, system }) {
+  const alerts = CHECKS.flatMap((check) => alertsOfNames(keyed.names, check));
+  // A store shows by itself whether work waits for a host.
+  const deserted = store ? [] : (keyed.deserted ?? []);
+  for (const name of deserted) {
+    const text = "Its stored messages and reminders wait until one starts.";
+    alerts.push({ level: "bad", title: `${name} has no host`, text, href: href(["keys", name]) });
+  }
+  if (keyed.error && system) {
+    alerts.push({ level: "bad", title: "The keys cannot be surveyed", text: keyed.error });
+  }
+  if (keyed.silent?.length) {
+    const title = `Keys may be missing, as ${listNodes(keyed.silent)} did not reply`;
+    alerts.push({ level: "warn", title, text: keyed.silent[0].reason, href: href(["keys"]) });
+  }
+  return alerts;
+}
+
+// Such as: a message of "ada" has failed 3 times.
+export function describeFailure({ key, kind, attempts }) {
+  const subject = kind === "start" ? "the start" : `a ${kind}`;
+  return `${subject} of ${quoted(key)} has failed ${plural(attempts, "time")}`;
+}
+
+function quoted(key) {
+  return `"${escapeControls(key)}"`;
 }
 
 function alertsOfNames(names, check) {
   const alerts = names.flatMap((entry) => {
     const alert = check(entry);
-    return alert ? [{ ...alert, href: href(["keys", entry.name]) }] : [];
+    if (!alert) return [];
+    return [{ ...alert, href: href(["keys", entry.name, ...(alert.key ? [alert.key] : [])]) }];
   });
   if (alerts.length <= SHOWN_MAX) return alerts;
   const [{ level, title }, ...others] = alerts.slice(SHOWN_MAX - 1);
@@ -95,6 +121,20 @@ function withoutStore({ name, hosts }) {
   };
 }
 
+function failing({ name, hosts }) {
+  const failures = hosts.flatMap((host) => host.failures ?? []);
+  const [worst] = failures.sort((a, b) => b.attempts - a.attempts);
+  if (!worst) return null;
+  const otherCount = sum(hosts.map((host) => host.failing_keys ?? 0)) - 1;
+  const others = otherCount ? `, and at least ${plural(otherCount, "more key")} too` : "";
+  return {
+    level: worst.kind === "start" ? "bad" : "warn",
+    title: `${name}: ${describeFailure(worst)}${others}`,
+    text: worst.error,
+    key: worst.key,
+  };
+}
+
 function stuck({ name, hosts }) {
   const handlers = hosts.flatMap(({ node, slow_handlers: slow = [] }) =>
     slow.map((handler) => ({ ...handler, node })),
@@ -105,6 +145,7 @@ function stuck({ name, hosts }) {
     level: "bad",
     title: `${name}: a key has been handling one message for ${duration(oldest.age_s)}`,
     text: `The other messages of ${oldest.key} wait on ${oldest.node}.`,
+    key: oldest.key,
   };
 }
 
@@ -128,6 +169,7 @@ function unsaved({ name, hosts }) {
     level: "bad",
     title: `${name}: ${keys} unsaved, for up to ${duration(Math.max(...late.map(ageOf)))}`,
     text: `The writes of ${listNodes(late)} wait for the store or the lease.`,
+    key: late[0].stored.slow_writes[0].key,
   };
 }
 
@@ -142,23 +184,36 @@ function conflicting({ name, hosts }) {
 }
 
 function overdue({ name, hosts }) {
-  const delaySeconds = Math.max(0, ...hosts.map(({ stored }) => stored?.reminder_delay_s ?? 0));
-  if (delaySeconds <= OVERDUE_S) return null;
+  const stored = findLatest(hosts, "reminder_delay_s", "reminder_key");
+  if (!stored) return null;
   return {
     level: "warn",
-    title: `${name}: reminders are overdue by up to ${duration(delaySeconds)}`,
-    text: "The hosts have a backlog, or a key is stuck or cannot start.",
+    title: `${name}: reminders are overdue by up to ${duration(stored.reminder_delay_s)}`,
+    text: explainDelay(stored.reminder_key),
+    key: stored.reminder_key,
   };
 }
 
 function unhandled({ name, hosts }) {
-  const ageSeconds = Math.max(0, ...hosts.map(({ stored }) => stored?.message_age_s ?? 0));
-  if (ageSeconds <= OVERDUE_S) return null;
+  const stored = findLatest(hosts, "message_age_s", "message_key");
+  if (!stored) return null;
   return {
     level: "warn",
-    title: `${name}: a stored message has waited for ${duration(ageSeconds)}`,
-    text: "A handler fails and is retried, a key is stuck, or the hosts have a backlog.",
+    title: `${name}: a stored message has waited for ${duration(stored.message_age_s)}`,
+    text: explainDelay(stored.message_key),
+    key: stored.message_key,
   };
+}
+
+// Returns the figures of the host with the longest delay, unless a failure explains that.
+function findLatest(hosts, delay, key) {
+  const isExplained = (host) => host.failures?.some((row) => row.key === host.stored[key]);
+  const late = hosts.filter((host) => host.stored?.[delay] > OVERDUE_S && !isExplained(host));
+  return late.map((host) => host.stored).sort((a, b) => b[delay] - a[delay])[0];
+}
+
+function explainDelay(key) {
+  return `${key ? `The key ${quoted(key)}` : "A key"} is stuck, or its host has a backlog.`;
 }
 
 function listNodes(hosts) {

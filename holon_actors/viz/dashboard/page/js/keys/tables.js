@@ -36,6 +36,7 @@ export function nameTables(entry) {
     hostsTable(entry),
     ...fenceNotes(entry),
     ...troubleNotes(entry),
+    ...section("Failing keys", failuresTable(entry)),
     ...section("Takeovers", takeoversTable(entry)),
     ...section("Waiting messages", waitsTable(entry.name, entry.waiting)),
     ...section("Unsaved for longest", unsavedTable(entry)),
@@ -94,6 +95,16 @@ function fenceNotes({ hosts }) {
 function troubleNotes({ hosts }) {
   const suspects = hosts.filter((host) => host.trouble);
   return suspects.map((host) => quiet(nodeText(host), ` is suspected, because ${host.trouble}.`));
+}
+
+function failuresTable({ name, hosts }) {
+  const rows = hosts.flatMap(({ node, failures = [] }) =>
+    failures.map(({ key, kind, attempts, error }) => {
+      return [keyLink(name, key), node, kind, count(attempts), escapeControls(error)];
+    }),
+  );
+  const columns = ["Key", "Host", "Failed", numeric("Attempts"), "Error"];
+  return rows.length ? storeTable(`Failing keys of ${name}`, columns, rows) : null;
 }
 
 function takeoversTable({ name, takeovers = [] }) {

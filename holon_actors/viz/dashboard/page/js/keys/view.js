@@ -3,13 +3,13 @@
 
 import { get, poll } from "../api.js";
 import { h } from "../dom.js";
-import { count } from "../format.js";
+import { count, escapeControlsInLines } from "../format.js";
 import { href, navigate } from "../router.js";
 import { selectField } from "../store/elements.js";
 import { failureNote, remindersOf, stateBlock } from "../store/entities.js";
 import { patch, PolledRegion } from "../store/polled_region.js";
 import { link, panel, properties, quiet } from "../widgets.js";
-import { keyedAlerts } from "./alerts.js";
+import { describeFailure, keyedAlerts } from "./alerts.js";
 import {
   busiestTable,
   keyText,
@@ -20,6 +20,7 @@ import {
 } from "./tables.js";
 
 const POLL_S = 2;
+const KEY_LENGTH_MAX = 512;
 const LIMITS = ["20", "50", "100"];
 const PAGES = { "/keys": renderNames, "/keys/:name": renderName, "/keys/:name/:key": renderKey };
 
@@ -86,13 +87,16 @@ function lookUpForm(name) {
     type: "search",
     placeholder: "Key",
     required: true,
+    oninput: () => input.setCustomValidity(""),
     autocomplete: "off",
     spellcheck: "false",
     "aria-label": `Key of ${name}`,
   });
   function onsubmit(event) {
     event.preventDefault();
-    navigate(href(["keys", name, input.value]));
+    const isValid = [...input.value].length <= KEY_LENGTH_MAX;
+    input.setCustomValidity(isValid ? "" : `A key has at most ${KEY_LENGTH_MAX} characters.`);
+    if (input.reportValidity()) navigate(href(["keys", name, input.value]));
   }
   const button = h("button", { type: "submit" }, "Look up");
   return h("form", { class: "key-form", "data-key": `look up ${name}`, onsubmit }, input, button);
@@ -123,8 +127,14 @@ function renderKey(element, { name, key }, facts) {
   element.append(running, stored);
   const region = new PolledRegion(stored, "entity", storedPanels);
   let hasShownStored = false;
-  function showStored() {
+  function showStored(hosts) {
     hasShownStored = true;
+    const stores = hosts.map((host) => host.stored?.store).filter(Boolean);
+    if (stores.length && facts.durable?.identity && !stores.includes(facts.durable.identity)) {
+      const text = `The hosts of ${name} use another store than ${facts.durable.store}.`;
+      patch(stored, panel("Stored state", null, h("p", { class: "store-note is-warn" }, text)));
+      return;
+    }
     const note = quiet("To see stored states, start the dashboard with the hosts' --store.");
     if (facts.store) region.start({ type: name, key });
     else patch(stored, panel("Stored state", null, note));
@@ -133,7 +143,8 @@ function renderKey(element, { name, key }, facts) {
     // A plain keyed actor has no stored state, and an entity may have the same name.
     const isPlain = survey.names[0]?.hosts.some((host) => host.stored === null);
     const isStored = survey.names[0]?.hosts.some((host) => host.stored);
-    if (!hasShownStored && (isStored || !isPlain)) showStored();
+    const isDue = !hasShownStored && facts.complete;
+    if (isDue && (isStored || !isPlain)) showStored(survey.names[0]?.hosts ?? []);
     const heading = [link(href(["keys", name]), name), " ", keyText(key)];
     const details = survey.key ? keyDetails(survey) : [unknownNameNote(survey)];
     return panel(heading, lookUpForm(name), ...details);
@@ -145,12 +156,13 @@ function renderKey(element, { name, key }, facts) {
 }
 
 function keyDetails({ key: report, silent }) {
-  const { host, actors, reason, waiting } = report;
+  const { host, actors, reason, waiting, failure } = report;
   const isHostSilent = silent.some((member) => member.address === host?.address);
   let absence = null;
   if (isHostSilent) absence = "unknown, as its host has not replied";
   else if (!actors.length) absence = reason ? "none" : "none; its next message starts one";
   return [
+    failure ? failureOfKey(failure) : null,
     properties([
       ["Host", host ? nodeText(host) : "none"],
       ["Actor", absence],
@@ -159,6 +171,12 @@ function keyDetails({ key: report, silent }) {
     ...actors.flatMap(actorDetails),
     ...section("Waiting messages", waitsTable(report.name, waiting)),
   ];
+}
+
+function failureOfKey(failure) {
+  const summary = describeFailure(failure).replace(/^./, (letter) => letter.toUpperCase());
+  const error = escapeControlsInLines(failure.error);
+  return h("p", { class: "store-note is-bad" }, h("b", {}, `${summary}. `), error);
 }
 
 function actorDetails(actor) {

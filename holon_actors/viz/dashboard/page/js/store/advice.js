@@ -2,7 +2,7 @@
 //
 // A *cause* is a group of jobs of one flow that have the same error.
 
-import { count, plural } from "../format.js";
+import { count, duration, escapeControls, plural } from "../format.js";
 import { href } from "../router.js";
 import { atLeast, jobHref, jobsHref } from "./elements.js";
 
@@ -27,11 +27,15 @@ const ADVICE = {
     "such as too little memory, fix it, and resume the job.",
 };
 
+export function errorAndLines({ error, lines }) {
+  return lines.length ? `${error} at ${lines.join(", ")}` : error;
+}
+
 export function adviceFor(reason) {
   return ADVICE[reason] ?? "Fix the cause, and resume the job.";
 }
 
-export function storeAlerts({ durable }) {
+export function storeAlerts({ durable, keyed }) {
   if (!durable) return [];
   const { store, unreachable, error, dead_letters: deadLetters, count_max: countMax } = durable;
   if (unreachable || error) {
@@ -56,6 +60,9 @@ export function storeAlerts({ durable }) {
     const to = jobsHref({ status: "queued", flow });
     alerts.push({ level: "warn", title: `Flow ${flow} is suspended`, text, href: to });
   }
+  // The hosts of stored actors report their own delays.
+  const hosted = keyed?.names.filter(({ hosts }) => hosts.length).map(({ name }) => name) ?? [];
+  alerts.push(...durable.overdue.filter(({ type }) => !hosted.includes(type)).map(overdueAlert));
   if (deadLetters) {
     const isExact = deadLetters < countMax;
     alerts.push({
@@ -70,6 +77,16 @@ export function storeAlerts({ durable }) {
   return alerts;
 }
 
+function overdueAlert({ type, key, kind, age_s: ageSeconds, error }) {
+  const work = `a ${kind} of "${escapeControls(key)}"`;
+  return {
+    level: "warn",
+    title: `${type}: ${work} has been due for ${duration(ageSeconds)}`,
+    text: error ?? `No host of ${type} runs, or the key is stuck.`,
+    href: href(["store", "entities", type, key]),
+  };
+}
+
 function causeAlert(group) {
   const { flow, failed, retrying } = group;
   const jobs = `${group.is_complete ? "" : "At least "}${count(failed + retrying)} jobs of ${flow}`;
@@ -81,7 +98,7 @@ function causeAlert(group) {
   return {
     level: group.is_serious ? "bad" : "warn",
     title: `${jobs} ${states.join(" or ")}`,
-    text: group.error,
+    text: errorAndLines(group),
     href: href(["store", "errors"], rows),
   };
 }

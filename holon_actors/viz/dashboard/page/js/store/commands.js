@@ -6,6 +6,7 @@
 import { post } from "../api.js";
 import { control } from "../control.js";
 import { h } from "../dom.js";
+import { plural } from "../format.js";
 import { jobLink } from "./elements.js";
 
 // The confirmation dialogs explain the commands with these texts.
@@ -14,6 +15,8 @@ const FORCE = "It accepts the changed code, and runs the steps that have no reco
 const CANCEL = "Its steps in flight and its child jobs are cancelled, and its cleanup runs.";
 const TERMINATE = "It ends at once, with its child jobs. No cleanup runs, so nothing is undone.";
 const REPLAY = "It is delivered again. If it fails again, it becomes a new dead letter.";
+const REPLAY_ALL = "They are delivered again. Each that fails again becomes a new dead letter.";
+const DELETE = "It is never delivered, and cannot be restored.";
 const SUSPEND = "No engine starts its jobs. Started jobs continue, and submits are accepted.";
 const UNSUSPEND = "Engines start its queued jobs again.";
 
@@ -62,6 +65,21 @@ export class Commands {
     return control.allowed ? button("Replay", id, replay) : null;
   }
 
+  deleteButton({ id, kind, type, key }) {
+    const command = { do: "delete_letters", ids: [id] };
+    const subject = `the ${kind} of ${type} ${key}`;
+    const remove = () => this.confirmAndSend("Delete", subject, DELETE, command);
+    return button("Delete", id, remove, "danger");
+  }
+
+  replayAllButton(deadLetters) {
+    const ids = deadLetters.map(({ id }) => id);
+    const subject = plural(ids.length, "dead letter");
+    const command = { do: "replay_letters", ids };
+    const replay = () => this.confirmAndSend("Replay", subject, REPLAY_ALL, command);
+    return button("Replay this page", ids.join(), replay);
+  }
+
   async resume(id) {
     const command = { do: "resume", id, force: false };
     const response = await this.confirmAndSend("Resume", id, RESUME, command);
@@ -75,6 +93,8 @@ export class Commands {
   // Returns the response, or null if the user has not confirmed the command.
   async confirmAndSend(verb, subject, text, command) {
     if (!(await control.confirm(verb, subject, text))) return null;
+    this.status.textContent = "Waiting for the store…";
+    this.status.classList.remove("bad");
     const response = await sendCommand(command);
     this.report(response);
     return response;

@@ -1,4 +1,4 @@
-// The Dead letters view, which lists what entities have failed to handle, and can replay it.
+// The Dead letters view, which lists what entities have failed to handle, to replay or delete it.
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
@@ -31,7 +31,10 @@ function content({ letters: deadLetters, next }, after, commands) {
   const firstPage = after ? pageHref({}) : null;
   const nextPage = next ? pageHref({ after: next }) : null;
   const emptyText = after ? "There are no more dead letters." : "There are no dead letters.";
+  const canReplayAll = control.allowed && deadLetters.length > 1;
+  const replayAll = canReplayAll ? commands.replayAllButton(deadLetters) : null;
   return [
+    h("div", { class: "store-buttons" }, replayAll),
     storeTable(title, columns, rows, emptyText),
     pager(firstPage, nextPage, ["First page", "Next"]),
   ];
@@ -52,6 +55,9 @@ function rowOf(deadLetter, commands) {
       block(`Traceback ${id}`, escapeControlsInLines(deadLetter.traceback)),
     ),
   ];
-  if (control.allowed) cells.push(commands.replayButton(deadLetter));
+  if (control.allowed) {
+    const buttons = [commands.replayButton(deadLetter), commands.deleteButton(deadLetter)];
+    cells.push(h("div", { class: "store-buttons" }, buttons));
+  }
   return cells;
 }

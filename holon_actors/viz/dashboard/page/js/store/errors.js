@@ -6,6 +6,7 @@ import { control } from "../control.js";
 import { h } from "../dom.js";
 import { count, dateTimeToMinute, escapeControls, MINUTE_S, plural } from "../format.js";
 import { link, panel, quiet, relativeTime } from "../widgets.js";
+import { errorAndLines } from "./advice.js";
 import { button, Commands } from "./commands.js";
 import { jobLink, jobsHref, oneLine, storeTable } from "./elements.js";
 import { PolledRegion } from "./polled_region.js";
@@ -55,12 +56,13 @@ function columnsFor(groups, chosen) {
   const countColumns = Object.entries(countFields)
     .filter(([, field]) => groups.some((group) => group[field]))
     .map(([name, field]) => ({ name, isNumber: true, cell: (group) => count(group[field]) }));
-  function errorOf({ flow, cause, error, error_class: errorClass }) {
+  function errorOf({ flow, cause, error, lines, error_class: errorClass }) {
     const hasChosenClass = flow === chosen.flow && errorClass === chosen.errorClass;
     const isChosen = hasChosenClass || cause === chosen.cause;
     // The text wraps, because the inner errors at its end may be all that tells two rows apart.
     const classes = isChosen ? "store-error is-chosen" : "store-error";
-    return h("div", { class: classes }, link(jobsHref({ flow, cause }), error));
+    const raisedAt = lines.length ? h("div", { class: "quiet" }, `at ${lines.join(", ")}`) : null;
+    return h("div", { class: classes }, link(jobsHref({ flow, cause }), error), raisedAt);
   }
   const placeOf = ({ flow, step }) => (step && step !== flow ? `${flow} › ${step}` : flow);
   return [
@@ -73,7 +75,9 @@ function columnsFor(groups, chosen) {
   ];
 }
 
-function repairButtons({ flow, cause, error, failed, paused, retrying }, selection) {
+function repairButtons(group, selection) {
+  const { flow, cause, failed, paused, retrying } = group;
+  const error = errorAndLines(group);
   const scope = `This applies to the jobs of ${flow} with the error "${escapeControls(error)}".`;
   const run = (verb) => () => selection.run(verb, { filter: { flow, cause } }, scope);
   return [
@@ -98,6 +102,6 @@ function chartOf({ start, bar_s: barSeconds, counts }) {
     { class: "store-chart" },
     h("figcaption", {}, label),
     h("div", { role: "img", "aria-label": "Bar chart of the failures" }, bars),
-    h("p", {}, h("span", {}, timeOf(0)), h("span", {}, "now")),
+    h("p", {}, h("span", {}, timeOf(0)), h("span", {}, timeOf(counts.length - 1))),
   );
 }

@@ -1,7 +1,8 @@
 // Resumes, retries or cancels many durable jobs at once.
 //
 // A command's *target* is { ids } for the checked jobs, or { filter } for all that match. A dry run
-// counts the jobs first, so that the user can confirm their number.
+// counts the jobs first, so that the user can confirm their number. The command then applies only
+// to those jobs (see many_jobs.py).
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
@@ -43,6 +44,10 @@ const VERBS = {
   },
 };
 
+// The IDs of the checked jobs outlast the change to another page of a list with the same filters.
+const checkedIds = new Set();
+let checkedFilters = "";
+
 // The filters of a query that are set.
 export function filtersIn(query) {
   const names = Object.keys(FILTERS).filter((name) => query[name]);
@@ -54,7 +59,8 @@ export class Selection {
     this.query = query; // The filters of the list, which changes this object in place.
     this.onChange = onChange; // It is called when jobs have been checked or unchecked.
     this.onDone = onDone; // It is called after a command has been sent.
-    this.checkedIds = new Set(); // The IDs of the checked jobs.
+    this.checkedIds = checkedIds;
+    if (JSON.stringify(filtersIn(query)) !== checkedFilters) checkedIds.clear();
     // The IDs of the listed jobs. It is a field because a patched checkbox keeps its old listener.
     this.idsOnPage = [];
     this.isBusy = false; // Whether a command is being counted, confirmed or sent.
@@ -72,6 +78,7 @@ export class Selection {
       if (isChecked) this.checkedIds.add(id);
       else this.checkedIds.delete(id);
     }
+    checkedFilters = JSON.stringify(filtersIn(this.query));
     this.onChange();
   }
 
@@ -138,16 +145,19 @@ export class Selection {
     }
     this.report("");
     const jobs = plural(dryRun.count, "job");
-    const text = `${scope ?? scopeOf(target, dryRun.count)} ${effect}`;
+    const rest = dryRun.left_out ? ` ${plural(dryRun.left_out, "newer job")} must wait.` : "";
+    const text = `${scope ?? scopeOf(target, dryRun.count)} ${effect}${rest}`;
     if (!(await control.confirm(verb, jobs, text, `${verb} ${jobs}`))) return;
     this.report(`${doing} ${jobs}…`);
-    // Jobs that were submitted after the count are left alone.
-    const result = await sendCommand({ ...command, dry_run: false, until: dryRun.now });
+    const result = await sendCommand({ ...command, dry_run: false, digests: dryRun.digests });
     if (result.error) {
       this.report(result.error, { isError: true });
     } else {
-      const summary = `${plural(result.count, "job")} ${done}.${rejectionNote(result)}`;
-      this.report(summary, { isError: result.refused > 0 });
+      const refusals = dryRun.refused ? dryRun : result;
+      const missed = dryRun.count - result.count - result.refused;
+      const changed = missed > 0 ? ` ${plural(missed, "job")} had changed meanwhile.` : "";
+      const summary = `${plural(result.count, "job")} ${done}.${changed}${rejectionNote(refusals)}`;
+      this.report(summary, { isError: refusals.refused > 0 });
       this.checkedIds.clear();
     }
     if (this.status.isConnected) this.onDone();
