@@ -138,8 +138,20 @@ DAYS = {
         {"name": "Room"},
         "A reminder of Room is overdue by 20m 0s",
     ),
-    "HolonReminderDeadLetters": (
+    "HolonRemindersFailing": (
+        {'holon_stored_reminders_total{name="Room",outcome="failed"}': "3x20"},
         {'holon_stored_reminders_total{name="Room",outcome="failed"}': "0+1x20"},
+        {"name": "Room"},
+        "A reminder of Room has failed, and holds back its key's work",
+    ),
+    "HolonJobsHaveNoWorker": (
+        {"holon_jobs_under_way": "2x10 0x10", "holon_workers": "3x10 0x10"},
+        {"holon_jobs_under_way": "2x20", "holon_workers": "3x10 0x10"},
+        {},
+        "2 job(s) wait, as the coordinator has no worker",
+    ),
+    "HolonReminderDeadLetters": (
+        {'holon_stored_reminders_total{name="Room",outcome="handled"}': "0+1x20"},
         {'holon_stored_reminders_total{name="Room",outcome="dead-letter"}': "0x15 1x5"},
         {"name": "Room"},
         "Reminders of Room have become dead letters",
