@@ -23,6 +23,7 @@ from tests.support.waiting import until
 from tests.viz.dashboard.browser import opened
 from tests.viz.dashboard.test_keys_page import check_page
 from tests.viz.dashboard.test_page import sees
+from tests.viz.dashboard.watching import Operator
 
 pytestmark = pytest.mark.system
 
@@ -161,9 +162,10 @@ async def test_the_dashboard_of_a_store_follows_its_hosts_and_shows_a_takeover(
         await page.goto(f"{json.loads(line)['address']}/#/keys")
         await sees(page, "second", "#view")
         first.kill()
-        await sees(page, "Meter: 1 host was taken over recently", "#findings")
-        await sees(page, "its process has ended", "#view")
+        operator = Operator(page, None)
+        await operator.follow("Meter: 1 host was taken over recently", "its process has ended")
         await check_page(page)
+        await operator.see_all_end_with_time()
 
 
 def test_a_copy_has_no_roster(holon, start, store):

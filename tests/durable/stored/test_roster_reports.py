@@ -8,7 +8,7 @@ from holon_actors.actors.admin import GetKeyed
 from holon_actors.actors.admin.install import admin_of
 from holon_actors.actors.keyed.core.suspicion import TROUBLES
 from holon_actors.actors.metrics import STORED_HOSTS, STORED_TAKEOVERS, read_system
-from tests.durable.stored.kit import Account, Meter, simulated
+from tests.durable.stored.kit import Account, Meter, Payer, simulated
 
 pytestmark = pytest.mark.slow
 
@@ -99,6 +99,24 @@ async def test_a_host_that_has_stepped_back_names_the_host_that_it_cannot_reach(
     own_row = next(host for host in report["names"][0]["hosts"] if host["node"] == "west")
     assert own_row["stored"]["rivals"] == [{"node": "east", "address": "sim://east"}]
     assert [node["node"] for node in report["silent"]] == ["east"]
+
+
+@simulated
+async def test_only_the_host_of_a_failing_key_reports_its_error_and_its_delay(bank):
+    east, _ = await start_unjoined(bank, "east", "west", cls=Payer)
+    sender = east.cluster.ref(Payer, "sender")
+    keys_by_host = {}
+    for key in "abcdefgh":
+        keys_by_host[await east.cluster.ref(Payer, key).ask(Payer.locate())] = key
+    for host_name, key in keys_by_host.items():
+        await sender.ask(Payer.pass_on(east.cluster.ref(Payer, key), [Payer.refuse(False)]))
+        await asyncio.sleep(60)
+        for host in (await survey(east))["names"][0]["hosts"]:
+            is_affected = host["node"] == host_name
+            assert [failure["key"] for failure in host["failures"]] == [key] * is_affected
+            assert (host["stored"]["message_age_s"] > 30) == is_affected
+        assert (await survey(east, "Payer", key))["key"]["failure"]["error"] == "PermissionError"
+        await asyncio.sleep(400)  # The message becomes a dead letter.
 
 
 def test_the_metric_of_takeovers_names_each_cause():

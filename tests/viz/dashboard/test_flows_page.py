@@ -16,6 +16,7 @@ from tests.viz.dashboard.application import FLOWS, RAISING_LINE, Order, checkout
 from tests.viz.dashboard.browser import AXE, opened, violations
 from tests.viz.dashboard.conftest import TOKEN
 from tests.viz.dashboard.test_page import HOSTILE, sees
+from tests.viz.dashboard.watching import Operator
 
 pytestmark = test_page.pytestmark
 
@@ -69,6 +70,9 @@ async def test_an_alert_names_the_flow_that_has_blocked_the_event_loop() -> None
         await page.goto(dashboard.address)
         await page.get_by_role("link", name="Flow hog blocked the event loop").click()
         await sees(page, "Flows / hog", "#view")
+        operator = Operator(page, dashboard)
+        await operator.reload_with(RECENT_S=0)
+        await operator.see_end("blocked the event loop")
 
 
 async def test_names_stay_text_and_holons_actors_are_folded_away(

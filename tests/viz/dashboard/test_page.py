@@ -344,3 +344,19 @@ async def test_a_remote_child_shows_that_it_waits_and_then_its_host() -> None:
         await sees(page, f"Hosted on tcp://{host.endpoint}", ".tree")
         await page.locator(".tree .row", has_text="far").click()
         await page.locator("dd", has_text=f"tcp://{host.endpoint}").wait_for()
+
+
+@pytest.mark.full
+async def test_the_filter_leads_to_the_list_and_a_reload_keeps_the_actor(shop, page):
+    shop.spawn(Fails, name="till").tell("pay")
+    await sees(page, "till", ".rows")
+    await page.keyboard.press("/")
+    await page.keyboard.type("till")
+    await page.keyboard.press("ArrowDown")
+    await sees(page, "Last failure", "#detail")
+    await page.reload()
+    await page.locator("#detail pre").select_text()
+    async with page.expect_response("**/actor?*"), page.expect_response("**/api/facts?*"):
+        pass
+    await page.evaluate("new Promise(requestAnimationFrame)")
+    assert "ValueError" in await page.evaluate("String(getSelection())")
