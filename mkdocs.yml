@@ -123,6 +123,7 @@ nav:
           - remote-moves.md
           - large-clusters.md
           - Values between processes: values.md
+          - Changing your classes: changing-classes.md
           - Simulation: simulation.md
       - Flows and the engine:
           - Flows: flows.md
