@@ -82,7 +82,7 @@ extra:
     how-to/spread-a-map.md: cluster.md#spread-a-map-over-workers
     how-to/consume-kafka-or-redis.md: kafka.md
     how-to/deploy.md: deploy.md#deploy-a-server
-    how-to/back-up.md: store.md#back-up-jobs-and-entities
+    how-to/back-up.md: store.md#back-up-a-store
     concepts/retries.md: retries.md
     concepts/security.md: security.md
     concepts/actors.md: concepts/overview.md#actors-and-entities
@@ -155,6 +155,7 @@ nav:
       - Actors:
           - how-to/chat-rooms.md
           - how-to/stored-recipes.md
+          - how-to/erase-a-customer.md
           - how-to/deploy-keyed-actors.md
           - how-to/save-keyed-state.md
           - how-to/hold-a-connection.md

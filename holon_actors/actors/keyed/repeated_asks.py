@@ -28,13 +28,21 @@ _ranks = itertools.count()
 
 
 async def ask_with_id(
-    ref: KeyRef, message: Any, timeout: Duration | None, sender: ActorRef[Any] | None, ask_id: str
+    ref: KeyRef,
+    message: Any,
+    timeout: Duration | None,
+    sender: ActorRef[Any] | None,
+    ask_id: str,
+    job: str | None = None,
+    seed: str = "",
 ) -> Any:
-    """See `StoredRef.ask`."""
-    request = AskWithId(ask_id if is_valid_key(ask_id) else _check_id(ask_id), message)
+    """See `StoredRef.ask`, and `AskWithId` for `job` and `seed`."""
+    request = AskWithId(ask_id if is_valid_key(ask_id) else _check_id(ask_id), message, job, seed)
     loop = asyncio.get_running_loop()
     if loop is not ref.system._loop:
-        crossing = start_on_system_loop(ref, ref.ask, message, timeout, sender=sender, id=ask_id)
+        crossing = start_on_system_loop(
+            ref, ask_with_id, ref, message, timeout, sender, ask_id, job, seed
+        )
         return await await_from_other_loop(crossing, ref, message, timeout)
     router = ref._router
     began_at = loop.time()

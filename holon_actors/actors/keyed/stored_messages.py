@@ -28,6 +28,10 @@ class AskWithId(WrappedMessage):
 
     id: str
     message: Any
+    job: str | None = None  # The id lasts as long as the job that asks.
+    # This is set if `id` is the idempotency key of a step, which no other message can have. The
+    # handler derives its jobs from it.
+    seed: str = ""
 
 
 @dataclass(slots=True)
@@ -49,6 +53,26 @@ class ReadHistory(CancellableRequest[HistoryPage], DeadLetterSuppression):
     is_poll: bool = False
 
 
+@dataclass(slots=True)
+class StatePage:
+    """Some keys with their serialized states. The listing goes on behind `after`, unless None."""
+
+    keys: list[str]
+    states: list[bytes]
+    after: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class ListStates(CancellableRequest[StatePage], DeadLetterSuppression):
+    """Asks any host of a name for a page of its stored states, from at most `limit` keys."""
+
+    prefix: str
+    after: str | None
+    limit: int
+
+
 register_message(AskWithId, name="holon.stored.AskWithId")
 register_message(HistoryPage, name="holon.stored.HistoryPage")
+register_message(ListStates, name="holon.stored.ListStates")
+register_message(StatePage, name="holon.stored.StatePage")
 register_message(ReadHistory, name="holon.stored.ReadHistory")

@@ -2,7 +2,7 @@
 
 A *bound* reference has the router of one actor system, as that from `Cluster.ref` does. An
 *unbound* one is only a name and a key: `Order.ref(key)`, or one that was read from a store. It uses
-the system of the actor whose code calls it.
+the system of the actor whose code calls it, or else the engine of the job.
 """
 
 from __future__ import annotations
@@ -21,9 +21,11 @@ from holon_actors.actors.keyed import addresses
 from holon_actors.actors.keyed.router import KeyRef, Router
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import Duration
+from holon_actors.util.current_engine import current_engine
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
+    from holon_actors.durable import StateListing
 
 R = TypeVar("R")
 
@@ -38,7 +40,10 @@ class StoredRef(KeyRef):
     A reference can be a part of a state, a message or an event.
 
     `Order.ref(key)` and a reference from the store belong to no actor system. In an actor's code
-    they use that actor's system. Elsewhere their calls raise `ConfigError`.
+    they use that actor's system, and in a job its engine. Elsewhere they raise `ConfigError`.
+
+    In a durable function, their `ask` is a step. It takes effect once, and has no timeout unless
+    you give one. It raises `ActorNotFound` if the store lists no host for 30 seconds.
     """
 
     __slots__ = ()
@@ -131,6 +136,20 @@ class StoredRef(KeyRef):
 
         return HistoryReading(self, after, last, follow, timeout).read_all()
 
+    def server_sent_events(self, after: int | str | None = None) -> AsyncGenerator[bytes, None]:
+        """Follow the history, and yield it as the body of a `text/event-stream` response.
+
+        Pass the header `Last-Event-ID` as `after`, or else the `last_event` of a snapshot. Each
+        event has its number as its id, the name of its class as its type, and JSON as its data. A
+        plain value has no type. An idle stream has a comment every 15 seconds.
+
+        The event `gap` stands for events that were removed or cannot be encoded, and answers an id
+        that the history has never had. Its data has the number of the `next` event.
+        """
+        from holon_actors.durable import BrowserStream  # noqa: PLC0415  # as in `history`
+
+        return BrowserStream(self, after).read_all()
+
     def __copy__(self) -> Self:
         return self
 
@@ -158,6 +177,16 @@ def find_ref_class(cls: type[Actor] | str) -> type[KeyRef]:
 def make_bound_ref(router: Router, cls: type[Actor] | str, key: str) -> KeyRef:
     """Return the reference that a program gets, from `Cluster.ref` or from a client."""
     return find_ref_class(cls)(router, key, cls)
+
+
+def open_listing(
+    make_ref: Callable[[Any, str], Any], cls: type[Actor] | str, prefix: str, after: str | None
+) -> StateListing:
+    """Return what reads the pages of `Cluster.list`. The host of any key can answer."""
+    # Imported here, as only a reader needs the codec of stored values.
+    from holon_actors.durable import StateListing  # noqa: PLC0415
+
+    return StateListing(make_ref(cls, "-"), prefix, after)
 
 
 class UnboundRef(StoredRef):
@@ -195,12 +224,18 @@ class UnboundRef(StoredRef):
         return system
 
     def _bind(self) -> StoredRef:
+        engine = current_engine.get()
+        if engine is not None:
+            return cast("StoredRef", engine._stored_calls.bind(self))
         return cast("StoredRef", self.system.cluster.ref(self._actor_class, self._key))
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         self._bind().tell(message, sender)
 
     async def ask(self, message: Any, timeout: Duration | None = None, **options: Any) -> Any:
+        engine = current_engine.get()
+        if engine is not None:
+            return await engine._stored_calls.ask(self, message, timeout, **options)
         return await self._bind().ask(message, timeout, **options)
 
     def ask_future(self, message: Any, timeout: Duration | None = None, **options: Any) -> Any:
@@ -214,6 +249,9 @@ class UnboundRef(StoredRef):
 
     def history(self, *args: Any, **options: Any) -> AsyncGenerator[tuple[int, Any], None]:
         return self._bind().history(*args, **options)
+
+    def server_sent_events(self, after: int | str | None = None) -> AsyncGenerator[bytes, None]:
+        return self._bind().server_sent_events(after)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return UnboundRef, (self._name, self._key, self._name)

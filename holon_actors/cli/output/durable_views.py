@@ -110,6 +110,7 @@ def details_text(
         ("engine", details.engine),
         ("parent", details.parent),
         ("fork of", details.forked_from),
+        ("from key", details.submitted_by),
         ("caller", details.caller),
         ("error", error),
         ("retry", _retry_text(job)),

@@ -17,6 +17,7 @@ from holon_actors.cli.output.reporting import counted, shortened
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.durable import admin
+from holon_actors.jobs import JobInfo
 from holon_actors.typed_values.json_walker import fields_of
 
 _MESSAGE_CHARS = 200
@@ -74,8 +75,8 @@ def details_data(entity: admin.EntityDetails) -> dict[str, Any]:
     return data
 
 
-def details_text(entity: admin.EntityDetails, width: int | None) -> str:
-    """Return what is known of an entity."""
+def details_text(entity: admin.EntityDetails, jobs: Sequence[JobInfo], width: int | None) -> str:
+    """Return what is known of an entity, which has submitted `jobs`."""
     failure = entity.failure
     failure_text = None
     if failure is not None:
@@ -115,7 +116,14 @@ def details_text(entity: admin.EntityDetails, width: int | None) -> str:
     lines.append(table_text(reminders, of="reminders", width=width))
     if messages:
         lines.append(table_text(messages, width=width, whole=["id"]))
+    if jobs:
+        lines.append(table_text([*map(_job_row, jobs)], width=width, whole=["job"]))
     return "\n".join(lines)
+
+
+def _job_row(job: JobInfo) -> dict[str, Any]:
+    row = {"job": job.id, "flow": job.flow, "status": job.status}
+    return row | {"submitted": time_text(job.accepted_at), "error": shortened(job.error) or None}
 
 
 def dropped_data(dropped: Sequence[admin.Dropped]) -> dict[str, Any]:

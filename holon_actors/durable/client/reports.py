@@ -14,7 +14,7 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Any
 
-from holon_actors.durable.client.new_jobs import is_origin_tag
+from holon_actors.durable.client.new_jobs import is_own_tag
 from holon_actors.durable.codec import values
 from holon_actors.durable.rows import Event, Head, JobRecord, keys
 from holon_actors.flows import Flow
@@ -76,6 +76,7 @@ class DurableJobDetails:
     - `progress`: the last value of `flows.set_progress`.
     - `engine`: the id of the engine that has the job.
     - `parent`, `paused_child` and `forked_from`: the ids of related jobs.
+    - `submitted_by`: the stored actor or entity that has submitted it, such as "Order/17".
     """
 
     info: JobInfo
@@ -93,6 +94,7 @@ class DurableJobDetails:
     progress: Any = None  # the last value of `flows.set_progress`
     input: Any = field(default=None, repr=False)  # with your classes, if this process has them
     forked_from: str | None = None  # the id of the original, if `fork` has made the job
+    submitted_by: str | None = None
 
 
 @lru_cache(maxsize=1_024)
@@ -124,7 +126,7 @@ def info_of(head: Head) -> JobInfo:
         retries=head.retries,
         error=head.full_error,
         key=head.key,
-        tags=tuple(tag for tag in head.tags or () if not is_origin_tag(tag)),
+        tags=tuple(tag for tag in head.tags or () if not is_own_tag(tag)),
         last_error="" if head.retry is None else head.retry.error,
         retry_at=None if head.retry is None else head.retry.due_at,
     )

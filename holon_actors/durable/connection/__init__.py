@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.connection import idling
-from holon_actors.durable.connection.current import current_engine, shared_system
+from holon_actors.durable.connection.current import shared_system
 from holon_actors.durable.connection.idling import (
     Cancellable,
     Idle,
@@ -28,6 +28,7 @@ from holon_actors.durable.connection.store_connection import (
     StoreConnection,
     connect,
 )
+from holon_actors.util.current_engine import current_engine
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:

@@ -1,21 +1,18 @@
-"""Context variables by which code in a job, an entity or a served flow finds its durable engine.
+"""The context variable by which an engine without an actor system finds one.
 
-They are in a module of their own, so that reading them does not import the engine.
+It is in a module of its own, so that setting it does not import the engine.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
 
 
-# The current `DurableEngine`, or None. It is typed as `Any`, and each module that reads it declares
-# the type that it needs.
-current_engine: ContextVar[Any] = ContextVar("holon_durable_engine", default=None)
 # A function that returns the event loop's shared actor system, or None. An engine without a system
 # of its own uses that system to ask entities.
 shared_system: ContextVar[Callable[[], ActorSystem | None] | None] = ContextVar(

@@ -36,7 +36,7 @@ class MessageCopies:
     def copy(self, message: Any) -> Any:
         """Return what an actor gets of a message."""
         if type(message) is AskWithId:
-            return AskWithId(message.id, self.copy(message.message))
+            return AskWithId(message.id, self.copy(message.message), message.job, message.seed)
         names = self._arguments.get(type(message))
         if names is None:
             return message if type(message) is Wake else _copy_value(message)

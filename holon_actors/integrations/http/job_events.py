@@ -27,6 +27,7 @@ from holon_actors.serving.errors import ServerDraining, TooManyStreams
 from holon_actors.serving.jobs import Jobs, StreamUpdate, Viewer
 from holon_actors.serving.lifecycle import observing_signals
 from holon_actors.serving.server import DRAIN_RETRY_S, OpenStreams
+from holon_actors.typed_values.event_frames import ALIVE_S, COMMENT
 
 T = TypeVar("T")
 
@@ -146,13 +147,13 @@ class _Stream:
     async def __anext__(self) -> bytes:
         if not self._has_started:
             self._has_started = True
-            return events.COMMENT
+            return COMMENT
         if self._is_over:
             raise StopAsyncIteration
         reading = self._reading or self._read(self._next_update())
-        await asyncio.wait([reading], timeout=events.ALIVE_S)
+        await asyncio.wait([reading], timeout=ALIVE_S)
         if not reading.done():
-            return events.COMMENT
+            return COMMENT
         self._reading = None
         update = None if reading.cancelled() else reading.result()
         if update is None:

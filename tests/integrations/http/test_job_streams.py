@@ -483,7 +483,7 @@ async def test_the_signal_for_an_asgi_server_closes_streams_and_still_reaches_th
 
 
 async def test_an_outage_never_ends_a_stream(in_each_shell, engine, monkeypatch):
-    monkeypatch.setattr(events, "ALIVE_S", 0.01)
+    monkeypatch.setattr("holon_actors.integrations.http.job_events.ALIVE_S", 0.01)
     await engine.submit(waiting, id=JOB)
     async with in_each_shell([waiting], store=engine) as http:
         reader = Reader(http.server, f"/jobs/{JOB}/stream")

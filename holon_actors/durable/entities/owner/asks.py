@@ -34,6 +34,7 @@ from holon_actors.durable.entities.owner.used_ids import explain_missing_reply, 
 from holon_actors.durable.errors import PoisonMessage
 from holon_actors.durable.rows import (
     FULL_WRITE_BYTES,
+    Seeds,
     SendId,
     Stored,
     UsedId,
@@ -338,6 +339,8 @@ class Asks:
         """Call the handler. Returns what is left to await, or None if the turn has ended."""
         activation = self._activation
         load = partial(load_ask, turn.ask.data, activation.kind.cls)
+        if turn.ask.job and turn.ask.id and not turn.ask.wire_digest:  # The id is a step's key.
+            activation.turns.next_seeds = Seeds(turn.ask.id.encode())
         tracer = self._host.system._tracer
         if tracer is None:
             outcome = activation.turns.handle(load, turn.ask.sender, has_caller=True)

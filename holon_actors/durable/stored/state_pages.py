@@ -1,0 +1,102 @@
+"""The host's end of a listing. It reads states from the store, and starts no actor.
+
+Any host of a name can answer, and keeps nothing between two pages. It loads each state as an actor
+would get it, so a reader sees the present version. `state_listing` is the other end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.errors import NodeUnreachable
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.keyed.stored_messages import ListStates, StatePage
+from holon_actors.durable.codec import values
+from holon_actors.durable.errors import StateUnreadable
+from holon_actors.durable.rows import EntityHead, Name, entity_layouts
+
+if TYPE_CHECKING:
+    from holon_actors.durable.stored.key_states import StoredStates
+
+PAGE_KEYS = 1_000
+_PAGE_BYTES = 1 << 20  # A page ends with the state that exceeds this.
+_GROUP_KEYS = 16  # The large states among so many keys share a read. Each has up to 1 MB.
+_SLICE_S = 0.005  # The host's actors get a turn after so much decoding.
+_READS_MAX = 2  # So many pages are read at once, which bounds the memory.
+
+
+class StatePages:
+    """Answers the listings of one name on one host."""
+
+    def __init__(self, states: StoredStates) -> None:
+        self._states = states
+        self._places = asyncio.Semaphore(_READS_MAX)
+
+    async def answer(self, request: ListStates, reply: Any) -> None:
+        """Give a reader its page, or the error."""
+        states = self._states
+        try:
+            async with self._places, states.connection.time_limit():
+                page = None if reply.done() else await self._read_page(request)
+        except asyncio.CancelledError:
+            reject(reply, NodeUnreachable(states.codec.name, f"{states.system.name} has left"))
+            raise
+        except Exception as error:  # noqa: BLE001  # The caller gets it.
+            reject(reply, error)
+        else:
+            if not reply.done():
+                reply.set_result(page)
+
+    async def _read_page(self, request: ListStates) -> StatePage:
+        states = self._states
+        limit = max(1, min(request.limit, PAGE_KEYS))
+        selected = entity_layouts.select_heads(states.codec.name, request.prefix, request.after)
+        (rows,) = (await states.connection.read([selected._replace(limit=limit)])).rows
+        heads = [EntityHead.of(row.value) for row in rows]
+        listed = [head for head in heads if head.version and head.key.startswith(request.prefix)]
+        page = StatePage([], [], heads[-1].key if len(heads) == limit else None)
+        size = 0
+        slice_ends_at = states.clock() + _SLICE_S
+        async with aclosing(self._add_large_states(listed)) as whole_heads:
+            async for head in whole_heads:
+                try:
+                    data = self._convert(head)
+                except StateUnreadable:
+                    if not page.keys:
+                        raise
+                    # The reader gets the earlier states first, and the error with its next page.
+                    return StatePage(page.keys, page.states, page.keys[-1])
+                page.keys.append(head.key)
+                page.states.append(data)
+                size += len(data)
+                if size > _PAGE_BYTES:
+                    return StatePage(page.keys, page.states, head.key)
+                if states.clock() > slice_ends_at:
+                    await asyncio.sleep(0)
+                    slice_ends_at = states.clock() + _SLICE_S
+        return page
+
+    async def _add_large_states(
+        self, heads: Sequence[EntityHead]
+    ) -> AsyncGenerator[EntityHead, None]:
+        """Yield the heads with their states. A state and its version have to be of one moment."""
+        for start in range(0, len(heads), _GROUP_KEYS):
+            group = {head.key: head for head in heads[start : start + _GROUP_KEYS]}
+            names = [Name(head.type, head.key) for head in group.values() if not head.state]
+            if names:
+                row_keys = [key for name in names for key in (name.head, name.large_state)]
+                rows = await self._states.connection.get(row_keys)
+                for name, head_row, large in zip(names, rows[::2], rows[1::2], strict=True):
+                    head = EntityHead(*name) if head_row is None else EntityHead.of(head_row.value)
+                    head.state = head.state if large is None else large.value
+                    group[name.key] = head
+            for head in group.values():
+                if head.version:  # The key may just have been deleted.
+                    yield head
+
+    def _convert(self, head: EntityHead) -> bytes:
+        loaded = self._states.codec.load(Name(head.type, head.key), head.state, head.version)
+        return values.dump(loaded.state, any_class=True)
