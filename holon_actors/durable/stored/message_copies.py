@@ -8,8 +8,10 @@ It stays the caller's own object.
 from __future__ import annotations
 
 import copy
+from collections import ChainMap, deque
 from contextlib import suppress
 from dataclasses import fields
+from types import SimpleNamespace
 from typing import Any
 
 from holon_transports.errors import CodecError
@@ -20,6 +22,9 @@ from holon_actors.actors.keyed.stored_messages import AskWithId
 from holon_actors.durable.codec import values
 from holon_actors.durable.stored.wake import Wake
 from holon_actors.util.values.item_copies import IMMUTABLE, Copier
+
+# `Copier` passes these to `deepcopy`, which would also copy a queue within them.
+_DEEP_COPIED = (list, dict, deque, ChainMap, SimpleNamespace)
 
 
 class MessageCopies:
@@ -64,6 +69,8 @@ class _StorableCopier(Copier):
         self._checked_classes: set[type] = set()
 
     def _copy_other(self, value: Any) -> Any:
+        if isinstance(value, _DEEP_COPIED):
+            values.dump(value, any_class=True)
         copied = super()._copy_other(value)
         is_unchecked = copied is value and type(value) not in self._checked_classes
         if is_unchecked and not isinstance(value, ActorRef):

@@ -52,6 +52,7 @@ class StatePages:
 
     async def _read_page(self, request: ListStates) -> StatePage:
         states = self._states
+        await states.baseline.establish(states.connection)
         limit = max(1, min(request.limit, PAGE_KEYS))
         selected = entity_layouts.select_heads(states.codec.name, request.prefix, request.after)
         (rows,) = (await states.connection.read([selected._replace(limit=limit)])).rows
@@ -98,5 +99,7 @@ class StatePages:
                     yield head
 
     def _convert(self, head: EntityHead) -> bytes:
-        loaded = self._states.codec.load(Name(head.type, head.key), head.state, head.version)
+        name = Name(head.type, head.key)
+        baseline = self._states.baseline.names
+        loaded = self._states.codec.load(name, head.state, head.version, baseline=baseline)
         return values.dump(loaded.state, any_class=True)

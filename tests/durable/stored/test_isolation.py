@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections import defaultdict, deque
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -29,9 +30,9 @@ async def echo(text: str) -> str:
 
 class Busy(Payer):
     @handler
-    def keep(self, notes: list[str], socket: Any = None) -> bool:
+    def keep(self, notes: list[str], socket: Any = None) -> int:
         self.state.notes = notes
-        return socket is SOCKET
+        return id(socket)
 
     @handler
     async def add_slowly(self, cents: int, fails: bool) -> None:
@@ -91,9 +92,6 @@ class Brief(Busy, keep_events=3):
     pass
 
 
-SOCKET = Socket()
-
-
 @pytest.mark.parametrize("verb", ["ask", "ask with id", "tell", "tell from thread", "send"])
 async def test_a_local_key_gets_its_own_copy_of_a_list(verb):
     async with ActorSystem("bank", ask_timeout=30) as system:
@@ -113,7 +111,17 @@ async def test_a_local_key_gets_its_own_copy_of_a_list(verb):
             notes.append("of the caller")
             assert await ref.ask(Account.note("own")) == ["shared", "own"]
             assert notes == ["shared", "of the caller"]
-        assert await ref.ask(Busy.keep([], SOCKET))
+
+
+@pytest.mark.parametrize(
+    "listener",
+    [Socket(), [Socket()], deque([asyncio.Event()]), defaultdict(list, a=[Socket()]), {"f": print}],
+    ids=lambda listener: type(listener).__name__,
+)
+async def test_an_argument_that_no_store_could_take_stays_the_callers_object(listener):
+    async with ActorSystem("bank", ask_timeout=30) as system:
+        system.cluster.host(Busy, store=":memory:")
+        assert await system.cluster.ref(Busy, "ada").ask(Busy.keep([], listener)) == id(listener)
 
 
 @simulated
