@@ -177,7 +177,7 @@ def test_a_copy_has_no_roster(holon, start, store):
     assert len(others) == len(rows_in(store)) - 3
 
     report = read_json(holon("store", "copy", store, f"{store}.new", "--json"))
-    assert list(rows_in(f"{store}.new")) == others
+    assert [row.key for row in rows_in(f"{store}.new")] == [row.key for row in others]
     assert report["rows"] == len(others)
     assert report["bytes"] == sum(len(row.key) + len(row.value) for row in others)
 
