@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from holon_actors import flows
-from holon_actors.durable.connection.current import current_engine
+from holon_actors.durable.connection import current_engine
 from holon_actors.durable.rows.layouts import Head
 from holon_actors.jobs import FINISHED
 from tests.durable.simulation.referee import Referee

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from holon_actors import flows
 from holon_actors.durable.codec import values
-from holon_actors.durable.connection.current import current_engine
+from holon_actors.durable.connection import current_engine
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, JobRecord, Lease
 from holon_actors.flows.durations import parse_rate
