@@ -41,7 +41,7 @@ from holon_actors.runtime.stats import EngineStats
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel.actor import Timer
+    from holon_actors.actors.kernel.cells.timers import Timer
     from holon_actors.flows import Flow
     from holon_actors.runtime.engine import Engine
 

@@ -6,10 +6,12 @@ from holon_actors.actors import _drain
 from holon_actors.actors.kernel import supervisor
 from holon_actors.actors.kernel.asks import leaving
 from holon_actors.actors.kernel.cells import handling
-from holon_actors.actors.kernel.cells.calls import cancel_calls
+from holon_actors.actors.kernel.cells.calls import Calls
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.lifecycle import ordering, overdue, termination, transitions
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import abandon_task
+from holon_actors.actors.kernel.lifecycle import failures, ordering
+from holon_actors.actors.kernel.lifecycle.failures import Failures
+from holon_actors.actors.kernel.lifecycle.stop_limit import StopLimit
+from holon_actors.actors.kernel.lifecycle.transitions import Lifecycle
 from holon_actors.actors.kernel.pools import pool_cell, staffing
 from holon_actors.actors.kernel.pools.one_queue import QueueDelivery
 from holon_actors.actors.kernel.reply import DeferredReply
@@ -34,7 +36,7 @@ def do_nothing(*args):
 
 
 def test_a_timer_that_outlives_its_instance_is_found(monkeypatch):
-    monkeypatch.setattr(transitions, "leave_instance", do_nothing)
+    monkeypatch.setattr(Cell, "clean_up_instance", do_nothing)
     assert_reported("of an old instance", actions=["periodic timer", "fail"])
 
 
@@ -52,23 +54,25 @@ def test_a_start_before_the_previous_child_is_ready_is_found(monkeypatch):
 
 
 def test_a_stop_of_the_oldest_child_first_is_found(monkeypatch):
-    monkeypatch.setattr(transitions, "youngest_first", Cell._ordered_children)
+    monkeypatch.setattr(Cell, "list_youngest_first", Cell._ordered_children)
     assert_reported("stops out of order")
 
 
 def test_a_stop_without_a_time_limit_is_found(monkeypatch):
-    monkeypatch.setattr(overdue, "set_timer", do_nothing)
+    monkeypatch.setattr(StopLimit, "_set_timer", do_nothing)
     assert_reported("too late", actions=["hang"], disturbances=["tell", "stop"])
 
 
 def test_a_hook_that_runs_during_a_handler_is_found(monkeypatch):
-    def do_not_wait(cell):
-        if cell._task is not None and cell._current is not None:
-            abandon_task(cell)
+    def do_not_wait(limit):
+        cell = limit._cell
+        if cell.task is not None and cell.current_item is not None:
+            cell.abandon_task()
         else:
-            overdue.limit_if_ending(cell)
+            apply(limit)
 
-    monkeypatch.setattr(transitions, "limit_if_ending", do_not_wait)
+    apply = StopLimit.apply_if_ending
+    monkeypatch.setattr(StopLimit, "apply_if_ending", do_not_wait)
     assert_reported("two at once", actions=["hang"], disturbances=["tell", "stop"])
 
 
@@ -78,18 +82,18 @@ def test_a_restart_that_never_starts_the_new_instance_is_found(monkeypatch):
 
 
 def test_unread_messages_that_become_no_dead_letters_are_found(monkeypatch):
-    monkeypatch.setattr(termination, "_reject_queue", do_nothing)
+    monkeypatch.setattr(Cell, "_reject_queue", do_nothing)
     assert_reported("not exactly once", actions=["hang"], disturbances=["tell", "tell", "kill"])
 
 
 def test_a_message_that_is_handled_again_after_its_failure_is_found(monkeypatch):
-    def retry(cell, error, message=None):
+    def retry(own, error, message=None):
         if len(getattr(message, "outcomes", ())) == 1:
-            cell.tell(message)
-        fail(cell, error, message)
+            own._cell.tell(message)
+        fail(own, error, message)
 
-    fail = transitions.fail
-    monkeypatch.setattr(transitions, "fail", retry)
+    fail = Failures.fail
+    monkeypatch.setattr(Failures, "fail", retry)
     assert_reported("not exactly once", actions=["fail"], disturbances=["tell"])
 
 
@@ -109,18 +113,23 @@ def test_a_worker_that_stops_at_its_restart_limit_is_found(monkeypatch):
 
 
 def test_context_variables_that_outlive_their_instance_are_found(monkeypatch):
-    def keep_the_context(cell):
-        context = cell._context
-        retired(cell)
-        cell._context = context
+    def keep_the_context(lifecycle):
+        context = lifecycle._cell._context
+        retired(lifecycle)
+        lifecycle._cell.reset_variables(context)
 
-    retired = transitions._retired
-    monkeypatch.setattr(transitions, "_retired", keep_the_context)
+    retired = Lifecycle._retired
+    monkeypatch.setattr(Lifecycle, "_retired", keep_the_context)
     assert_reported("sees the variable", actions=["fail"])
 
 
 def test_a_timer_that_is_left_after_the_shutdown_is_found(monkeypatch):
-    monkeypatch.setattr(termination, "clear_limit", do_nothing)
+    def keep_the_timer(limit):
+        if not limit._cell.has_stopped:
+            clear(limit)
+
+    clear = StopLimit.clear
+    monkeypatch.setattr(StopLimit, "clear", keep_the_timer)
     assert_reported("left after the shutdown", actions=["nothing"], disturbances=["tell"])
 
 
@@ -130,13 +139,14 @@ def test_an_error_of_the_kernel_is_found(monkeypatch):
 
 
 def test_a_constructor_that_fails_the_supervisor_is_found(monkeypatch):
-    def blame_the_parent(cell, error, message=None):
-        if cell._actor is None and cell._parent._cls._orders_children:
-            fail(cell._parent, error)
-        fail(cell, error, message)
+    def blame_the_parent(own, error, message=None):
+        parent = own._cell.parent_cell
+        if own._cell.instance is None and parent.orders_children:
+            fail(parent.failures, error)
+        fail(own, error, message)
 
-    fail = transitions.fail
-    monkeypatch.setattr(transitions, "fail", blame_the_parent)
+    fail = Failures.fail
+    monkeypatch.setattr(Failures, "fail", blame_the_parent)
     assert_reported("fails for the constructor", tree=nested_supervisors)
 
 
@@ -144,24 +154,21 @@ def test_a_stopped_child_that_restarts_without_its_backoff_is_found(monkeypatch)
     def without_delay(*args):
         return replace(count(*args), delay_s=0.0)
 
-    count = transitions.count_restart
-    monkeypatch.setattr(transitions, "count_restart", without_delay)
+    count = Failures.count_replacement
+    monkeypatch.setattr(Failures, "count_replacement", without_delay)
     assert_reported("without its backoff", tree=nested_supervisors)
 
 
 def test_a_stopped_child_that_gets_a_new_restart_limit_is_found(monkeypatch):
-    monkeypatch.setattr(transitions, "inherit_restarts", do_nothing)
+    monkeypatch.setattr(Failures, "inherit_restarts", do_nothing)
     assert_reported("beyond the limit", tree=nested_supervisors)
 
 
 def test_a_restart_limit_that_outlives_its_supervisor_is_found(monkeypatch):
-    def keep_the_restarts(cell):
-        past = cell._lifecycle.group_past
-        retired(cell)
-        cell._lifecycle.group_past = past
+    def keep_the_restarts(own):
+        own._escalated_children = ()
 
-    retired = transitions._retired
-    monkeypatch.setattr(transitions, "_retired", keep_the_restarts)
+    monkeypatch.setattr(Failures, "forget_children", keep_the_restarts)
     assert_reported("escalates below the limit", tree=nested_supervisors)
 
 
@@ -180,7 +187,7 @@ def test_an_error_of_decide_that_reaches_the_kernel_is_found(monkeypatch):
         strategy.decide(error)
         return judge(strategy, error, *args)
 
-    monkeypatch.setattr(transitions, "judge", judge_unguarded)
+    monkeypatch.setattr(failures, "judge", judge_unguarded)
     assert_found(
         mutant(random_trees, actions=["fail"]), (AssertionError, UnhandledErrors), **OPTIONS
     )
@@ -195,7 +202,7 @@ def test_a_last_hook_that_does_not_wait_for_concurrent_calls_is_found(monkeypatc
     async def do_not_wait(cell):
         pass
 
-    monkeypatch.setattr(transitions, "end_calls", do_not_wait)
+    monkeypatch.setattr(Calls, "end_all", do_not_wait)
     assert_reported("two at once: a call", actions=["hang", "fail"])
 
 
@@ -213,7 +220,7 @@ def test_a_pool_that_leaves_a_message_in_its_queue_and_with_a_worker_is_found(mo
 
 
 def test_a_drain_that_leaves_out_the_children_is_found(monkeypatch):
-    monkeypatch.setattr(transitions, "drains_children", do_nothing)
+    monkeypatch.setattr(Lifecycle, "drain_children_too", do_nothing)
     assert_reported("the drain loses", actions=["nothing"], disturbances=["tell"])
 
 
@@ -242,7 +249,7 @@ def test_a_stream_that_ends_before_its_last_items_are_read_is_found(monkeypatch)
 
 def test_a_caller_that_cancels_the_calls_of_others_is_found(monkeypatch):
     def cancel_all(watch, cell, cancel):
-        build(watch, cell, lambda: (cancel(), cancel_calls(cell)))
+        build(watch, cell, lambda: (cancel(), cell.calls.cancel_all()))
 
     build = leaving._CallerWatch.__init__
     monkeypatch.setattr(leaving._CallerWatch, "__init__", cancel_all)

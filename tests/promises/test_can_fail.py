@@ -9,10 +9,13 @@ from typing import Any
 import pytest
 
 from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
-from holon_actors.actors.kernel.cells import handling
+from holon_actors.actors.kernel.cells import cell_base, handling
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.flags import BUSY
-from holon_actors.actors.kernel.lifecycle import termination, transitions
+from holon_actors.actors.kernel.cells.registrations import Registrations
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.lifecycle.transitions import Lifecycle
+from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.testing import SimulationFailure, explore
 from tests.promises.test_local import scenario
 
@@ -49,22 +52,23 @@ def test_two_messages_at_a_time_are_noticed(monkeypatch: pytest.MonkeyPatch) -> 
 
 def test_unread_messages_without_dead_letters_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def reject_asks_only(cell: Any, envelope: Any, ended: Any) -> None:
-        if envelope[2] is not None:
+        if opened(envelope)[2] is not None:
             reject(cell, envelope, ended)
 
-    reject = termination._reject
-    monkeypatch.setattr(termination, "_reject", reject_asks_only)
+    reject = Cell._reject
+    monkeypatch.setattr(Cell, "_reject", reject_asks_only)
     assert_noticed("is lost")
 
 
 def test_a_restart_that_loses_the_mailbox_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    def rebuild(cell: Any) -> None:
+    def rebuild(lifecycle: Any) -> None:
+        cell = lifecycle._cell
         while cell._queue:
             cell._queue.popleft()
-        rebuilt(cell)
+        rebuilt(lifecycle)
 
-    rebuilt = transitions._start_instance
-    monkeypatch.setattr(transitions, "_start_instance", rebuild)
+    rebuilt = Lifecycle.start_instance
+    monkeypatch.setattr(Lifecycle, "start_instance", rebuild)
     assert_noticed("is lost|timed out")
 
 
@@ -81,12 +85,13 @@ def test_a_failing_message_that_comes_again_is_noticed(monkeypatch: pytest.Monke
 
 
 def test_a_restart_that_changes_the_address_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    def rebuild(cell: Any) -> None:
+    def rebuild(lifecycle: Any) -> None:
+        cell = lifecycle._cell
         cell._uid += 1_000_000_000
-        rebuilt(cell)
+        rebuilt(lifecycle)
 
-    rebuilt = transitions._start_instance
-    monkeypatch.setattr(transitions, "_start_instance", rebuild)
+    rebuilt = Lifecycle.start_instance
+    monkeypatch.setattr(Lifecycle, "start_instance", rebuild)
     assert_noticed("since its restart")
 
 
@@ -103,17 +108,17 @@ def test_asks_without_a_time_limit_are_noticed(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_asks_that_outlive_their_actor_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(termination, "reject_anywhere", lambda system, answer, error: None)
+    monkeypatch.setattr(cell_base, "reject_anywhere", lambda system, answer, error: None)
     assert_noticed("timed out, though its actor had ended")
 
 
 def test_watchers_that_are_not_told_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    def tell_end(cell: Any, rare: Any, reason: str) -> None:
-        rare.watchers.clear()
-        told(cell, rare, reason)
+    def tell_end(registrations: Any, cell: Any, reason: str) -> None:
+        registrations.watchers.clear()
+        told(registrations, cell, reason)
 
-    told = termination._notify_end
-    monkeypatch.setattr(termination, "_notify_end", tell_end)
+    told = Registrations.announce_end
+    monkeypatch.setattr(Registrations, "announce_end", tell_end)
     assert_noticed("was never told|ahead of the end")
 
 
@@ -136,9 +141,7 @@ def test_watchers_that_are_told_twice_are_noticed(monkeypatch: pytest.MonkeyPatc
 
     signalled = Cell._signal
     monkeypatch.setattr(Cell, "_signal", signal)
-    monkeypatch.setattr(
-        "holon_actors.actors.kernel.cells.rare_fields.Rare.expects", lambda self, signal: True
-    )
+    monkeypatch.setattr(Registrations, "expects", lambda self, signal: True)
     assert_noticed("which it does not watch")
 
 
@@ -172,7 +175,7 @@ def test_parents_that_end_before_their_children_are_noticed(
 ) -> None:
     async def stop_children(cell: Any) -> None:
         for child in tuple(cell.child_cells):
-            transitions.stop(child, "stopped")
+            child.lifecycle.stop("stopped")
 
     monkeypatch.setattr(transitions, "stop_children", stop_children)
     assert_noticed("ended before its child|outlives its parent|Items in the second set|==")

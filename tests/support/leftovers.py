@@ -39,7 +39,7 @@ _BOUNDED_TABLES = (
     # The codec's idle encoders.
     *("holon_transports.codec.stored._idle_encoders", "StoredEncoder.", "Extensions."),
     # Recent events, restarts, threads and calls.
-    *("EventHistory.", "LifecycleState.past", "Threads._ending", "CallCounts.", "KnownFlows."),
+    *("EventHistory.", "Failures._past", "Threads._ending", "CallCounts.", "KnownFlows."),
     *("NodeTimings.", "_Cause.samples", "AskDeadlines._buckets"),
     # The pools of an engine's executors and of Redis connections.
     *("Executor._runners", "ExecutorPool.", "_Tcp."),

@@ -32,7 +32,6 @@ from holon_actors.actors.kernel.inspection.backlog import current_message, doing
 from holon_actors.actors.kernel.inspection.holding import (
     can_step,
     choose_for_step,
-    handle_next,
     hold,
     is_held,
     let_go,
@@ -128,7 +127,7 @@ class Pausing:
         failures: list[ActorFailed] = []
         listening = self._system.events.subscribe(ActorFailed, failures.append)
         try:
-            taken = handle_next(cell)
+            taken = cell.handle_next()
             ended = await self._is_free(cell, until)
         finally:
             listening.cancel()

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin._plain import in_words
 from holon_actors.actors.admin._trace_buffer import Seen, TraceBuffer
-from holon_actors.actors.kernel.cells.behaviours import Handler, observe
+from holon_actors.actors.kernel.cells.behaviours import Handler
 from holon_actors.actors.kernel.cells.calls import Call
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.state import State
@@ -69,7 +69,7 @@ class ActiveTraces:
         with self._lock:
             for cell in [cell for cell in self._cells if not self._covers(cell)]:
                 del self._cells[cell]
-                observe(cell, None)
+                cell.observe(None)
         if not self.traces and self._dead_letter_subscription is not None:
             self._system._instruments = tuple(
                 instrument for instrument in self._system._instruments if instrument != self._attach
@@ -93,7 +93,7 @@ class ActiveTraces:
         with self._lock:
             if cell.instance is not None and self._covers(cell):
                 self._cells[cell] = None
-                observe(cell, self)
+                cell.observe(self)
 
     def handle(self, cell: Cell, handler: Handler, message: Any, sender: Any) -> Any:
         """Call the handler of a traced actor, and record the outcome."""

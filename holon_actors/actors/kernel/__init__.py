@@ -15,6 +15,9 @@ Terms that all modules here use:
 - An *item* is an entry of a mailbox, and an *envelope* is the item `(message, sender, reply)`. See
   `mailbox.py`.
 - A *signal* is a message from the kernel, such as `Terminated`. See `signals.py`.
+- A *marker* is a signal that waits in the mailbox behind the earlier messages.
+- A *step* is a part of a start, a restart or a stop. See `lifecycle/transitions.py`.
+- A *call* is a run of a method with `@handler(concurrent=)`. See `cells/calls.py`.
 - A *pipe* is the task that `Actor.pipe_to_self` starts.
 
 The modules:
@@ -26,7 +29,7 @@ The modules:
   `current_system` finds the system for a reference that is unpickled.
 - Running it: `mailbox` has the queues, and `dispatcher` gives the turns. `running` finds the actor
   of the calling code, and `remote_dispatcher` is what the kernel knows of `Remote`.
-  `redelivery` passes messages from one mailbox to another.
+  `redelivery` takes messages out of a mailbox, and `watchdog` reports a blocked event loop.
 - Failures: `supervision` has the strategies, and `supervisor` the ready-made parent. `component`
   supervises Holon's own parts, and `keyed_parent` the keyed actors.
 - What the kernel reports: `signals` to actors, `watchers` to other code, and `events` to

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorError
 from holon_actors.actors.kernel.lifecycle import spawning
-from holon_actors.actors.kernel.lifecycle.ordering import succeed
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.signals import Signal
 from holon_actors.actors.kernel.supervision import Backoff, Directive, OneForOne, Strategy, judge
@@ -81,7 +80,7 @@ class Component(WatcherBase):
         self._backoff: asyncio.TimerHandle | None = None  # Set while a replacement is delayed.
         system._bind()
         self._cell = self._spawn()
-        system._on_loop(self._cell._add_watcher, self)
+        self._cell.dispatcher.call_on_loop(self._cell._add_watcher, self)
 
     @property
     def ref(self) -> ActorRef[Any]:
@@ -90,17 +89,17 @@ class Component(WatcherBase):
 
     def tell(self, message: Any) -> None:
         """Send a message, unless the actor has failed. `on_replace` can update its successor."""
-        if self._cell._reason != FAILED:
+        if self._cell.stop_reason != FAILED:
             self._cell.tell(message)
 
     def stop(self) -> None:
         """Stop the actor for good, after its current message."""
-        self._system._on_loop(self._stop_replacing)
+        self._cell.dispatcher.call_on_loop(self._stop_replacing)
         self._cell.stop()
 
     def kill(self) -> None:
         """Stop the actor for good, now."""
-        self._system._on_loop(self._stop_replacing)
+        self._cell.dispatcher.call_on_loop(self._stop_replacing)
         self._cell.kill()
 
     def _stop_replacing(self) -> None:
@@ -116,7 +115,7 @@ class Component(WatcherBase):
 
     def _signal(self, signal: Signal, sender: object = None) -> None:
         """Handle the `Terminated` of the actor."""
-        error = self._cell._failure if self._cell._reason == FAILED else None
+        error = self._cell.lifecycle.failure if self._cell.stop_reason == FAILED else None
         if error is None:
             self._on_end(None)
         else:
@@ -141,7 +140,8 @@ class Component(WatcherBase):
     def _replace(self) -> None:
         """Spawn a new actor under the name of the failed one, unless the system is stopping."""
         self._backoff = None
-        if self._system._user.is_ending or not self._system._user.is_alive:
+        guardian = self._system._user
+        if guardian.is_ending or not guardian.is_alive:
             self._on_end(None)
             return
         try:
@@ -149,7 +149,7 @@ class Component(WatcherBase):
         except ActorError as error:  # The name is taken, or the system has `max_actors`.
             self._on_failure(error)
             return
-        succeed(successor, self._cell)  # It takes the old actor's place in the order of stops.
+        successor.order.succeed(self._cell)
         self._cell = successor
         successor._add_watcher(self)
         self._on_replace()

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.pools.delivery import Delivery
     from holon_actors.actors.kernel.pools.pool_cell import PoolCell, PoolSettings
     from holon_actors.actors.kernel.pools.staffing import Staffing
     from holon_actors.actors.system import ActorSystem
@@ -19,6 +20,6 @@ class RemoteDispatcher:
         """Return the factory for an actor's cell."""
         raise NotImplementedError
 
-    def _staff_pool(self, pool: PoolCell, settings: PoolSettings) -> Staffing:
+    def _staff_pool(self, pool: PoolCell, settings: PoolSettings, delivery: Delivery) -> Staffing:
         """Return the staffing of a pool with `PerNode`. Raises `ConfigError` or `CodecError`."""
         raise NotImplementedError

@@ -42,25 +42,25 @@ class DeferredReply:
         self._used = False
         reply = envelope[2]
         if reply is not None:
-            cell._uncommon().deferred[self] = None
+            cell.side_work.deferred[self] = None
             # The ask may time out. Without this callback, an unused handle would be kept forever.
-            cell.system._on_loop(reply.add_done_callback, self._answered)
+            cell.dispatcher.call_on_loop(reply.add_done_callback, self._answered)
 
     def send(self, value: Any) -> None:
         """Reply with `value`. Raises `AlreadyReplied` if the handle has been used."""
         self._use()
-        system = self._cell.system
+        dispatcher = self._cell.dispatcher
         # A thread may change the value before the event loop has encoded it for another process.
-        if isinstance(self._envelope[2], RemoteAsker) and not system._dispatcher.on_loop:
+        if isinstance(self._envelope[2], RemoteAsker) and not dispatcher.on_loop:
             value = snapshot(value, is_reply=True)
-        system._on_loop(self._answer, value, None)
+        dispatcher.call_on_loop(self._answer, value, None)
 
     def fail(self, error: BaseException) -> None:
         """Reply with an exception, which `ask` raises in the caller. Raises `AlreadyReplied` if the
         handle has been used.
         """
         self._use()
-        self._cell.system._on_loop(self._answer, None, error)
+        self._cell.dispatcher.call_on_loop(self._answer, None, error)
 
     def _use(self) -> None:
         if self._used:
@@ -87,7 +87,7 @@ class DeferredReply:
     def _withdraw(self) -> None:
         """Leave the ask to a later handler, as its message is back in the stash or the mailbox."""
         self._used = True
-        self._cell._uncommon().deferred.pop(self, None)
+        self._cell.side_work.deferred.pop(self, None)
 
     def _answered(self, reply: object) -> None:
-        self._cell._uncommon().deferred.pop(self, None)
+        self._cell.side_work.deferred.pop(self, None)

@@ -65,7 +65,7 @@ def running_cell(system: ActorSystem) -> Cell | None:
         and dispatcher.on_loop
         and dispatcher.listener is None
     ):
-        cell = dispatcher.current or system._step_cells.get(asyncio.current_task(system._loop))
+        cell = dispatcher.current or dispatcher.step_tasks.get(asyncio.current_task(system._loop))
     return cell if cell is not None and cell.system is system else None
 
 
@@ -89,7 +89,7 @@ current_cause: ContextVar[Cause | None] = ContextVar("holon_cause", default=None
 
 def has_started(cell: Cell) -> bool:
     """Return whether the constructor and the first hook of the instance have returned."""
-    return cell._state is State.RUNNING and cell._actor is not None
+    return cell.state is State.RUNNING and cell.instance is not None
 
 
 def cause_of_new_pipe(cell: Cell) -> Cause:
@@ -100,7 +100,7 @@ def cause_of_new_pipe(cell: Cell) -> Cause:
     if cause is None or cause.cell_id != id(cell):
         return Cause(id(cell))
     if cause.is_from_start:
-        gate = cell._uncommon().gate
+        gate = cell.gate
         return Cause(id(cell), 1 if gate is None else gate.next_round)
     return cause
 
@@ -121,23 +121,23 @@ class TaskOrigin:
         self._item = item
         self._item_id = id(item)
         self._number: int | None = None
-        cell._uncommon().has_side_tasks = True
+        cell.side_work.note_marked_task()
 
     def release_item(self, cell: Cell) -> None:
         """Know the message by its number from now on, so that a long task does not keep it."""
-        if self._item is None or cell._dispatcher.current is not None:
+        if self._item is None or cell.dispatcher.current is not None:
             return  # An eager task starts within the turn, which has not counted its messages yet.
-        number = cell._processed
-        if cell._current is self._item:
+        number = cell.processed
+        if cell.current_item is self._item:
             self._number = number
         self._item = None
 
     def owns_current_message(self, cell: Cell) -> bool:
         """Return whether the actor is still handling the message of this task."""
-        if id(cell._current) != self._item_id:
+        if id(cell.current_item) != self._item_id:
             return False
         # Python gives the id of a freed item to a later one, so the number must match too.
-        return self._item is not None or self._number == cell._processed
+        return self._item is not None or self._number == cell.processed
 
 
 class _HookOrigin(TaskOrigin):
@@ -172,6 +172,6 @@ def find_origin_of_new_pipe(cell: Cell) -> TaskOrigin | None:
     outer_origin = get_task_origin(cell)
     if outer_origin is not None:
         return outer_origin
-    if cell._current is not None:
-        return TaskOrigin(cell, cell._current)
+    if cell.current_item is not None:
+        return TaskOrigin(cell, cell.current_item)
     return None if has_started(cell) else _HookOrigin(cell, None)

@@ -75,6 +75,6 @@ def _snapshot_of(cell: Cell, now: float) -> ActorSnapshot:
         current_age=age(activity.started_at, now),
         oldest_age=age(activity.oldest_at, now),
         pid=getattr(cell, "pid", None),
-        supervision=type(cell._policy).__name__ if cell._children else None,
+        supervision=type(cell.child_strategy).__name__ if cell.child_cells else None,
         node=cell.node,
     )

@@ -15,11 +15,9 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 from holon_actors.actors.errors import ActorStopped, RestartsExhausted
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.cells.rare_fields import START_TIMEOUT_S
 from holon_actors.actors.kernel.durations import parse_seconds
-from holon_actors.actors.kernel.lifecycle import spawning, transitions
-from holon_actors.actors.kernel.lifecycle.ordering import set_position, set_start_timeout
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_shutdown
+from holon_actors.actors.kernel.lifecycle import spawning
+from holon_actors.actors.kernel.lifecycle.ordering import START_TIMEOUT_S, restart_in_order
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
@@ -151,8 +149,8 @@ class Supervisor(Actor):
                 f"Supervisor(start_timeout={start_timeout}): must be at least 0 seconds"
             )
         self._strategy = strategy or OneForOne()
-        self._cell._policy = self._strategy
-        set_start_timeout(self._cell, start_timeout)
+        self._cell.supervise_with(self._strategy)
+        self._cell.order.limit_starts_of_children(start_timeout)
         self._specs = tuple(children)
         # For the reference of each child: its cell (the kernel's object for it) and its index in
         # `_specs`. The key cannot serve as the cell: if this supervisor runs in a process of its
@@ -178,7 +176,7 @@ class Supervisor(Actor):
         finally:
             # Even if an invalid `Child` has raised, start the children that were added before it.
             # The supervisor's parent may decide to resume the supervisor after that error.
-            transitions.restart([child for child, _ in self._running.values()])
+            restart_in_order([child for child, _ in self._running.values()])
 
     def _add_child(self, index: int) -> Cell:
         """Make a child that has no instance yet."""
@@ -188,11 +186,11 @@ class Supervisor(Actor):
         )
         child = spawning.spawn(self._cell, spec.cls, spec.args, spec.kwargs or None, options)
         if spec.shutdown is not None:
-            set_shutdown(child, spec.shutdown, is_default=spec._has_default_shutdown)
-        set_position(child, index)
+            child.limit.set_total(spec.shutdown, is_default=spec._has_default_shutdown)
+        child.order.take_position(index)
         child._note_ordered_start()
         if spec.restart == "temporary":
-            transitions.make_temporary(child)
+            child.failures.make_temporary()
         self._running[child] = (child, index)
         self.watch(child)
         return child
@@ -200,25 +198,23 @@ class Supervisor(Actor):
     def _ended(self, ref: ActorRef[Any], reason: str) -> None:
         """Replace a permanent child that has ended, unless it was stopped for a failure."""
         old, index = self._running.pop(ref)
-        was_in_first_start = old._lifecycle.is_new and old not in self._successors
+        was_in_first_start = old.lifecycle.is_new and old not in self._successors
         self._successors.discard(old)
         if self._specs[index].restart != "permanent" or reason == FAILED:
             return
         strategy = self._strategy
-        decision = transitions.count_restart(old)
+        decision = old.failures.count_replacement()
         if decision.is_over_limit:
             raise RestartsExhausted(old.path, strategy.max_restarts, strategy._window_s, None)
         new = self._add_child(index)
-        transitions.inherit_restarts(new, old)
+        new.failures.inherit_restarts(old.failures)
         if strategy.restarts_only_the_failed and not was_in_first_start:
             self._successors.add(new)
-            transitions.restart([new], decision.delay_s)
+            restart_in_order([new], decision.delay_s)
             return
         siblings = [
             child
             for child in self._cell._ordered_children()
             if child in self._running and child not in self._successors
         ]
-        transitions.restart_group(
-            siblings, new, ActorStopped(old.address, reason), decision.delay_s
-        )
+        new.failures.restart_among(siblings, ActorStopped(old.address, reason), decision.delay_s)

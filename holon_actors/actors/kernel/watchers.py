@@ -50,7 +50,7 @@ class EndWaiter(WatcherBase):
 def reason_after_shutdown(ref: ActorRef[Any]) -> str:
     """Return how an actor has ended, for a caller whose own system has been shut down."""
     if isinstance(ref, CellBase):
-        return ref._reason or STOPPED
+        return ref.stop_reason or STOPPED
     return NODE_LOST
 
 

@@ -14,7 +14,7 @@ from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.pools import backlog
-from holon_actors.actors.kernel.pools.delivery import PoolPhase
+from holon_actors.actors.kernel.pools.delivery import Delivery, PoolPhase
 from holon_actors.actors.kernel.pools.pool_cell import PoolCell, PoolSettings
 from holon_actors.actors.kernel.pools.ref import PerNode
 from holon_actors.actors.kernel.pools.staffing import PoolWorker, Staffing
@@ -32,8 +32,10 @@ class NodeStaffing(Staffing):
 
     follows_hosts = True
 
-    def __init__(self, spec: Remote, pool: PoolCell, settings: PoolSettings) -> None:
-        super().__init__(pool, settings)
+    def __init__(
+        self, spec: Remote, pool: PoolCell, settings: PoolSettings, delivery: Delivery
+    ) -> None:
+        super().__init__(pool, settings, delivery)
         system = pool.system
         # The workers are spawned later, when nobody could catch an error, so they are checked now.
         check_remote(system, spec, settings.cls)
@@ -104,7 +106,7 @@ class NodeStaffing(Staffing):
         """Give workers to the eligible hosts that have none yet, and share out the backlog."""
         pool = self._pool
         self._is_update_due = False
-        if pool.stop_reason is not None or pool._phase is PoolPhase.DRAINED:
+        if pool.stop_reason is not None or self._delivery.phase is PoolPhase.DRAINED:
             return
         if self.members:
             self._staffed = {host: None for host in self._staffed if not host.is_gone}
@@ -115,10 +117,10 @@ class NodeStaffing(Staffing):
             self._staff([host for host in self._list_eligible_hosts() if host not in self._staffed])
         except Exception as error:  # noqa: BLE001  # `spawn` has no caller here to raise it to.
             pool._publish_failure(ActorFailed(pool, error, None, Directive.RESUME))
-        pool._delivery.share_backlog()
+        self._delivery.share_backlog()
 
     def update_routing(self) -> None:
-        if self._pool._delivery.is_shared and self._batch_timer is None:
+        if self._delivery.is_shared and self._batch_timer is None:
             # The workers of a host come and go together, and the backlog moves once for all. A
             # batch that has started ends with that update anyway.
             self._update_soon()
@@ -212,4 +214,4 @@ class NodeStaffing(Staffing):
         if host.is_gone and not host.is_leaving:
             lost = NodeUnreachable(cell.address, f"the link to its host {host.node} is lost")
         self._on_hosts_changed()
-        backlog.take_back(self._pool, cell, lost)
+        backlog.take_back(self._pool, self, self._delivery, cell, lost)

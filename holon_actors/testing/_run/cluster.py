@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any, Protocol, TypeAlias
 
 from holon_actors.actors._shutdown import ShutdownReport
-from holon_actors.actors.kernel.inspection.simulated import crash as crash_cell
+from holon_actors.actors.kernel.lifecycle.subtrees import crash as crash_cell
 from holon_actors.actors.kernel.watchers import EndWaiter
 from holon_actors.actors.system import ActorSystem
 from holon_actors.errors import ConfigError

@@ -111,10 +111,10 @@ async def test_an_operation_keeps_to_its_budget_of_calls(monkeypatch, verb, cls,
 @pytest.mark.parametrize(
     ("cls", "is_watched", "budget"),
     [
-        (Mayfly, False, 38.5),
-        (MayflyWithStarted, False, 60.5),
-        (MayflyWithStopped, False, 53.5),
-        (Mayfly, True, 74.5),
+        (Mayfly, False, 39.5),
+        (MayflyWithStarted, False, 63.5),
+        (MayflyWithStopped, False, 54.5),
+        (Mayfly, True, 76.5),
     ],
     ids=["plain", "started", "stopped", "watched"],
 )

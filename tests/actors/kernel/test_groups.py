@@ -129,9 +129,9 @@ async def test_groups_that_an_actor_has_left_are_not_remembered_with_it(
         system.groups.join(name, ref)
         system.groups.subscribe(name, ref)
         system.groups.leave(name, ref)
-        assert name in ref._rare.groups  # it subscribes still
+        assert name in ref.registrations.groups  # it subscribes still
         system.groups.unsubscribe(name, ref)
-    assert not ref._rare.groups
+    assert not ref.registrations.groups
 
 
 @pytest.mark.parametrize("scope", ["system", "cluster"])

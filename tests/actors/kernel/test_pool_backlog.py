@@ -8,7 +8,7 @@ from collections import deque
 import pytest
 
 from holon_actors import Bounded, Priority, Unbounded
-from holon_actors.actors.kernel.mailbox import is_pooled, make_queue, put_marker
+from holon_actors.actors.kernel.mailbox import Pooled, is_pooled, make_queue, put_marker
 from holon_actors.actors.kernel.pools.backlog import level, merge, take_pooled
 from holon_actors.actors.kernel.signals import Drained
 
@@ -16,7 +16,7 @@ MAILBOXES = [Unbounded(), Bounded(1000), Priority(lambda message: 0)]
 
 
 def pooled(*numbers):
-    return [(number, None, None, None, number) for number in numbers]
+    return [(number, None, None, Pooled(number, None)) for number in numbers]
 
 
 @pytest.mark.parametrize("mailbox", MAILBOXES)

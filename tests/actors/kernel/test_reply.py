@@ -211,7 +211,7 @@ async def test_a_deferred_reply_that_is_never_used_is_forgotten_with_its_ask(
     with pytest.raises(AskTimeout):
         await ref.ask(1, timeout=0.001)
     await iterations()
-    assert not ref._rare.deferred
+    assert not ref.side_work.deferred
 
 
 @pytest.mark.parametrize("dispatcher", ["loop", "thread"])

@@ -219,7 +219,7 @@ async def test_a_child_that_waits_in_send_does_not_delay_the_restart_of_its_pare
     await scene.reached("busy")
     kid.tell(do(("feed_parent", "first", "second")))
     await scene.noted("kid sends second")
-    await until(lambda: parent._uncommon().senders)
+    await until(lambda: parent.has_waiting_senders)
     scene.open("busy")
     await scene.noted("a got first")
     assert "kid stopped" in scene.notes
@@ -232,7 +232,7 @@ async def test_a_parent_stops_while_its_child_waits_in_send(scene: Scene, dispat
     parent.tell(do(("wait", "busy")))
     await scene.reached("busy")
     kid.tell(do(("feed_parent", "first", "second")))
-    await until(lambda: parent._uncommon().senders)
+    await until(lambda: parent.has_waiting_senders)
     parent.stop()
     scene.open("busy")
     assert await parent.wait_stopped() == "stopped"
@@ -248,7 +248,7 @@ async def test_a_parent_off_the_event_loop_restarts_while_its_child_waits_in_sen
     parent.tell(do(("wait", "busy"), ("fail",)))
     await scene.reached("busy")
     kid.tell(do(("feed_parent", "first", "second")))
-    await until(lambda: parent._uncommon().senders)
+    await until(lambda: parent.has_waiting_senders)
     scene.open("busy")
     await scene.noted("a got first")
     assert "kid stopped" in scene.notes

@@ -7,7 +7,6 @@ from contextlib import suppress
 import pytest
 
 from holon_actors import Actor, ActorFailed, ActorSystem, Directive, Remote
-from holon_actors.actors.kernel.inspection.backlog import oldest_arrival
 from holon_actors.testing import Simulation
 from tests.actors.kernel.narrators import ConcurrentQuitter, Quitter
 from tests.actors.kernel.scene import in_places
@@ -85,7 +84,7 @@ async def test_a_message_that_waits_for_a_slow_first_hook_has_its_time_of_arriva
         sleeper.tell("early")
         await asyncio.sleep(3)
         sleeper.tell("late")
-        assert round(system.clock() - oldest_arrival(sleeper)) == 3
+        assert round(system.clock() - sleeper.find_oldest_arrival()) == 3
 
 
 class Link(Actor):

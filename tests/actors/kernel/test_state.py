@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from holon_actors.actors.kernel.cells.state import TRANSITIONS, State
+from holon_actors.actors.kernel.cells.state import TRANSITIONS, Phase, State
 
 
 def test_every_state_has_its_row_and_only_the_last_has_no_way_out() -> None:
-    assert set(TRANSITIONS) == set(State)
+    assert set(TRANSITIONS) == {*State, *Phase}
     assert [state for state in State if not TRANSITIONS[state]] == [State.STOPPED]
 
 

@@ -12,7 +12,6 @@ import pytest
 from holon_actors import Actor, ActorStopped, ActorSystem, DeadLetter, Directive, OneForOne
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.state import State
-from holon_actors.actors.kernel.lifecycle.termination import finish
 from tests.actors.kit import Boom, Collector, Heard, HowMany, Scripted, ended, iterations
 from tests.actors.process.kit import Unstartable
 
@@ -21,8 +20,9 @@ def end_now(cell: Any) -> None:
     """Do what the event loop's thread may do between any two steps of a `tell` on another
     thread.
     """
-    cell._become(State.STOPPING)
-    finish(cell)
+    lifecycle = cell.lifecycle
+    lifecycle._become(State.STOPPING)
+    lifecycle.finish()
 
 
 class Overtaken(deque[Any]):
@@ -100,8 +100,8 @@ async def test_an_ended_actor_begins_nothing(system: ActorSystem) -> None:
     await iterations()
     gc.collect()  # a coroutine that was never awaited would complain now
     assert not begun
-    assert ref._rare is None or ref._rare.receive_timeout is None
-    assert other._rare is None or not other._rare.watchers
+    assert ref.side_work.receive_timer is None
+    assert not other.registrations.watchers
 
 
 async def test_children_of_a_failed_constructor_are_waited_for() -> None:

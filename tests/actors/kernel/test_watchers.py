@@ -32,7 +32,7 @@ async def test_it_gives_up_after_the_timeout_and_leaves_nothing(system: ActorSys
     ref: Any = system.spawn(Echo)
     with pytest.raises(TimeoutError):
         await ref.wait_stopped(0.001)
-    assert ref._rare.watchers == {}
+    assert ref.registrations.watchers == {}
 
 
 async def test_there_is_nobody_to_wait_for_at_an_unknown_address(system: ActorSystem) -> None:

@@ -679,7 +679,7 @@ async def test_a_paused_pool_pauses_new_workers_and_steps_lose_nothing(scene):
     await asyncio.sleep(5)
     workers = holding.mailboxes_of(pool)
     assert ([worker.depth for worker in workers], HANDLED) == ([5] * 4, [])
-    taken = holding.handle_next(workers[0])
+    taken = workers[0].handle_next()
     await scene.sim.node("a").shutdown()
     await asyncio.sleep(5)
     assert handled() in ([], [taken])

@@ -112,7 +112,7 @@ async def test_a_paused_actor_takes_single_steps() -> None:
         holding.hold(ref)
         first = ref.ask_future(Work(1))
         ref.tell(Work(2))
-        assert holding.handle_next(ref) == Work(1)
+        assert ref.handle_next() == Work(1)
         assert (await asyncio.wrap_future(first), ref.depth) == ("host", 1)
 
 

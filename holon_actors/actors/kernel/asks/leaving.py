@@ -16,8 +16,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel.cells.calls import get_stepping_call
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import has_cancelled_task
 from holon_actors.actors.kernel.mailbox import Envelope, opened
 from holon_actors.actors.kernel.message import CancellableRequest
 from holon_actors.actors.kernel.reasons import CALLER_LEFT
@@ -101,7 +99,7 @@ async def run_async(
     def cancel() -> None:
         nonlocal is_cancelled
         # `reply` ends the future too. And a second cancellation would end the method's cleanup.
-        if not (cell._replied or has_cancelled_task(cell)):
+        if not (cell.has_replied or cell.limit.has_cancelled_task):
             is_cancelled = task.cancel()
 
     try:
@@ -119,7 +117,7 @@ async def run_async(
 
 async def run_call(invoke: Function, actor: Actor, message: Any, sender: Any) -> Any:
     """Run the call of a concurrent method until its caller leaves."""
-    call = get_stepping_call(actor._cell)
+    call = actor._cell.calls.stepping
     assert call is not None
     method = invoke(actor, message, sender)
     if call.envelope[2] is None:
@@ -129,8 +127,8 @@ async def run_call(invoke: Function, actor: Actor, message: Any, sender: Any) ->
 
 def _find_open_ask(cell: Cell) -> Envelope | None:
     """Return the current message if it is a cancellable ask that the handler has not taken over."""
-    message, _, reply = envelope = opened(cell._current)
-    if reply is None or cell._replied or is_other_message_current(cell):
+    message, _, reply = envelope = opened(cell.current_item)
+    if reply is None or cell.has_replied or is_other_message_current(cell):
         return None
     return envelope if isinstance(message, CancellableRequest) else None
 
@@ -160,7 +158,7 @@ class _CallerWatch:
         cancel = self._cancel
         if cancel is None:
             return
-        if self._cell._dispatcher.on_loop and not self._steps.cr_running:
+        if self._cell.dispatcher.on_loop and not self._steps.cr_running:
             cancel()
         else:
             # Within a step of the method's own task, the cancellation could hit a later message.

@@ -1,11 +1,28 @@
 """Cells: the kernel's object for one actor, with its queue and state, for each way to run it.
 
-The modules:
+A cell is one object, because a system may have a million idle actors. Its class is built from
+*layers*, each with the fields of one subject and the rules for changing them:
 
-- Start with `cell`, which fills the mailbox. Its fields are in `cell_base` and `rare_fields`, and
-  its conditions in `state` and `flags`. `suspension` keeps it from taking any step.
-- A message: `handling` calls the handler, which `behaviours` can replace.
-- `@handler(concurrent=)`: `concurrent_methods` runs such methods, and `calls` keeps track of them.
+    tree            the name, the parent and the children
+    parts           the objects that own the lifecycle, the time limit, the calls and more
+    instance        the user's object, its handler and its context variables
+    current_work    the running handler or step, the `flags`, and the current message
+    cell_base       all that waits: the queue, the stash, signals and senders
+    cell            the methods of a reference, the turns, and the end of the actor
+
+Other code calls the operations of a layer or a part, and assigns none of their fields. Every layer
+is part of a `Cell`, which mypy does not know where a layer passes itself on.
+
+**The path of a plain message is the one exception.** It runs from `Cell.tell` and `Cell.ask`,
+through `dispatcher`, to `handling` and `CurrentWork._drive`. There, each call would add to the cost
+of every message. So that code uses the fields of all layers directly, and repeats small helpers.
+
+The other modules:
+
+- `state` has the table of the states. The parts `calls`, `side_work` with its `timers`, and
+  `registrations` are here, and the others in `holon_actors/actors/kernel/lifecycle/`.
+- A message: `handling` calls the handler, and `behaviours` has the types for observing that.
+- `@handler(concurrent=)`: `concurrent_methods` runs such methods.
 - Code that runs elsewhere: `thread_cell` and `proxy_cell`. For other nodes, see
   `holon_actors/actors/kernel/remote_children/`.
 - Pools: see `holon_actors/actors/kernel/pools/`.

@@ -1,4 +1,4 @@
-"""The states of an actor, and the allowed transitions.
+"""The states of an actor, the phases of a restart, and the table of their legal transitions.
 
                     +---------------------------+
                     v                           |
@@ -10,6 +10,9 @@ An actor is RUNNING when it is made. If it has a `started` hook, it turns to STA
 
 STARTING, RUNNING and RESTARTING turn to FAILED if a hook fails, or if a child *escalates*: passes
 its own failure on to this actor. STOPPED is final.
+
+The phase is independent of the state. For example, a sibling's failure makes an actor RETIRING
+while it is still RUNNING its last message. Only `Lifecycle` changes either.
 """
 
 from __future__ import annotations
@@ -30,14 +33,33 @@ class State(enum.Enum):
     __hash__ = object.__hash__  # members are singletons, and Enum's own hash is slow
 
 
+class Phase(enum.Enum):
+    """How far a restart has come with the old instance."""
+
+    ACTIVE = "active"  # No restart has begun to end the instance.
+    RETIRING = "retiring"  # The cell waits for the handler, the `restarting` hook or the children.
+    RETIRED = "retired"  # There is no instance, and the next one has not been started yet.
+
+
+# Python 3.11 takes as long to find a member in its class as to make a call. The code of a start
+# and a stop therefore uses these names.
+RUNNING = State.RUNNING
+STARTING = State.STARTING
+STOPPING = State.STOPPING
+HAS_STOPPED = State.STOPPED
+ACTIVE = Phase.ACTIVE
+
 # States in which an actor accepts no messages and spawns no children.
 ENDED = (State.STOPPING, State.STOPPED)
 
-TRANSITIONS: dict[State, tuple[State, ...]] = {
+TRANSITIONS: dict[State | Phase, tuple[State | Phase, ...]] = {
     State.STARTING: (State.RESTARTING, State.RUNNING, State.FAILED, State.STOPPING),
     State.RUNNING: (State.STARTING, State.FAILED, State.RESTARTING, State.STOPPING),
     State.FAILED: (State.RUNNING, State.RESTARTING, State.STOPPING),
     State.RESTARTING: (State.RESTARTING, State.RUNNING, State.FAILED, State.STOPPING),
     State.STOPPING: (State.STOPPED,),
     State.STOPPED: (),
+    Phase.ACTIVE: (Phase.RETIRING, Phase.RETIRED),  # A deferred actor has no instance to retire.
+    Phase.RETIRING: (Phase.RETIRED,),
+    Phase.RETIRED: (Phase.ACTIVE,),
 }

@@ -42,9 +42,4 @@ def find_component(cell: Cell) -> Cell | None:
 
     That is a component, the parent of keyed actors, or an actor that is hosted for another node.
     """
-    ancestor: Cell | None = cell
-    while ancestor is not None:
-        if ancestor._rare is not None and ancestor._rare.lifecycle.own_strategy is not None:
-            return ancestor
-        ancestor = ancestor.parent_cell
-    return None
+    return next((above for above in cell.with_ancestors() if above.own_strategy is not None), None)

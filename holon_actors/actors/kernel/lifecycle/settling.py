@@ -12,11 +12,11 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holon_actors.actors.kernel.cells.calls import Call, get_running_calls
 from holon_actors.actors.kernel.inspection.backlog import activity_of, is_idle, unread_items, walk
 from holon_actors.actors.kernel.inspection.tells import find_component, is_tell_of_program
 
 if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.calls import Call
     from holon_actors.actors.kernel.cells.cell import Cell
 
 ROUNDS_MAX = 16
@@ -114,9 +114,9 @@ def _has_tells(cell: Cell) -> bool:
 
 
 def _get_current_item(cell: Cell) -> object:
-    guard = None if cell._actor is None else cell._actor._holon_guard
+    guard = cell.state_guard
     return None if guard is not None and guard.handles_stored_work else cell.current_item
 
 
 def _list_told_calls(cell: Cell) -> list[Call]:
-    return [call for call in get_running_calls(cell) if is_tell_of_program(call.envelope, cell)]
+    return [call for call in cell.calls.running if is_tell_of_program(call.envelope, cell)]

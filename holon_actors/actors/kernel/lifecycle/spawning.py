@@ -15,12 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, get_origin
 
-from holon_actors.actors.errors import ActorLimitReached, ActorStopped, NameTaken
-from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.cells.flags import ELSEWHERE
-from holon_actors.actors.kernel.cells.state import ENDED
-from holon_actors.actors.kernel.lifecycle import hooks, transitions
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded
 from holon_actors.actors.kernel.remote_dispatcher import RemoteDispatcher
 from holon_actors.actors.kernel.running import has_started
@@ -29,7 +24,6 @@ from holon_actors.actors.kernel.supervision import OneForOne, Strategy
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
     from holon_actors.actors.placement.spec import Remote
-    from holon_actors.actors.system import ActorSystem
 
 
 _UNBOUNDED = Unbounded()
@@ -73,74 +67,43 @@ def spawn(
 ) -> Cell:
     """Make a child of `parent`. Raises TypeError (if `cls` is no actor class), `ConfigError`,
     `NameTaken`, `InvalidAddress`, `ActorLimitReached`, `ActorStopped` (if the parent is ending), or
-    what the constructor of `cls` raises. For an actor on a thread, call `constructed` afterwards.
+    what the constructor of `cls` raises. For an actor on a thread, call its `wait_constructed` too.
     """
-    check_class(cls)
+    given: object = cls
+    if not (isinstance(given, type) and hasattr(given, "_has_started_hook")):  # This saves a call.
+        check_class(given)
     system = parent.system
     name = options.name
-    if name is not None:
-        _check_free(parent, check_name(name))
-    if system._live >= system.max_actors:
-        _check_limit(parent)
-    if parent._state in ENDED:
-        raise ActorStopped(parent.address, "stopping")
-    parent._check_new_child()
+    parent.check_new_child(name)
 
-    kind = options.cell or _cell_kind(system, options.dispatcher)
+    kind = options.cell
+    if kind is None:
+        where: Any = options.dispatcher
+        is_remote = isinstance(where, RemoteDispatcher)
+        kind = where._cell_kind(system) if is_remote else system._platform.cell_kind(where)
     policy = options.supervision or _ONE_FOR_ONE
     mailbox = options.mailbox or _UNBOUNDED
     cell = kind(system, parent, name, cls, args, kwargs, mailbox, policy)
-    children = parent._children
-    if children is None:
-        children = parent._children = {}
-    key = cell._uid if name is None else name
-    children[key] = cell
-    system._live += 1
+    parent.adopt(cell)
     if system._placed is not None:
         _note_child(parent, cell)
     if options.own_strategy is not None:
-        transitions.set_own_strategy(cell, options.own_strategy)
+        cell.failures.use_own_strategy(options.own_strategy)
 
     if options.is_deferred:
-        transitions.defer(cell)
-        return cell
-    if cell._flags & ELSEWHERE:  # The cell makes its instance itself, for example in a thread.
-        cell._construct()
-        return cell
-    try:
-        hooks.build(cell)
-    except BaseException:
-        transitions.discard(cell)
-        raise
-    if cell._cls._has_started_hook:
-        transitions.start(cell)
+        cell.lifecycle.defer()
+    else:
+        cell.construct()
     return cell
 
 
 def _note_child(parent: Cell, child: Cell) -> None:
     """Record a new child for the moves of its ancestors, present or future."""
-    rare = parent._uncommon()
     # A `Supervisor` and a pool only replace children, which their next instance has too.
-    if has_started(parent) and not (parent._cls._orders_children or parent._keeps_children()):
-        rare.first_late_child = min(rare.first_late_child, child._uid)
-    if rare.gate is not None:
-        rare.gate.note_child(child)
-
-
-def _cell_kind(system: ActorSystem, dispatcher: str | Remote) -> Callable[..., Cell]:
-    """Return the factory for the cell. A `Remote` supplies its own, and the platform the others."""
-    if isinstance(dispatcher, RemoteDispatcher):
-        return dispatcher._cell_kind(system)
-    return system._platform.cell_kind(dispatcher)
-
-
-def constructed(cell: Cell) -> Cell:
-    """Return an actor that was spawned. Wait for its constructor first, if that runs in a thread,
-    and raise what it raises.
-    """
-    if cell._flags & ELSEWHERE:
-        cell._wait_constructed()
-    return cell
+    if has_started(parent) and not (parent.orders_children or parent.keeps_children):
+        parent.side_work.note_late_child(child.uid)
+    if parent.gate is not None:
+        parent.gate.note_child(child)
 
 
 def check_class(cls: Any) -> None:
@@ -163,17 +126,3 @@ def _wrong_class_text(cls: Any) -> str:
             "the arguments of the constructor after the class"
         )
     return f"spawn({name} object): the first argument must be a class derived from Actor"
-
-
-def _check_limit(parent: Cell) -> None:
-    """Raise `ActorLimitReached` if the users' actors alone have reached the limit. The system's own
-    actors are not limited.
-    """
-    system = parent.system
-    if parent is not system._own and system._users_actors() >= system.max_actors:
-        raise ActorLimitReached(parent.path, system.max_actors)
-
-
-def _check_free(parent: Cell, name: str) -> None:
-    if parent._child(name) is not None:
-        raise NameTaken(f"{parent.path}/{name}")

@@ -23,24 +23,25 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from functools import partial
-from operator import itemgetter
 from typing import TYPE_CHECKING, Any, cast
 
 from holon_actors.actors.kernel.asks.thread_asks import AskFuture, gathered
-from holon_actors.actors.kernel.cells.cell import Cell, admit_senders, wait_for_space
-from holon_actors.actors.kernel.cells.cell_base import ensure_queue
-from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
+    Pooled,
     Queue,
     QueueBase,
     extract,
     in_any_order,
     is_marker,
     is_pooled,
+    opened,
+    tag_of,
+    with_tag,
 )
-from holon_actors.actors.kernel.pools.delivery import PoolPhase, RoutedDelivery, give_up
-from holon_actors.actors.kernel.pools.staffing import PoolWorker
+from holon_actors.actors.kernel.pools.delivery import Delivery, PoolPhase, RoutedDelivery, give_up
+from holon_actors.actors.kernel.pools.staffing import PoolWorker, Staffing
 from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained
@@ -49,8 +50,11 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.pools.pool_cell import PoolCell
     from holon_actors.actors.kernel.remote_children.forwarding_cell import ForwardingCell
 
-# Returns a pooled item's number in the order of arrival.
-_arrival = itemgetter(4)
+
+def _arrival(item: Any) -> int:
+    """Return a pooled item's number in the order of arrival."""
+    pooled: Pooled = tag_of(item)
+    return pooled.arrival
 
 
 # --- moving messages between mailboxes ---
@@ -159,33 +163,34 @@ def _merged(present: list[Any], items: list[Any]) -> Iterator[Any]:
     yield from incoming
 
 
-def take_back(pool: PoolCell, worker: Cell, lost: BaseException | None) -> None:
+def take_back(
+    pool: PoolCell, staffing: Staffing, delivery: Delivery, worker: Cell, lost: BaseException | None
+) -> None:
     """Move the pool's messages from a worker that has just ended to the pool's own mailbox.
 
     `lost` is the error for the worker's other messages, if its host is lost.
     """
-    queue = ensure_queue(worker)
-    with pool._lock:
-        if pool._reason is None and not pool._delivery.is_broadcast:
-            merge(ensure_queue(pool), by_arrival(take_pooled(queue)))
-        pool._staffing.update_routing()
+    queue = worker.ensure_queue()
+    with delivery.lock:
+        if pool.stop_reason is None and not delivery.is_broadcast:
+            merge(pool.ensure_queue(), by_arrival(take_pooled(queue)))
+        staffing.update_routing()
     if lost is not None:
         for item in extract(queue, lambda item: not is_marker(item)):
             give_up(item, worker, NODE_LOST, lost)
 
 
-def has_backlog(pool: PoolCell) -> bool:
+def has_backlog(pool: PoolCell, staffing: Staffing) -> bool:
     """Return whether a message may still need another worker. Unable workers do not count."""
-    staffing = pool._staffing
     able_cells = (cell for cell in pool.child_cells if cell not in staffing.unable)
-    return bool(pool._queue or staffing.ending) or any(map(_has_pooled, able_cells))
+    return bool(pool.depth or staffing.ending) or any(map(_has_pooled, able_cells))
 
 
 def _has_pooled(cell: Cell) -> bool:
     """Return whether a worker has any of the pool's messages, in flight or in its mailbox."""
     if any(map(is_pooled, cast("ForwardingCell", cell).in_flight)):
         return True
-    return any(map(is_pooled, in_any_order(ensure_queue(cell))))
+    return any(map(is_pooled, in_any_order(cell.ensure_queue())))
 
 
 class BacklogDelivery(RoutedDelivery):
@@ -198,10 +203,10 @@ class BacklogDelivery(RoutedDelivery):
 
     def post(self, envelope: Envelope) -> None:
         pool = self._pool
-        with pool._lock:
+        with self.lock:
             workers = self.workers
-            if pool._phase is not PoolPhase.OPEN:
-                give_up(envelope, pool, STOPPED, pool._nobody_left())
+            if self.phase is not PoolPhase.OPEN:
+                give_up(envelope, pool, STOPPED, pool.make_closed_error())
             elif not workers:
                 Cell._post(pool, self._pooled(envelope))
             elif self.is_broadcast:
@@ -215,9 +220,9 @@ class BacklogDelivery(RoutedDelivery):
         pool = self._pool
         envelope = (message, sender, None)
         while True:  # Choose again if the workers change during the wait for space.
-            if pool._phase is not PoolPhase.OPEN or pool._reason is not None:
-                raise pool._nobody_left()
-            with pool._lock:
+            if self.phase is not PoolPhase.OPEN or pool.stop_reason is not None:
+                raise pool.make_closed_error()
+            with self.lock:
                 workers = self.workers
                 chosen = self.route(workers, message) if workers else ()
             if chosen and self.is_broadcast:
@@ -232,8 +237,8 @@ class BacklogDelivery(RoutedDelivery):
     async def _send_copy(self, cell: Cell, envelope: Envelope) -> None:
         """Send one worker its copy of a broadcast. If it has ended, that is a dead letter."""
         if not await self._enter(cell, envelope, None):
-            if self._pool._reason is not None or self._pool._phase is PoolPhase.DRAINED:
-                raise self._pool._nobody_left()
+            if self._pool.stop_reason is not None or self.phase is PoolPhase.DRAINED:
+                raise self._pool.make_closed_error()
             give_up(envelope, cell, STOPPED, cell._ended_error())
 
     async def _enter(
@@ -251,23 +256,21 @@ class BacklogDelivery(RoutedDelivery):
             return True
         while True:
             _, sender, _ = envelope
-            await wait_for_space(cell, sender)
-            queue = cell._queue
-            if queue is None or not cell.is_alive:
+            await cell.wait_for_space(sender)
+            if not cell.is_alive:
                 # Until the worker is gone, "consistent-hash" would only choose it again.
-                await transitions.until_gone(cell)
+                await cell.wait_ended()
                 return False
-            is_open = self._pool._phase is PoolPhase.OPEN
+            is_open = self.phase is PoolPhase.OPEN
             if workers is not None and (self.workers is not workers or not is_open):
-                admit_senders(cell)  # The free slot goes to the next sender.
+                cell.admit_senders()  # The free slot goes to the next sender.
                 return False
             # The append fails if another thread has taken the slot.
-            if queue.append(self._pooled(envelope)) is None:
-                cell._schedule()
+            if cell.offer(self._pooled(envelope)):
                 return True
 
     def update_routing(self) -> None:
-        staffing = self._pool._staffing
+        staffing = self._staffing
         workers = self._list_able()
         if self.is_shared and staffing.starting:
             # A slow start, such as loading a model, must not delay what others could handle.
@@ -275,7 +278,7 @@ class BacklogDelivery(RoutedDelivery):
             workers = ready or workers
         elif not self.is_shared and not self.is_broadcast:
             workers = (*staffing.ending.values(), *workers)
-        with self._pool._lock:
+        with self.lock:
             if workers != self.workers:
                 self.workers = workers
             # The staffing has a shared backlog evened out later, once for all workers of a host.
@@ -286,17 +289,17 @@ class BacklogDelivery(RoutedDelivery):
     def share_backlog(self) -> None:
         """Give each message without a worker to one, and even out the mailboxes if allowed."""
         pool = self._pool
-        with pool._lock:
+        with self.lock:
             workers = self.workers
             has_changed = workers is not self._routed
             self._routed = workers
-            if not workers or pool._reason is not None:
+            if not workers or pool.stop_reason is not None:
                 return
-            if not has_changed and not pool._queue:
+            if not has_changed and not pool.depth:
                 return
             items = self._take_unserved(workers)
             if self.is_shared:
-                level([ensure_queue(worker.cell) for worker in workers], items)
+                level([worker.cell.ensure_queue() for worker in workers], items)
             elif self.is_broadcast:
                 for item in items:
                     _broadcast(workers, item)
@@ -307,18 +310,17 @@ class BacklogDelivery(RoutedDelivery):
             changed_cells += pool.child_cells
         for cell in changed_cells:
             if not cell.has_stopped:
-                cell._after_messages()
-                cell._reschedule()
+                cell.follow_mailbox()
 
     def _take_unserved(self, workers: tuple[PoolWorker, ...]) -> list[Any]:
         """Take the messages that have no worker, or one that is no longer among `workers`."""
-        staffing = self._pool._staffing
-        items = take_pooled(ensure_queue(self._pool))
+        staffing = self._staffing
+        items = take_pooled(self._pool.ensure_queue())
         if not self.is_broadcast:
             takers = {id(worker.cell) for worker in workers}  # A cell's own hash is much slower.
             for cell in (*staffing.ending, *staffing.unable, *staffing.starting):
                 if id(cell) not in takers:
-                    items += take_pooled(ensure_queue(cell))
+                    items += take_pooled(cell.ensure_queue())
         return by_arrival(items)
 
     def _share_by_key(self, workers: tuple[PoolWorker, ...], items: list[Any]) -> None:
@@ -329,24 +331,23 @@ class BacklogDelivery(RoutedDelivery):
             (worker,) = self.route(workers, message)
             shares.setdefault(worker.cell, []).append(item)
         for cell, share in shares.items():
-            merge(ensure_queue(cell), share)
+            merge(cell.ensure_queue(), share)
 
 
 def _broadcast(workers: Sequence[PoolWorker], item: Any) -> None:
     """Give each worker a pooled item. An ask gets the list of their replies, or the first error."""
-    message, sender, reply, *rest = item
+    message, sender, reply = opened(item)
     if reply is None:
         for worker in workers:
             worker.cell._post(item)
         return
     parts = [AskFuture() for _ in workers]
     combined = gathered(parts)
-    system = workers[0].cell.system
-    combined.add_done_callback(partial(system._on_loop, _pass_outcome, reply))
+    dispatcher = workers[0].cell.dispatcher
+    combined.add_done_callback(partial(dispatcher.call_on_loop, _pass_outcome, reply))
     for worker, part in zip(workers, parts, strict=True):
-        copy: Any = (message, sender, part, *rest)
-        worker.cell._post(copy)
-    system._on_loop(reply.add_done_callback, lambda _: combined.cancel())
+        worker.cell._post(with_tag((message, sender, part), tag_of(item)))
+    dispatcher.call_on_loop(reply.add_done_callback, lambda _: combined.cancel())
 
 
 def _pass_outcome(reply: Any, combined: Future[Any]) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import threading
 from collections.abc import Awaitable, Callable, Sequence
 from enum import IntEnum
 from functools import partial
@@ -18,9 +19,9 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.asks.thread_asks import reject_anywhere
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.mailbox import Envelope, opened
+from holon_actors.actors.kernel.mailbox import Envelope, Pooled, opened
 from holon_actors.actors.kernel.pools.routing import Router, make_router
-from holon_actors.actors.kernel.pools.staffing import PoolWorker
+from holon_actors.actors.kernel.pools.staffing import PoolWorker, Staffing
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal
@@ -44,6 +45,9 @@ class Delivery:
     def __init__(self, pool: PoolCell, settings: PoolSettings) -> None:
         self._pool = pool
         self._arrivals = count()
+        self.phase = PoolPhase.OPEN
+        # Held from the choice of a worker until it has the message, as any thread may send one.
+        self.lock = threading.RLock()
         self.route: Router[PoolWorker] = make_router(
             settings.routing, settings.key, pool.system.rng, pool._key_failed
         )
@@ -53,6 +57,28 @@ class Delivery:
         self.workers: tuple[PoolWorker, ...] = ()  # The routing chooses among these.
         # The workers that wait for a message from the pool's queue, the longest waiting first.
         self.free: dict[Cell, None] = {}
+
+    def follow(self, staffing: Staffing) -> None:
+        """Deliver to the workers of `staffing`, which reports their changes to this object."""
+        self._staffing = staffing
+
+    def enter_phase(self, phase: PoolPhase) -> bool:
+        """Move on to a phase. Return False if the pool has reached it before."""
+        with self.lock:
+            is_new = phase > self.phase
+            if is_new:
+                self.phase = phase
+            return is_new
+
+    def start_drain(self) -> None:
+        """Have the pool drain its workers, unless it has begun to."""
+        if self.enter_phase(PoolPhase.DRAINING):
+            self._pool.dispatcher.call_on_loop(self._pool.drain_workers)
+
+    def forget_workers(self) -> None:
+        """Route to no worker any more."""
+        with self.lock:
+            self.workers = ()
 
     def post(self, envelope: Envelope) -> None:
         """Deliver a message without waiting."""
@@ -64,7 +90,7 @@ class Delivery:
 
     def close(self) -> None:
         """Take no further message, as the pool is to drain."""
-        self._pool._start_drain()
+        self.start_drain()
 
     def count_waiting(self) -> int:
         """Return the number of messages that wait for any worker."""
@@ -91,11 +117,11 @@ class Delivery:
         return True
 
     def _pooled(self, envelope: Envelope) -> Any:
-        """Return the pooled item for a message: its envelope, trace and arrival number."""
-        tracer = self._pool.system._tracer
+        """Return the pooled item for a message: its envelope, with the tag `Pooled`."""
+        tracer = self._pool.dispatcher.tracer
         trace = None if tracer is None else tracer.sender_span()
         sampled = trace if trace is not None and trace.sampled else None
-        return (*envelope, sampled, next(self._arrivals))
+        return (*envelope, Pooled(next(self._arrivals), sampled))
 
 
 def give_up(item: Any, recipient: Cell, reason: str, error: BaseException) -> None:
@@ -112,7 +138,7 @@ class RoutedDelivery(Delivery):
 
     def _list_able(self) -> tuple[PoolWorker, ...]:
         """Return the members that can start, or all members if none can."""
-        staffing = self._pool._staffing
+        staffing = self._staffing
         members = tuple(staffing.members.values())
         if not staffing.unable:
             return members
@@ -124,7 +150,7 @@ class RoutedDelivery(Delivery):
         """Await `send`, which may wait for room in the worker's mailbox. Returns False instead if
         the worker keeps failing to start, as it would never have room.
         """
-        if worker.cell in self._pool._staffing.unable and worker not in self.workers:
+        if worker.cell in self._staffing.unable and worker not in self.workers:
             return False
         if not worker.cell.has_backpressure:
             await send()
@@ -142,7 +168,7 @@ class RoutedDelivery(Delivery):
 
     def _end_futile_waits(self) -> None:
         """Wake the senders that wait for space at a worker that cannot start."""
-        staffing = self._pool._staffing
+        staffing = self._staffing
         for cell in staffing.unable:
             worker = staffing.members.get(cell) or staffing.removed.get(cell)
             if worker is not None and worker not in self.workers:
@@ -160,7 +186,7 @@ class DirectDelivery(RoutedDelivery):
     def post(self, envelope: Envelope) -> None:
         message, sender, _ = envelope
         pool = self._pool
-        with pool._lock:
+        with self.lock:
             if not self.workers:
                 pool.system.dead_letter(message, sender, pool, STOPPED)
                 return
@@ -169,9 +195,9 @@ class DirectDelivery(RoutedDelivery):
 
     def choose(self, message: Any) -> Sequence[PoolWorker]:
         """Return the workers that get a message. Raises `ActorStopped` if the pool has none."""
-        with self._pool._lock:
+        with self.lock:
             if not self.workers:
-                raise self._pool._nobody_left()
+                raise self._pool.make_closed_error()
             return self.route(self.workers, message)
 
     async def send(self, message: Any, sender: ActorRef[Any] | None) -> None:
@@ -187,16 +213,16 @@ class DirectDelivery(RoutedDelivery):
         try:
             return await self._send_while_able(worker, partial(worker.cell.send, message, sender))
         except ActorStopped:
-            if self._pool._reason is not None or not self.workers or worker in self.workers:
+            if self._pool.stop_reason is not None or not self.workers or worker in self.workers:
                 raise
             return False
 
     def update_routing(self) -> None:
-        with self._pool._lock:
-            self.workers = self._list_able() if self._pool._phase is PoolPhase.OPEN else ()
+        with self.lock:
+            self.workers = self._list_able() if self.phase is PoolPhase.OPEN else ()
         self._end_futile_waits()
 
     def close(self) -> None:
-        with self._pool._lock:
+        with self.lock:
             self.workers = ()
             super().close()

@@ -16,13 +16,15 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.flags import HELD
 from holon_actors.actors.kernel.handlers import find_concurrent_method
-from holon_actors.actors.kernel.lifecycle import spawning, transitions
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import DEFAULT_S
+from holon_actors.actors.kernel.lifecycle import spawning
+from holon_actors.actors.kernel.lifecycle.ordering import restart_in_order
+from holon_actors.actors.kernel.lifecycle.stop_limit import DEFAULT_S
 from holon_actors.actors.kernel.pools.ref import PerNode, is_count
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
+    from holon_actors.actors.kernel.pools.delivery import Delivery
     from holon_actors.actors.kernel.pools.pool_cell import PoolCell, PoolSettings
 
 # The shortest and the longest time between two checks whether a removed worker is idle.
@@ -51,7 +53,7 @@ class PoolWorker:
         Work of `pipe_to_self` delays the stop by at most `DEFAULT_S` seconds after the removal.
         """
         cell = self.cell
-        if cell.has_work or self.waits or cell._uncommon().senders:
+        if cell.has_work or self.waits or cell.has_waiting_senders:
             return False
         return not cell._has_pipes() or now - self.removed_at >= DEFAULT_S
 
@@ -59,8 +61,8 @@ class PoolWorker:
 class Removal:
     """The result of `resize`. Awaiting it, which is optional, waits for the removed workers."""
 
-    def __init__(self, pool: PoolCell) -> None:
-        self._members = pool._staffing.members
+    def __init__(self, pool: PoolCell, staffing: Staffing) -> None:
+        self._members = staffing.members
         self._cells = [cell for cell in pool.child_cells if cell not in self._members]
 
     def __await__(self) -> Generator[Any, None, None]:
@@ -75,8 +77,9 @@ class Staffing:
 
     follows_hosts: ClassVar[bool] = False
 
-    def __init__(self, pool: PoolCell, settings: PoolSettings) -> None:
+    def __init__(self, pool: PoolCell, settings: PoolSettings, delivery: Delivery) -> None:
         self._pool = pool
+        self._delivery = delivery
         self._settings = settings
         self._size = self.check_size("spawn_pool", settings.size)
         self._idle_check: asyncio.TimerHandle | None = None
@@ -148,24 +151,25 @@ class Staffing:
             name, settings.mailbox, settings.dispatcher, None, kind, is_deferred
         )
         cell = spawning.spawn(pool, settings.cls, settings.args, settings.kwargs or None, options)
-        cell._flags |= pool._flags & HELD
+        if pool.has_flag(HELD):
+            cell.pause(HELD)
         if is_deferred:
-            transitions.restart([cell])
+            restart_in_order([cell])
         else:
-            spawning.constructed(cell)
+            cell.wait_constructed()
         return cell
 
     def _admit(self, worker: PoolWorker) -> None:
         """Make a member of a worker that is new, or that `resize` has removed."""
         self.removed.pop(worker.cell, None)
         worker.removed_at = math.inf
-        if worker.cell._reason is None:
+        if worker.cell.stop_reason is None:
             self.members[worker.cell] = worker
-        self._pool._delivery.admit(worker.cell)
+        self._delivery.admit(worker.cell)
 
     def update_routing(self) -> None:
         """Have the messages follow a change of the members."""
-        self._pool._delivery.update_routing()
+        self._delivery.update_routing()
 
     def forget(self, cell: Cell) -> bool:
         """Drop a worker that has started to stop. Return whether it was a member."""
@@ -183,9 +187,7 @@ class Staffing:
             self._idle_check.cancel()
         waited_s = system.clock() - max(worker.removed_at for worker in self.removed.values())
         delay_s = min(max(waited_s / 10, IDLE_CHECK_S), _IDLE_CHECK_MAX_S)
-        self._idle_check = system.loop.call_later(
-            delay_s, self._stop_idle_removed, context=system._context.copy()
-        )
+        self._idle_check = self._pool.dispatcher.call_later(delay_s, self._stop_idle_removed)
 
     def _stop_idle_removed(self) -> None:
         self._idle_check = None
@@ -196,9 +198,9 @@ class Staffing:
             is_remote_and_active = cell.node is not None and cell._has_pipes()
             if is_remote_and_active and find_concurrent_method(self._settings.cls) is not None:
                 # A host reports concurrent calls as pipes. This stop gives them all their time.
-                transitions.request_stop(cell)
+                cell.lifecycle.request_stop()
             else:
-                transitions.stop(cell, STOPPED)
+                cell.lifecycle.stop(STOPPED)
         if self.removed:
             self._check_removed_later()
 

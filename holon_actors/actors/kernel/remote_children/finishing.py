@@ -22,11 +22,9 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel.cells.calls import cancel_calls
 from holon_actors.actors.kernel.cells.flags import WAITING
 from holon_actors.actors.kernel.inspection.backlog import walk
-from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import cancel_task, note_cancelled_work
+from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.remote_children.gate import split_tells
 from holon_actors.actors.kernel.remote_children.subtree_work import MEANWHILE, OpenWork, SubtreeWork
 
@@ -66,7 +64,7 @@ class Finishing:
     def check_soon(self) -> None:
         """Check the open work before the actor takes its next message."""
         if not self.is_over:
-            transitions.due(self._cell, self._check)
+            self._cell.lifecycle.take_when_free(self._check)
 
     def close(self) -> None:
         """Give the actor the held items, and let it continue unless its instance ends."""
@@ -74,7 +72,7 @@ class Finishing:
         self._stop_checking()
         is_ending = not cell.keeps_instance
         if not is_ending:
-            cell._flags &= ~WAITING
+            cell.unpause(WAITING, reschedules=False)
         self.work.close(is_ending=is_ending)
         cell._reschedule()
 
@@ -118,12 +116,12 @@ class Finishing:
     def _cancel_work(self, limit_s: float) -> None:
         cell = self._cell
         problem = f"has not finished within {limit_s:g} s: its work is cancelled"
-        cell.system._log.stop_overdue(cell, f"{problem}; `shutdown=` sets this time")
-        note_cancelled_work(cell)
+        cell.limit.warn(f"{problem}; `shutdown=` sets this time")
+        cell.limit.note_cancelled_work()
 
     def _finish(self) -> None:
         self._stop_checking()
-        self._cell._flags |= WAITING
+        self._cell.pause(WAITING)
         self._on_finished()
 
     def _stop_checking(self) -> None:
@@ -207,7 +205,7 @@ class GuestFinishing(Finishing):
         self._fetch_more()
         # The tells before an ask go with it, to keep the order of each sender.
         for count in range(len(self.held), 0, -1):
-            _, _, reply, *_ = self.held[count - 1]
+            _, _, reply = opened(self.held[count - 1])
             if reply is not None:
                 self.work.round_of_home = MEANWHILE
                 self._release(self.held[:count], keep=self.held[count:])
@@ -215,10 +213,10 @@ class GuestFinishing(Finishing):
 
     def _may_answer(self, tells: list[Any], others: list[Any]) -> bool:
         """Return whether the guest may get its answers from such tells, without the other items."""
-        if any(sender is None for _, sender, *_ in others):
+        if any(sender is None for _, sender, _ in map(opened, others)):
             self._has_anonymous_asks = True
         if self._has_anonymous_asks:  # The next tell without a sender would wait behind those.
-            return any(sender is not None for _, sender, *_ in tells)
+            return any(sender is not None for _, sender, _ in map(opened, tells))
         return bool(tells)
 
     def _is_waiting(self, open_work: OpenWork) -> bool:
@@ -262,13 +260,13 @@ class GuestFinishing(Finishing):
         if is_handling or self.work.has_open_work():
             self._cancel_work(limit_s)
         self._finish()
-        cancel_calls(cell)
+        cell.calls.cancel_all()
         if is_handling:
-            cancel_task(cell)
+            cell.limit.cancel_task()
 
 
 def has_open_work(guest: GuestCell) -> bool:
     """Return whether ending the instance of a guest now would lose work."""
     if guest.finishing is not None:
         return guest.finishing.work.has_open_work()
-    return any(cell._owed_replies() or cell._has_handler_pipes() for cell in walk(guest))
+    return any(cell.has_unfinished_requests() for cell in walk(guest))

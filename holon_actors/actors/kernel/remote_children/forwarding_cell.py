@@ -20,18 +20,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.cells.cell_base import CellBase, ensure_queue
+from holon_actors.actors.kernel.cells.cell_base import CellBase
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
 from holon_actors.actors.kernel.cells.proxy_cell import ProxyCell
-from holon_actors.actors.kernel.cells.rare_fields import Drain
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.inspection.holding import is_held
-from holon_actors.actors.kernel.lifecycle import hooks, transitions
 from holon_actors.actors.kernel.lifecycle.ordering import is_ready
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import mark_abandoned, set_drain
-from holon_actors.actors.kernel.mailbox import Envelope, is_marker
+from holon_actors.actors.kernel.lifecycle.stop_limit import Drain
+from holon_actors.actors.kernel.mailbox import Envelope, is_marker, opened
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained
 
@@ -40,10 +37,10 @@ class ForwardingCell(ProxyCell):
     """Passes messages on while there are `free_slots`. A subclass adds the connection."""
 
     runs_on_loop = False  # The dispatcher starts no traces for this cell.
+    runs_elsewhere = True
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._flags = ELSEWHERE
         # The task of the hook that waits for the real instance to start.
         self._starter: asyncio.Task[Any] | None = None
 
@@ -75,12 +72,9 @@ class ForwardingCell(ProxyCell):
 
     # --- turns ---
 
-    def _construct(self) -> None:
-        hooks.build(self)
-        transitions.start(self)
-
-    def _wait_constructed(self) -> None:
-        """Return at once: an error of the constructor goes to the supervisor."""
+    def construct(self) -> None:
+        self.build_instance()
+        self.lifecycle.start()
 
     def _post(self, envelope: Envelope) -> None:
         dispatcher = self._dispatcher
@@ -89,7 +83,7 @@ class ForwardingCell(ProxyCell):
             self._flags == ELSEWHERE
             and not self._queue
             and dispatcher.on_loop
-            and self.system._tracer is None
+            and self._dispatcher.tracer is None
             and self.free_slots > 0
             and dispatcher.may_run_now()
         ):
@@ -150,17 +144,16 @@ class ForwardingCell(ProxyCell):
     def put_back_all(self, items: Sequence[Any]) -> None:
         """Put items that were passed on, but not handled, back at the head of the mailbox."""
         if items:
-            ensure_queue(self).extendleft(reversed(items))
-            message_count = sum(not is_marker(item) for item in items)
-            self._processed = max(0, self._processed - message_count)
+            self.put_back_taken(items)
             on_change = self._uncommon().on_change
             if on_change is not None:
                 on_change()
 
     def leave_reply(self) -> None:
         """Keep the end of the proxy's handler from replying to the current ask."""
-        reply = self._current[2]
-        self._replied = reply is not None
+        _, _, reply = opened(self._current)
+        if reply is not None:
+            self.take_over_reply()
 
     def stop_if_drained(self) -> None:
         """Carry out a pending `stop(drain=True)` while there is no real instance.
@@ -171,7 +164,7 @@ class ForwardingCell(ProxyCell):
             if not is_marker(item):
                 return
             if isinstance(item[0], Drained):
-                transitions.request_stop(self)
+                self.lifecycle.request_stop()
                 return
 
     # --- the lifecycle ---
@@ -197,60 +190,49 @@ class ForwardingCell(ProxyCell):
 
     def restart_group(self) -> Sequence[Cell]:
         """Return this actor and the siblings that restart with it, in start order."""
-        parent = self._parent
-        assert parent is not None
-        strategy = transitions.strategy_for(self)
-        if strategy.restarts_only_the_failed:
-            return [self]
-        children = parent._ordered_children()
-        siblings = [child for child in children if transitions.own_strategy(child) is None]
-        return strategy.affected(siblings, self)
+        return self.failures.strategy.affected(self.failures.list_siblings(), self)
 
     @property
     def can_restart_now(self) -> bool:
         """True if all actors of `restart_group` run normally, and a restart would stop none."""
         return all(
-            is_ready(cell) and not (cell.is_ending or cell._lifecycle.temporary or is_held(cell))
+            is_ready(cell) and not (cell.is_ending or cell.failures.is_temporary or is_held(cell))
             for cell in self.restart_group()
         )
 
     def allow_for_drain(self, seconds: float) -> None:
         """Give the current instance this time to end, unless it has a `shutdown` of its own."""
-        if self._is_active:
-            set_drain(self, Drain(seconds))
-
-    def regain_instance(self, proxy: Actor | None) -> None:
-        """Undo `lose_instance`, as the proxy is going to start another real instance."""
-        self._actor = proxy
+        if self._life.is_active:
+            self.limit.allow_for_drain(Drain(seconds))
 
     def fail_at(self, error: BaseException, message: Envelope | None) -> None:
         """Report a failure of the real instance, with the message that caused it, if any."""
-        if self._is_active:
+        if self._life.is_active:
             self.fail_aside(error, message)
         else:
             self.report_error(error, message)
 
     def report_error(self, error: BaseException, message: Envelope | None) -> None:
         """Publish an error of a real instance that ends anyway."""
-        transitions.report_late_error(self, error, None if message is None else message[0])
+        self.failures.report_late_error(error, None if message is None else message[0])
 
     def fail_without_instance(self, error: BaseException) -> None:
         """Fail because the real instance is out of reach. RESUME then acts like RESTART."""
-        if self._is_active:
+        if self._life.is_active:
             self._cancel_start()
-            mark_abandoned(self)
-            transitions.fail(self, error)
+            self.lifecycle.note_abandoned_code()
+            self.failures.fail(error)
             self._reschedule()
 
     def restart_for(self, error: BaseException) -> None:
         """Restart without a failure, unless a restart or a stop is due anyway."""
         if self.keeps_instance:
-            transitions._restart_failed(self, error, None, 0.0)
+            self.failures.restart(error, None, 0.0)
 
-    def _become(self, state: State) -> None:
-        is_resumed = self._state is State.FAILED and state is State.RUNNING
-        super()._become(state)
-        if is_resumed:
+    def note_state(self, previous: State) -> None:
+        state = self.state
+        super().note_state(previous)
+        if previous is State.FAILED and state is State.RUNNING:
             self._resumed()
         elif state is State.STOPPED:
             self._ended()

@@ -14,19 +14,16 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from holon_actors.actors.kernel.cells.cell_base import ensure_queue
-from holon_actors.actors.kernel.cells.flags import ELSEWHERE
-from holon_actors.actors.kernel.lifecycle.termination import reject_item
 from holon_actors.actors.kernel.mailbox import (
     QueueBase,
     capacity_of,
     copy_of,
-    enveloped,
     extract,
     in_any_order,
     is_marker,
     is_pooled,
     is_timer_message,
+    opened,
     put_marker,
     put_own,
 )
@@ -60,22 +57,21 @@ class Gate(QueueBase):
         self._asks: dict[int, _Arrival] = {}  # The asks that were taken, by the id of the future.
         self._is_removed = False
         self._lock = threading.RLock()  # Any thread may send a message.
-        self._queue = ensure_queue(cell)
+        self._queue = cell.ensure_queue()
         self.capacity = capacity_of(self._queue)
         self.waits = cell.has_backpressure
         self.reorders = isinstance(self._queue, QueueBase) and self._queue.reorders
-        cell._queue = self
-        cell._uncommon().gate = self
+        cell.replace_queue(self, gate=self)
 
     def remove(self) -> None:
         """Give the actor the held items and its own queue."""
         self._is_removed = True
         self.release()
-        cell = self.cell
         # Two moves may overlap, and then the gate of one wraps that of the other.
-        while isinstance(cell._queue, Gate) and cell._queue._is_removed:
-            cell._queue = cell._queue._queue
-        cell._uncommon().gate = cell._queue if isinstance(cell._queue, Gate) else None
+        queue = self.cell._queue
+        while isinstance(queue, Gate) and queue._is_removed:
+            queue = queue._queue
+        self.cell.replace_queue(queue, gate=queue if isinstance(queue, Gate) else None)
 
     # --- causes ---
 
@@ -96,7 +92,12 @@ class Gate(QueueBase):
         """Free the items that are handled, and answered if they are asks."""
         cell = self.cell
         with self._lock:
-            items = (*in_any_order(self._queue), cell._current, *cell._uncommon().stash, *self.held)
+            items = (
+                *in_any_order(self._queue),
+                cell.current_item,
+                *cell.list_stashed(),
+                *self.held,
+            )
             for key in self._arrivals.keys() - map(id, items):
                 del self._arrivals[key]
         for key, ask in self._asks.copy().items():
@@ -120,7 +121,7 @@ class Gate(QueueBase):
 
     def hold_unread(self) -> None:
         """Hold back the background items that are in the queue already."""
-        is_read_by_thread = self.cell._flags & ELSEWHERE and self.cell.is_busy
+        is_read_by_thread = self.cell.runs_elsewhere and self.cell.is_busy
         # A marker must stay behind all earlier messages.
         if not is_read_by_thread and not any(map(is_marker, in_any_order(self._queue))):
             with self._lock:
@@ -145,9 +146,7 @@ class Gate(QueueBase):
         self._reject(items)
 
     def _reject(self, items: list[Any]) -> None:
-        for item in items:
-            if not is_timer_message(item):
-                reject_item(self.cell, item)
+        self.cell.reject_items(item for item in items if not is_timer_message(item))
 
     def _put_back(self, items: list[Any]) -> None:
         if self.cell.has_stopped:
@@ -176,7 +175,8 @@ class Gate(QueueBase):
     # --- the methods of a queue ---
 
     def append(self, item: Any, /) -> Any:
-        envelope = enveloped(item)  # Unlike a bare message, an envelope has an id of its own.
+        # Unlike a bare message, an envelope has an id of its own.
+        envelope = item if type(item) is tuple else opened(item)
         with self._lock:
             return self._queue.append(envelope) if self._admit(envelope) else None
 
@@ -187,7 +187,7 @@ class Gate(QueueBase):
 
     def mark(self, marker: Any, /, *, last: bool) -> Any:
         sender = marker[1]
-        held_senders = [held_sender for _, held_sender, *_ in map(enveloped, self.held)]
+        held_senders = [held_sender for _, held_sender, _ in map(opened, self.held)]
         if last or sender in held_senders:
             self.release()  # A stop or a `Terminated` must not overtake those messages.
         return put_marker(self._queue, marker, last=last)
@@ -198,7 +198,7 @@ class Gate(QueueBase):
             # The kernel takes an item in the context in which it then calls the handler.
             self.cause = self._cause_of_handler(item)
             current_cause.set(self.cause)
-            reply = enveloped(item)[2]
+            reply = opened(item)[2]
             if reply is not None:
                 self._asks[id(reply)] = _Arrival(item, self.cause)
         return item
@@ -243,7 +243,7 @@ def split_tells(items: list[Any]) -> tuple[list[Any], list[Any]]:
     others: list[Any] = []
     askers = set()
     for index, item in enumerate(items):
-        message, sender, reply = enveloped(item)[:3]
+        message, sender, reply = opened(item)
         if isinstance(message, Drained):
             return tells, others + items[index:]
         if reply is not None:

@@ -29,12 +29,8 @@ from typing import Any, Protocol, cast
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.flags import BUSY
-from holon_actors.actors.kernel.cells.rare_fields import Phase
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.events import ActorFailed
-from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.overdue import start_limit
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_shutdown, set_timer
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
     OwnSource,
@@ -194,7 +190,7 @@ class GuestCell(Cell):
         self.inbox = self._queue = GuestInbox(self._dispatcher.clock, self._announce_news)
         self.inbox.capacity = home.stash_capacity  # This limits only the stash, not `append`.
         self._uncommon().stash = _Stash(self.inbox)
-        self._attended = True  # Have `_after_messages` run after each turn, to report to home.
+        self.report_turns()  # Have `_after_messages` run after each turn, to report to home.
         # The error and the message of a failure about which home has not decided yet.
         self._own_failure: tuple[BaseException, Any] | None = None
 
@@ -324,9 +320,9 @@ class GuestCell(Cell):
         self.inbox.keep(envelope)
         super().put_back(envelope)  # type: ignore[misc]
 
-    def _put_back_current(self) -> None:
+    def put_back_current(self) -> None:
         self.inbox.keep(self._current)
-        super()._put_back_current()
+        super().put_back_current()
 
     def _announce_news(self) -> None:
         """Have the event loop report the handled messages soon. Any thread may call this."""
@@ -419,7 +415,7 @@ class GuestCell(Cell):
     def _unstash(self) -> None:
         finishing = self.finishing
         if finishing is not None:  # The stashed messages would start new work too.
-            self.system._on_loop(finishing.check_soon)
+            self._dispatcher.call_on_loop(finishing.check_soon)
         super()._unstash()
 
     # --- watches ---
@@ -446,46 +442,40 @@ class GuestCell(Cell):
 
     # --- the lifecycle, as home orders it ---
 
-    @property
-    def is_retired(self) -> bool:
-        """True between two instances."""
-        return self._lifecycle.phase is Phase.RETIRED
-
     def start_instance(self, cause: BaseException | None) -> None:
         """Give a retired guest its next instance. `cause` is the error of a restart."""
         own_failure, self._own_failure = self._own_failure, None
-        set_shutdown(self, None)
+        self.limit.set_total(None)
         if cause is not None:
             error, message = own_failure or (cause, None)
-            transitions.set_cause(self, error, message)
-        transitions._start_instance(self)
+            self.lifecycle.continue_after_move(error, message)
+        self.lifecycle.start_instance()
 
     def retire(self, cause: BaseException) -> None:
         """End the instance for a restart, after its current message."""
         error, message = self._own_failure or (cause, None)
-        transitions.set_cause(self, error, message)
-        transitions._retire(self)
+        self.lifecycle.continue_after_move(error, message)
+        self.lifecycle.retire()
         self.stop_finishing()
 
     def resume(self) -> None:
         """Continue after a failure."""
         self._own_failure = None
-        if self._state is State.FAILED and self._actor is not None and not self.is_ending:
-            transitions.resume(self)
+        if self.state is State.FAILED and self._actor is not None and not self.is_ending:
+            self.failures.resume()
 
-    def limit(self, seconds: float) -> None:
+    def limit_time(self, seconds: float) -> None:
         """Limit the time that is left for the present stop or restart."""
         if self.is_ending and not self.has_stopped:
-            set_shutdown(self, seconds)
+            self.limit.set_total(seconds)
             if self._flags & BUSY:
-                set_timer(self, math.inf, start_limit)  # This only cancels the running timer.
-                start_limit(self)
+                self.limit.start_again()
 
     def release(self) -> None:
         """Stop without an order from home, within the time limit that home gave at the start."""
-        transitions.stop(self, STOPPED)
-        if self._limit.shutdown_s is None:
-            self.limit(self.home.shutdown_s)
+        self.lifecycle.stop(STOPPED)
+        if not self.limit.covers_all_phases:
+            self.limit_time(self.home.shutdown_s)
 
     def _shutdown_of_class(self) -> float | None:
         return math.inf if self.is_ending else self.home.shutdown_s
@@ -493,7 +483,7 @@ class GuestCell(Cell):
     @property
     def has_abandoned_code(self) -> bool:
         """True if a handler or hook of the instance may still be running without the cell."""
-        return self._limit.has_abandoned_code
+        return self._life.has_abandoned_code
 
     def _pass_failure(self, error: BaseException, message: Any) -> bool:
         is_late = self.is_ending
@@ -507,9 +497,10 @@ class GuestCell(Cell):
     def _publish_failure(self, failed: ActorFailed) -> None:
         self.home.failed(failed.error, (failed.message, None, None), is_late=True)
 
-    def _become(self, state: State) -> None:
-        was_starting = self._state in (State.STARTING, State.RESTARTING)
-        super()._become(state)
+    def note_state(self, previous: State) -> None:
+        state = self.state
+        was_starting = previous in (State.STARTING, State.RESTARTING)
+        super().note_state(previous)
         if state is State.RUNNING and was_starting:
             self.home.started()
         elif state is State.FAILED and self.is_retired:

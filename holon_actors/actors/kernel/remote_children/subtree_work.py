@@ -22,12 +22,9 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_actors.actors.kernel.cells.calls import get_stepping_call
 from holon_actors.actors.kernel.cells.proxy_cell import ProxyCell
 from holon_actors.actors.kernel.inspection.backlog import unread_items, walk
-from holon_actors.actors.kernel.lifecycle import transitions
-from holon_actors.actors.kernel.lifecycle.shutdown_limit import declared_s
-from holon_actors.actors.kernel.mailbox import enveloped, is_own_message, is_timer_message
+from holon_actors.actors.kernel.mailbox import is_own_message, is_timer_message, opened
 from holon_actors.actors.kernel.remote_children.gate import BACKGROUND, Gate
 from holon_actors.actors.kernel.running import Cause, current_cause, running_cell
 from holon_actors.actors.kernel.signals import ChildFailed, PipeFailed, ReceiveTimeout
@@ -45,10 +42,7 @@ MEANWHILE = 1.5
 
 def may_await_others(root: Cell) -> bool:
     """Return whether a subtree awaits an ask, owes a reply, or has a pipe that may be asking."""
-    return any(
-        cell._awaited is not None or cell._owed_replies() or cell._has_handler_pipes()
-        for cell in walk(root)
-    )
+    return any(cell.awaited is not None or cell.has_unfinished_requests() for cell in walk(root))
 
 
 class OpenWork(NamedTuple):
@@ -70,10 +64,10 @@ class SubtreeWork:
         self._gates: dict[int, Gate] = {}  # By the id of the cell.
         self._cut_short: dict[Cell, float] = {}  # The seconds that endless work has used up.
         self._has_unmarked_code = True  # Whether a handler may be running without `current_cause`.
-        root._dispatcher.queue_all_asks(self)
+        root.dispatcher.queue_all_asks(self)
         for cell in walk(root):
             self._gates[id(cell)] = Gate(cell, self, self.round)
-            transitions.due(cell)  # This ends a running batch, which would bypass the gate.
+            cell.request_step()  # This ends a running batch, which would bypass the gate.
 
     @property
     def gates(self) -> list[Gate]:
@@ -87,7 +81,7 @@ class SubtreeWork:
 
     def close(self, *, is_ending: bool) -> None:
         """Remove the gates. `is_ending` means that the descendants are about to stop."""
-        self._root._dispatcher.stop_queueing_asks(self)
+        self._root.dispatcher.stop_queueing_asks(self)
         for gate in self.gates:
             if is_ending and not self._keeps_mailbox(gate.cell):
                 gate.reject_held()
@@ -96,11 +90,11 @@ class SubtreeWork:
         if is_ending:
             for cell, seconds in self._cut_short.items():
                 problem = f"is still active after {seconds:g} s of a move: its work is cancelled"
-                cell.system._log.stop_overdue(cell, f"{problem}; `shutdown=` sets this time")
+                cell.limit.warn(f"{problem}; `shutdown=` sets this time")
 
     def _keeps_mailbox(self, cell: Cell) -> bool:
         root = self._root
-        return cell is root or (cell._parent is root and root._keeps_children())
+        return cell is root or (cell.parent_cell is root and root.keeps_children)
 
     # --- the causes of messages ---
 
@@ -110,7 +104,7 @@ class SubtreeWork:
 
     def cause_of_earlier(self, gate: Gate, item: Any) -> Cause:
         """Return the cause of an item that has not passed the gate, such as an older one."""
-        message, sender = enveloped(item)[:2]
+        message, sender, _ = opened(item)
         if is_timer_message(item) or isinstance(message, ReceiveTimeout):
             return BACKGROUND
         if isinstance(message, PipeFailed | ChildFailed) or is_own_message(item):
@@ -151,7 +145,7 @@ class SubtreeWork:
     def _cause_of_running_code(self) -> Cause | None:
         """Return the cause of the calling code, or None if that is not known as an actor's."""
         cell = running_cell(self._root.system)
-        if cell is not None and get_stepping_call(cell) is None:
+        if cell is not None and cell.calls.stepping is None:
             gate = self._gates.get(id(cell))
             return BACKGROUND if gate is None else gate.cause
         cause = current_cause.get()
@@ -170,7 +164,7 @@ class SubtreeWork:
 
     def _is_cut_short(self, cell: Cell, since: float, default_s: float) -> bool:
         """Return whether work that may be endless has had its time, and note that for the log."""
-        limit_s = declared_s(cell)
+        limit_s = cell.limit.declared_s
         if limit_s is None:
             limit_s = default_s
         if self._clock() - since < limit_s:
@@ -180,10 +174,10 @@ class SubtreeWork:
 
     def _is_per_request(self, cell: Cell) -> bool:
         """Return False for an actor that the start of the root's next instance spawns again."""
-        while cell is not self._root and cell._parent is not None:
-            if cell._uid >= cell._parent._uncommon().first_late_child:
+        while cell is not self._root and cell.parent_cell is not None:
+            if cell.uid >= cell.parent_cell.side_work.first_late_child:
                 return True
-            cell = cell._parent
+            cell = cell.parent_cell
         return False
 
     # --- open work ---
@@ -223,7 +217,7 @@ class SubtreeWork:
         for gate in self.gates:
             cell = gate.cell
             causes = list(map(gate.cause_of, unread_items(cell)))
-            causes += [cause for pipe, cause in cell._uncommon().pipes.items() if not pipe.done()]
+            causes += [cause for pipe, cause in cell.side_work.pipes.items() if not pipe.done()]
             if cell.load > cell.depth:
                 causes.append(gate.cause)
             if gate.owes_reply_of(round_) or any(cause.round == round_ for cause in causes):
@@ -250,7 +244,7 @@ class SubtreeWork:
 
     def _has_time_left(self, gate: Gate) -> bool:
         """Return False for a descendant that has used up a `shutdown` of its own."""
-        limit_s = declared_s(gate.cell)
+        limit_s = gate.cell.limit.declared_s
         if gate.cell is self._root or limit_s is None:
             return True
         if gate.awaited_since is None:
@@ -259,15 +253,14 @@ class SubtreeWork:
 
     def _work_of(self, gate: Gate) -> OpenWork:
         cell = gate.cell
-        rare = cell._uncommon()
         waiting = self._awaited_replies(gate)
         if not self._keeps_mailbox(cell):
-            waiting |= {id(item): item for item in tuple(rare.stash) if self._awaits(gate, item)}
+            waiting |= {id(item): item for item in cell.list_stashed() if self._awaits(gate, item)}
 
         has_messages = any(self._awaits(gate, item) for item in unread_items(cell))
         is_handling = cell.load > cell.depth and gate.cause.round <= self.round
         is_running = has_messages or is_handling
-        if is_running and id(cell._awaited) in self._gates:
+        if is_running and id(cell.awaited) in self._gates:
             waiting[id(cell)] = cell
             is_running = False
         if not is_running and self.round > 1:
@@ -277,7 +270,7 @@ class SubtreeWork:
 
     def _awaited_replies(self, gate: Gate) -> dict[int, object]:
         later_asks = gate.asks_after(self.round)
-        deferred = tuple(gate.cell._uncommon().deferred)
+        deferred = tuple(gate.cell.side_work.deferred)
         return {id(owed): owed for owed in deferred if id(owed._envelope[2]) not in later_asks}
 
     def _awaits(self, gate: Gate, item: Any) -> bool:
@@ -289,7 +282,7 @@ class SubtreeWork:
             if cell._has_handler_pipes():
                 return True
             return cell._has_pipes() and self._cause_of_listener(gate).round <= self.round
-        for pipe, declared in cell._uncommon().pipes.items():
+        for pipe, declared in cell.side_work.pipes.items():
             if not pipe.done():
                 cause = self._cause_of_listener(gate) if declared.is_from_start else declared
                 if cause.round <= self.round:
