@@ -213,7 +213,7 @@ class SqliteStore(ThreadedStore):
         def connect(is_closing: Callable[[], bool]) -> _Connection:
             # A volume may be away for a while. In a new file, all keys would have their defaults.
             if was_opened.is_set() and not _has_content(path):
-                raise StoreFailure("its file has disappeared")
+                raise ConfigError(f"the file of the store {name} has disappeared")
             connection = _Connection(path, create, is_closing, is_copy_target=is_copy_target)
             if not is_closing():
                 was_opened.set()

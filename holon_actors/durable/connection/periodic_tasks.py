@@ -43,14 +43,20 @@ _log = logging.getLogger("holon_actors.durable")
 
 class Subscription:
     """Calls `wake` on the event loop for each notification with one of `topic_bits`, until `close`.
-    While notifications are frequent, it calls `wake` at a fixed interval instead.
+    While notifications are frequent, it calls `wake` at a fixed interval instead. With `if_missed`,
+    it also does so when the listener connects, or loses its connection.
     """
 
     def __init__(
-        self, connection: StoreConnection, topic_bits: int, wake: Callable[[], None]
+        self,
+        connection: StoreConnection,
+        topic_bits: int,
+        wake: Callable[[], None],
+        *,
+        if_missed: bool = True,
     ) -> None:
         self._connection = connection
-        self._signals = topic_bits | topics.busy(topic_bits) | MISSED
+        self._signals = topic_bits | topics.busy(topic_bits) | (MISSED if if_missed else 0)
         self._busy = topics.busy(topic_bits)
         self._wake: Callable[[], None] | None = wake
         self._context = copy_context()

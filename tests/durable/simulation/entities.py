@@ -12,7 +12,7 @@ from itertools import count
 
 from holon_actors import ActorNotFound, AskTimeout, NodeUnreachable
 from holon_actors.durable import DurableEngine, EntityRef, KeyReused, StoreUnavailable
-from holon_actors.durable.rows import entity_layouts
+from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name
 from holon_actors.testing.linearizability import Operation, check_linearizable
 from tests.durable.simulation.books import OPENING, Library, Order, adding, job
@@ -429,7 +429,8 @@ class _Run:
             await asyncio.sleep(1.5)
             await hosts.stop("node-0")
         rows = self.referee.table.rows
-        left = [key for key in rows if key[:1] not in b"HSEND" and key[:2] not in (b"ve", b"vf")]
+        kept = (b"ve", b"vf", keys.BASELINES)
+        left = [key for key in rows if key[:1] not in b"HSEND" and not key.startswith(kept)]
         heads = [EntityHead.of(r.value) for k, r in rows.items() if k[:1] == entity_layouts.HEADS]
         left += [head for head in heads if head.is_empty]
         assert not left, f"rows are left after the retention: {left}"

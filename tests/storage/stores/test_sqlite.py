@@ -213,7 +213,7 @@ async def test_commits_do_not_go_to_a_file_that_was_deleted(path):
         await store.commit([insert(b"a")])
         for each in path.parent.iterdir():
             each.unlink()
-        with pytest.raises(StoreFailure, match="its file has disappeared"):
+        with pytest.raises(ConfigError, match="has disappeared"):
             await store.commit([insert(b"b")])
         assert not path.exists()
         store.close()
