@@ -121,6 +121,7 @@ nav:
           - cluster-client.md
           - streams.md
           - remote-moves.md
+          - networks.md
           - large-clusters.md
           - Values between processes: values.md
           - Changing your classes: changing-classes.md
@@ -182,6 +183,8 @@ nav:
           - how-to/chat.md
           - how-to/testing-routes.md
       - Operation:
+          - how-to/run-as-a-service.md
+          - how-to/load-balancers.md
           - how-to/monitor.md
           - how-to/sentry.md
   - Add-ons:

@@ -102,7 +102,7 @@ def test_the_core_of_the_manual_does_not_grow():
     names = re.findall(r"\S+\.md", first_tab.partition("- Details:")[0])
     pages = [REPOSITORY / "README.md", *(DOCS / name for name in names if name != "index.md")]
     assert len(pages) == 16
-    assert sum(len(page.read_text().split()) for page in pages) <= 25_400
+    assert sum(len(page.read_text().split()) for page in pages) <= 23_000
 
 
 def test_the_main_names_of_the_reference_can_be_imported_from_the_top():
@@ -122,7 +122,8 @@ def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
     named = set(re.findall(r"\b[A-Z][\w-]+", code))  # `Cache-Control` is one name
     headers = {"Connection", "Forwarded", "Host", "Origin"}
     # Of libraries and the examples.
-    of_others = {"Field", "Key", "PeriodicTask", "Pool", "Runner", "Session", "Table", "Tally"}
+    of_others = {"Field", "Key", "Order", "PeriodicTask", "Pool", "Runner", "Session", "Table"}
+    of_others.add("Tally")
     of_others.add("Method")  # of Thespian's capability "Process Startup Method"
     assert named & classes - public - headers - of_others == set()
 
@@ -155,6 +156,6 @@ def test_a_command_prints_the_link_of_its_error(capsys):
 
 def test_the_image_in_the_deployment_files_has_the_version_of_the_package():
     docs, version = REPOSITORY / "docs", holon_actors.__version__
-    assert set(re.findall(r"/holon:(\S+)", (docs / "deploy.md").read_text())) == {version}
+    assert set(re.findall(r"/holon:(\S+)", (docs / "how-to/run-as-a-service.md").read_text())) == {version}
     files = "".join(path.read_text() for path in (docs / "deploy").rglob("*.yaml"))
     assert set(re.findall(r'newTag: "(.+)"', files)) == {version}

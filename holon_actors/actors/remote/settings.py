@@ -54,7 +54,7 @@ class LinkSettings:
     period of a minute or more is logged at WARNING.
 
     The manual explains how links treat
-    [host names](../troubleshooting.md#a-node-is-unreachable-by-its-name), proxies and wrong
+    [host names](../networks.md#host-names), proxies and wrong
     addresses.
     """
 

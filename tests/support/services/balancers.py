@@ -14,7 +14,7 @@ from tests.support.services.server import ServiceMissing, ServiceProcess, skip_o
 
 __all__ = ["running_balancer"]
 
-_MANUAL = Path(__file__).parents[3] / "docs/deploy.md"
+_MANUAL = Path(__file__).parents[3] / "docs/how-to/load-balancers.md"
 _FRONT_PORT = 8000  # in the manual
 _NGINX_TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
