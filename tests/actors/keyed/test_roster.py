@@ -111,6 +111,19 @@ def test_two_slow_reads_lengthen_the_lease_and_three_quick_ones_end_that():
     assert lengths == [0.6, 0.6, 0.6, 2.0, 2.0, 2.0, 0.6]
 
 
+@pytest.mark.parametrize(("usual_read_s", "length_s"), [(0.13, 0.6), (0.2, 0.8), (1.0, 4.0)])
+def test_the_lease_of_a_long_stall_ends_with_it_also_on_a_slow_store(usual_read_s, length_s):
+    table = Table()
+    host = table.add_host("a")
+    now = 0.0
+    for took_s in [30, 30, usual_read_s, usual_read_s, usual_read_s]:
+        host.take_read(table.entries, now, now + took_s)
+        now += took_s
+        if change := host.plan(["Room"], has_shards=False, now=now):
+            table.apply(change)
+    assert table.entries[host.own.number].entry.lease_s == pytest.approx(length_s)
+
+
 def test_a_shorter_lease_that_may_still_be_written_limits_each_grant():
     table = Table()
     host = table.add_host("a")

@@ -7,12 +7,13 @@ Each read of the store that shows the host's entry without a mark grants it anew
 from __future__ import annotations
 
 import math
+from collections import deque
 
 _USUAL_BEATS = 0.6
 _IN_TOUCH_BEATS = 2
 _SLOW_PART = 0.4  # Two reads in a row that take this part of the lease make it longer.
 _SLOW_FACTOR = 4  # It then lasts for so many such reads.
-_QUICK_READS = 3  # So many quick reads in a row bring the usual length back.
+_RECENT_READS = 3  # It becomes shorter again once so many reads in a row need much less.
 
 
 class StoreLease:
@@ -25,8 +26,7 @@ class StoreLease:
         self._usual_s = self.length_s
         self._heartbeat_s = heartbeat_s
         self._in_touch_until = -math.inf
-        self._last_read_s = 0.0
-        self._quick_reads = 0
+        self._recent_reads_s = deque([0.0], maxlen=_RECENT_READS)
 
     @property
     def patience_s(self) -> float:
@@ -56,13 +56,12 @@ class StoreLease:
 
     def adapt(self, read_s: float, now: float) -> None:
         """Follow the duration of a read. A lease that ends before its read returns is of no use."""
-        lasting_s = min(read_s, self._last_read_s)
-        self._last_read_s = read_s
-        is_quick = read_s < _SLOW_PART * self._usual_s / 2
-        self._quick_reads = self._quick_reads + 1 if is_quick else 0
+        lasting_s = min(read_s, self._recent_reads_s[-1])
+        self._recent_reads_s.append(read_s)
+        needed_s = max(self._usual_s, _SLOW_FACTOR * max(self._recent_reads_s))
         if lasting_s > _SLOW_PART * self.length_s:
             self.length_s = _SLOW_FACTOR * lasting_s
-        elif self._quick_reads >= _QUICK_READS:
-            self.length_s = self._usual_s
+        elif needed_s == self._usual_s or needed_s <= self.length_s / 2:
+            self.length_s = needed_s
             # Once the entry has the shorter length, no other host waits for the longer one.
             self.valid_until = min(self.valid_until, now + self.length_s)
