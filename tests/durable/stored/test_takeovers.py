@@ -66,6 +66,20 @@ async def test_the_keys_of_a_dead_host_answer_soon(bank, caller, fault, gap_s):
     assert await ask_all(callers[caller], Account.add(0)) == [1] * len(KEYS)
 
 
+@pytest.mark.parametrize("hosted", [Account, Meter], ids=["the same name", "another name"])
+@simulated
+async def test_an_ask_to_a_killed_host_without_bind_is_repeated_at_the_takeover(bank, hosted):
+    sim = bank.sim
+    for name in ("first", "second"):
+        host(sim, name, bind=None)
+        await asyncio.sleep(1)
+    caller = host(sim, "third", hosted, bind=None).cluster
+    assert await locate_all(caller) == {"first"}
+    sim.crash("first")
+    assert await measure(sim, ask_all(caller, Account.add(1), id="first")) < 1.1
+    assert await ask_all(caller, Account.add(0)) == [1] * len(KEYS)
+
+
 @simulated
 async def test_an_ask_without_an_id_that_follows_a_kill_waits_for_the_successor(bank):
     host(bank.sim, "a"), host(bank.sim, "b")
