@@ -162,6 +162,48 @@ async def test_a_host_that_alone_lacks_the_store_passes_its_own_messages_on(bank
     assert await ask_all(lonely.cluster, Account.add(1), timeout=25) == [2] * len(KEYS)
 
 
+async def find_key_of(node, caller):
+    return KEYS[(await ask_all(caller, Account.locate())).index(node)]
+
+
+@pytest.mark.parametrize("caller", ["client", "host"])
+@simulated
+async def test_a_crash_during_an_outage_costs_the_other_host_no_tell(bank, caller):
+    sim = bank.sim
+    survivor, _ = host(sim, "a"), host(sim, "b")
+    cluster = make_client(sim) if caller == "client" else survivor.cluster
+    await asyncio.sleep(2)
+    ref = cluster.ref(Account, await find_key_of("a", cluster))
+    sim.network.partition(["a", "b", "client"], ["store"])
+    notes = [str(number) for number in range(100)]
+    for note in notes:
+        ref.tell(Account.note(note))
+        await asyncio.sleep(0.1)
+        if note == "50":
+            sim.crash("b")
+    sim.network.heal()
+    assert await ref.ask(Account.note(None), timeout=60) == notes
+
+
+@simulated
+async def test_the_tells_at_a_host_that_was_cut_off_never_follow_later_ones(bank):
+    sim = bank.sim
+    host(sim, "a"), host(sim, "b")
+    client = make_client(sim)
+    await asyncio.sleep(2)
+    ref = client.ref(Account, await find_key_of("a", client))
+    sim.network.cut("a", "store")
+    await asyncio.sleep(1)
+    ref.tell(Account.note("early"))
+    sim.network.cut("a", "b")
+    await asyncio.sleep(10)
+    assert await ref.ask(Account.note("late"), timeout=60) == ["late"]
+    sim.network.heal()
+    await asyncio.sleep(20)
+    assert await ref.ask(Account.locate()) == "a"
+    assert await ref.ask(Account.note(None)) == ["late"]
+
+
 @simulated
 async def test_hosts_that_lose_everything_for_a_while_keep_their_unsaved_changes(bank):
     first, _ = host(bank.sim, "a", Meter), host(bank.sim, "b", Meter)
