@@ -118,6 +118,7 @@ nav:
   - Details:
       - Actors:
           - stored-details.md
+          - large-states.md
           - cluster-client.md
           - streams.md
           - remote-moves.md

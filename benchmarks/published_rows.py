@@ -67,9 +67,11 @@ TABLES = {
     "objects": (
         Row("objects-write", "A write of a stored actor", _RESTATE),
         Row("objects-write-order", "The same with a state of 2 kB", _RESTATE),
+        Row("objects-read-order", "A read of that state", _RESTATE),
         Row("objects-id", "A write with an id", _RESTATE),
         Row("objects-transfer", "A transfer, until its message is handled", _RESTATE),
         Row("objects-write-1", "A write, with one caller", _RESTATE),
+        Row("objects-entry", "The same for one entry among 10,000", _RESTATE),
         Row("objects-start", "Time to the first reply of a new cluster", _RESTATE),
         Row("objects-kill", "Time without a reply after a host's crash", _RESTATE),
     ),

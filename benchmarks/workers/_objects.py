@@ -5,6 +5,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Protocol
 
+SEAT_COUNT = 10_000
+
 _DATAGRAMS = socket.socket(type=socket.SOCK_DGRAM)
 
 
@@ -19,6 +21,11 @@ class Side:
     """The servers of one system, as its caller sees them."""
 
     add: Add
+    read: Callable[[str], Awaitable[int]]  # Returns the total of a key that has an order.
+    add_seats: Callable[
+        [int, int], Awaitable[int]
+    ]  # Gives the hall the seats from and up to these.
+    book: Callable[[int], Awaitable[int]]  # Changes one seat, and returns its count of bookings.
     # Moves 1 from a key to another one, which then calls `report_receipt` with the port.
     transfer: Callable[[str, str, int], Awaitable[int]]
     restart_host: Callable[[], None]  # Kills the Python host, and starts another.

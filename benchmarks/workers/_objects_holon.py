@@ -4,6 +4,7 @@ import asyncio
 import sys
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from dataclasses import dataclass, field
 from typing import Any
 
 from benchmarks.workers._objects import Side, report_receipt
@@ -11,7 +12,7 @@ from benchmarks.workers._ports import free_ports
 from benchmarks.workers._server_process import running
 from benchmarks.workers.durable_steps import new_store
 from benchmarks.workers.holon_stored import Adding, Count, CountWithOrder
-from holon_actors import ActorSystem, ClusterClient, StoredActor, handler
+from holon_actors import ActorSystem, ClusterClient, StoredActor, StoredDict, handler
 
 
 class Small(Adding, StoredActor[Count], name="Small"):
@@ -33,6 +34,44 @@ class Small(Adding, StoredActor[Count], name="Small"):
 
 class Large(Adding, StoredActor[CountWithOrder], name="Large"):
     """A key that also has an order."""
+
+    @handler
+    def read(self) -> int:
+        """Return the total."""
+        return int(self.state.total)
+
+
+@dataclass(frozen=True)
+class Seat:
+    """One entry of many."""
+
+    owner: str = ""
+    bookings: int = 0
+
+
+@dataclass
+class Plan:
+    """The state of a hall."""
+
+    seats: StoredDict[str, Seat] = field(default_factory=StoredDict)
+
+
+class Hall(StoredActor[Plan]):
+    """A key with many entries."""
+
+    @handler
+    def add_seats(self, start: int, end: int) -> int:
+        """Add free seats."""
+        self.state.seats.update((f"seat-{number}", Seat()) for number in range(start, end))
+        return end
+
+    @handler
+    def book(self, number: int) -> int:
+        """Change one seat."""
+        name = f"seat-{number}"
+        bookings = self.state.seats[name].bookings + 1
+        self.state.seats[name] = Seat(f"user-{number}", bookings)
+        return bookings
 
 
 @asynccontextmanager
@@ -56,13 +95,21 @@ async def start_side(*, has_orders: bool) -> AsyncIterator[Side]:
         def transfer(key: str, target: str, port: int) -> Awaitable[int]:
             return client.ref(Small, key).ask(Small.transfer(target, port))
 
+        hall = client.ref(Hall, "hall")
         restart_host()
-        yield Side(add, transfer, restart_host)
+        yield Side(
+            add=add,
+            read=lambda key: client.ref(Large, key).ask(Large.read()),
+            add_seats=lambda start, end: hall.ask(Hall.add_seats(start, end)),
+            book=lambda number: hall.ask(Hall.book(number)),
+            transfer=transfer,
+            restart_host=restart_host,
+        )
 
 
 async def run_node(bind: str, store: str) -> None:
     """Run the host."""
     async with ActorSystem("host", bind=bind) as system:
-        system.cluster.host(Small, store=store)
-        system.cluster.host(Large, store=store)
+        for cls in (Small, Large, Hall):
+            system.cluster.host(cls, store=store)
         await asyncio.Event().wait()

@@ -48,6 +48,15 @@ _NO_RETENTION: dict[str, Any] = _NO_JOURNAL | {"idempotency_retention": timedelt
 
 small = restate.VirtualObject("Small")
 large = restate.VirtualObject("Large")
+# Without lazy state, each call would get all seats.
+hall = restate.VirtualObject("Hall", enable_lazy_state=True)
+
+
+class Seat(BaseModel):
+    """One entry of many."""
+
+    owner: str = ""
+    bookings: int = 0
 
 
 class CountWithOrder(BaseModel):
@@ -94,9 +103,33 @@ async def _add_beside_order(context: restate.ObjectContext, amount: int) -> int:
     return int(state.total)
 
 
+@large.handler("read", kind="shared", **_NO_RETENTION)
+async def _read(context: restate.ObjectSharedContext, _unused: int) -> int:
+    state = await context.get("state", type_hint=CountWithOrder) or CountWithOrder()
+    return int(state.total)
+
+
+@hall.handler("add_seats", **_NO_RETENTION)
+async def _add_seats(context: restate.ObjectContext, start_and_end: list[int]) -> int:
+    start, end = start_and_end
+    for number in range(start, end):
+        context.set(f"seat-{number}", Seat())
+    return end
+
+
+@hall.handler("book", **_NO_RETENTION)
+async def _book(context: restate.ObjectContext, number: int) -> int:
+    name = f"seat-{number}"
+    seat = await context.get(name, type_hint=Seat)
+    assert seat is not None
+    bookings: int = seat.bookings + 1
+    context.set(name, Seat(owner=f"user-{number}", bookings=bookings))
+    return bookings
+
+
 def make_app() -> Any:
     """Return the ASGI application of the Python host."""
-    return restate.app([small, large])
+    return restate.app([small, large, hall])
 
 
 def isolate() -> None:
@@ -143,7 +176,14 @@ async def start_side(*, has_orders: bool) -> AsyncIterator[Side]:
 
         restart_host()
         await _register(session, admin_port, host_port)
-        yield Side(add, transfer, restart_host)
+        yield Side(
+            add=add,
+            read=lambda key: call(f"Large/{key}/read", 0),
+            add_seats=lambda start, end: call("Hall/hall/add_seats", [start, end]),
+            book=lambda number: call("Hall/hall/book", number),
+            transfer=transfer,
+            restart_host=restart_host,
+        )
 
 
 async def _register(session: aiohttp.ClientSession, admin_port: int, host_port: int) -> None:

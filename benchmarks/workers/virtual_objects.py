@@ -11,11 +11,13 @@ from uuid import uuid4
 import psutil
 
 from benchmarks.workers._keyed import KEYS, call_concurrently
-from benchmarks.workers._objects import Side
+from benchmarks.workers._objects import SEAT_COUNT, Side
 from benchmarks.workers._serve import has_orders, on_loop, options, serve
 from benchmarks.workers._server_process import POLL_S, tree_cpu_s
 
 _KEYS = KEYS[:2_000]
+_WARM_READS = 4  # Each key is read so often before the measurement.
+_SEATS_PER_CALL = 500
 _LAST_COMMITS_S = 0.05  # What a store does this soon after the last reply counts too.
 
 
@@ -45,6 +47,16 @@ async def _measure_cpu(
     """Return the CPU time of one call, which adds `amount` to the sum of all keys."""
     await _wait_for_reply(side)
     await call_concurrently(call, len(_KEYS))
+    used_s = await _measure_calls(call, count, alone=alone)
+    totals = await call_concurrently(lambda number: side.add(_KEYS[number], 0), len(_KEYS))
+    if sum(totals) != amount * (len(_KEYS) + count):
+        sys.exit("the totals of the keys differ from the number of calls")
+    return used_s
+
+
+async def _measure_calls(
+    call: Callable[[int], Awaitable[object]], count: int, *, alone: bool
+) -> float:
     before_s = tree_cpu_s(psutil.Process())
     if alone:
         for number in range(count):
@@ -52,11 +64,34 @@ async def _measure_cpu(
     else:
         await call_concurrently(call, count)
     await asyncio.sleep(_LAST_COMMITS_S)
-    used_s = tree_cpu_s(psutil.Process()) - before_s
-    totals = await call_concurrently(lambda number: side.add(_KEYS[number], 0), len(_KEYS))
-    if sum(totals) != amount * (len(_KEYS) + count):
-        sys.exit("the totals of the keys differ from the number of calls")
-    return used_s / count
+    return (tree_cpu_s(psutil.Process()) - before_s) / count
+
+
+async def _read(count: int) -> float:
+    async with _start_side() as side:
+
+        async def read(number: int) -> None:
+            if await side.read(_pick_key(number)) != 1:
+                sys.exit("a read has another total than was written")
+
+        await _wait_for_reply(side)
+        await call_concurrently(lambda number: side.add(_KEYS[number], 1), len(_KEYS))
+        await call_concurrently(read, _WARM_READS * len(_KEYS))
+        return await _measure_calls(read, count, alone=False)
+
+
+async def _write_entry(count: int) -> float:
+    async with _start_side() as side:
+
+        async def book(number: int) -> None:
+            # The step is a prime, so each round reaches all seats.
+            if await side.book(number * 7_919 % SEAT_COUNT) != 1 + number // SEAT_COUNT:
+                sys.exit("a seat has another count than its bookings")
+
+        await _wait_for_reply(side)
+        for start in range(0, SEAT_COUNT, _SEATS_PER_CALL):
+            await side.add_seats(start, start + _SEATS_PER_CALL)
+        return await _measure_calls(book, count, alone=True)
 
 
 async def _write(count: int, *, has_ids: bool = False, alone: bool = False) -> float:
@@ -126,6 +161,8 @@ def _main() -> None:
             "objects-write": on_loop(_write),
             "objects-id": on_loop(partial(_write, has_ids=True)),
             "objects-write-1": on_loop(partial(_write, alone=True)),
+            "objects-read": on_loop(_read),
+            "objects-entry": on_loop(_write_entry),
             "objects-transfer": on_loop(_transfer),
             "objects-start": on_loop(_start),
             "objects-kill": on_loop(_kill),

@@ -156,6 +156,8 @@ def test_a_command_prints_the_link_of_its_error(capsys):
 
 def test_the_image_in_the_deployment_files_has_the_version_of_the_package():
     docs, version = REPOSITORY / "docs", holon_actors.__version__
-    assert set(re.findall(r"/holon:(\S+)", (docs / "how-to/run-as-a-service.md").read_text())) == {version}
+    assert set(re.findall(r"/holon:(\S+)", (docs / "how-to/run-as-a-service.md").read_text())) == {
+        version
+    }
     files = "".join(path.read_text() for path in (docs / "deploy").rglob("*.yaml"))
     assert set(re.findall(r'newTag: "(.+)"', files)) == {version}

@@ -30,7 +30,10 @@ def mutant(scenario: Scenario, **parts: Any) -> Scenario:
 
 
 def assert_found(
-    scenario: Scenario, error: type[BaseException], saying: str = "", **options: Any
+    scenario: Scenario,
+    error: type[BaseException] | tuple[type[BaseException], ...],
+    saying: str = "",
+    **options: Any,
 ) -> SimulationFailure:
     """Exploration with default settings finds this error."""
     with pytest.raises(SimulationFailure) as raised:

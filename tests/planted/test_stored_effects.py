@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from holon_actors.durable import StateUnreadable
 from holon_actors.durable.rows import KeyBuffer
 from holon_actors.durable.stored.cleanup import Cleanup
 from holon_actors.durable.stored.core import commands
@@ -147,7 +148,8 @@ BUGS = {
 
 def assert_found_under(faults, symptom):
     with_bug = partial(each_effect_counts_once, faults=faults)
-    assert_found(with_bug, AssertionError, symptom, steps_max=10**7, check_determinism=False)
+    errors = (AssertionError, StateUnreadable)  # The second shows that an entry is lost.
+    assert_found(with_bug, errors, symptom, steps_max=10**7, check_determinism=False)
 
 
 @pytest.mark.matrix("a message ends late", "an id is not looked up", "a dropped message counts")

@@ -1,9 +1,9 @@
 """Reads the events of an entity, and deletes the rows that entities no longer need.
 
-An entity's *history* is the events that it has emitted, numbered from 1. Three kinds of rows are
-deleted in the background: the long histories of deleted entities, the ids of messages after their
-retention, and *marks*. A mark records that an ask without an id was applied, and is needed only
-while its caller may retry.
+An entity's *history* is the events that it has emitted, numbered from 1. Four kinds of rows are
+deleted in the background: the long histories of deleted entities, the large `StoredDict`s that
+stored actors have dropped, the ids of messages after their retention, and *marks*. A mark records
+that an ask without an id was applied, and is needed only while its caller may retry.
 """
 
 from __future__ import annotations
@@ -57,6 +57,15 @@ async def deletion_of_events(connection: StoreConnection, row: Row) -> Write:
     return Write(row.key, row.stamp, connection.new_row_version(), value, deletes=deletes)
 
 
+def _plan_deletion_of_entries(connection: StoreConnection, row: Row) -> Write:
+    """Return the write that deletes the next part of a dropped table. `row` lists their ends."""
+    prefix = row.key.removeprefix(entity_layouts.DROPPED_TABLES)
+    part_ends = unpack(row.value)[0]
+    end = prefix + keys.number(part_ends[0]) if part_ends else keys.after(prefix)
+    value = pack(part_ends[1:]) if part_ends else None
+    return Write(row.key, row.stamp, connection.new_row_version(), value, clears=[(prefix, end)])
+
+
 async def delete_expired(
     connection: StoreConnection, retention_s: float, is_first: Callable[[], bool]
 ) -> float | Idle:
@@ -69,14 +78,16 @@ async def delete_expired(
     timers = [entity_layouts.MARKS, entity_layouts.ID_EXPIRIES]
     ranges = [keys.until(prefix, now, _EXPIRED_PAGE) for prefix in timers]
     ranges.append(keys.under(entity_layouts.DELETED_HISTORIES, 1))
-    marks, ids, histories = (await connection.read(ranges)).rows
+    ranges.append(keys.under(entity_layouts.DROPPED_TABLES, 1))
+    marks, ids, histories, tables = (await connection.read(ranges)).rows
     writes = await _expiry_of_ids(connection, ids, now + max(retention_s, 1))
     if marks:
         writes.append(await _expiry_of_marks(connection, marks[-1], ranges[0].end))
     for row in histories:
         writes.append(await deletion_of_events(connection, row))
+    writes += [_plan_deletion_of_entries(connection, row) for row in tables]
     await asyncio.gather(*(connection.write(write) for write in writes))
-    has_more = histories or _EXPIRED_PAGE in (len(marks), len(ids))
+    has_more = histories or tables or _EXPIRED_PAGE in (len(marks), len(ids))
     return 0.0 if has_more else Idle(1.0, timers=timers)
 
 

@@ -1,8 +1,8 @@
 """Does in the background what any host of entities does too, as a store may have no such host.
 
 It creates the jobs that a crashed host has left in the outbox, and deletes expired ids and the rows
-of long histories that were removed. Each write is guarded by the row that it ends, so several hosts
-may do this at once.
+of long histories and tables that were removed. Each write is guarded by the row that it ends, so
+several hosts may do this at once.
 """
 
 from __future__ import annotations
@@ -50,6 +50,7 @@ class Cleanup:
                 keys.until(entity_layouts.ID_EXPIRIES, now, 1),
                 keys.until(entity_layouts.MARKS, now, 1),
                 keys.under(entity_layouts.DELETED_HISTORIES, 1),
+                keys.under(entity_layouts.DROPPED_TABLES, 1),
             ]
             has_left_jobs, *garbage_rows = (await connection.read([left_jobs, *garbage])).rows
             if has_left_jobs:

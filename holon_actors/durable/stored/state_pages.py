@@ -15,8 +15,10 @@ from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.keyed.stored_messages import ListStates, StatePage
 from holon_actors.durable.codec import values
+from holon_actors.durable.entities import find_links
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import EntityHead, Name, entity_layouts
+from holon_actors.durable.stored.table_reading import read_whole_state
 
 if TYPE_CHECKING:
     from holon_actors.durable.stored.key_states import StoredStates
@@ -25,6 +27,8 @@ PAGE_KEYS = 1_000
 _PAGE_BYTES = 1 << 20  # A page ends with the state that exceeds this.
 _GROUP_KEYS = 16  # The large states among so many keys share a read. Each has up to 1 MB.
 _SLICE_S = 0.005  # The host's actors get a turn after so much decoding.
+_SLICE_ENTRIES = 500
+_ENTRY_BYTES_MAX = values.VALUE_BYTES_MAX
 _READS_MAX = 2  # So many pages are read at once, which bounds the memory.
 
 
@@ -64,12 +68,14 @@ class StatePages:
         async with aclosing(self._add_large_states(listed)) as whole_heads:
             async for head in whole_heads:
                 try:
-                    data = self._convert(head)
-                except StateUnreadable:
+                    data = await self._convert(head)
+                except (StateUnreadable, values.ValueTooLarge):
                     if not page.keys:
                         raise
                     # The reader gets the earlier states first, and the error with its next page.
                     return StatePage(page.keys, page.states, page.keys[-1])
+                if data is None:
+                    continue
                 page.keys.append(head.key)
                 page.states.append(data)
                 size += len(data)
@@ -98,8 +104,25 @@ class StatePages:
                 if head.version:  # The key may just have been deleted.
                     yield head
 
-    def _convert(self, head: EntityHead) -> bytes:
+    async def _convert(self, head: EntityHead) -> bytes | None:
+        """Return a state as its reader gets it, or None if its key has just been deleted."""
+        states = self._states
         name = Name(head.type, head.key)
-        baseline = self._states.baseline.names
-        loaded = self._states.codec.load(name, head.state, head.version, baseline=baseline)
-        return values.dump(loaded.state, any_class=True)
+        size = sum(link.byte_count for link in find_links(head.state).values())
+        if size > _ENTRY_BYTES_MAX:
+            raise values.ValueTooLarge(
+                f"the entries of {name.type} {name.key!r} have {size:,} bytes, and list takes up to"
+                " 16 MB of a key: ask a handler for them in parts, and go on with after="
+            )
+        whole = await read_whole_state(states.connection, name, head.version, head.state)
+        if not whole.version:
+            return None
+        baseline = states.baseline.names
+        state, _ = states.codec.load(
+            name, whole.data, whole.version, baseline=baseline, open_dict=whole.open_dict
+        )
+        for field in states.codec.entry_codecs:
+            for count, _ in enumerate(getattr(state, field).values(), 1):  # This decodes each.
+                if count % _SLICE_ENTRIES == 0:
+                    await asyncio.sleep(0)
+        return values.dump(state, any_class=True)

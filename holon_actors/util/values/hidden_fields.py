@@ -234,7 +234,8 @@ def _may_hide(schema: Any, definitions: dict[str, Any]) -> bool:
     """Return whether `schema` has an exclusion, or a serializer that is not pydantic's own."""
     for part in _walk_up_to_structs(schema, dict(definitions)):
         serializer = part.get("serialization", {}).get("function")
-        if serializer and not str(getattr(serializer, "__module__", "")).startswith("pydantic"):
+        is_of_pydantic = str(getattr(serializer, "__module__", "")).startswith("pydantic")
+        if serializer not in (None, dict) and not is_of_pydantic:  # A `StoredDict` has `dict`.
             return True
         if part.get("serialization_exclude") or part.get("serialization_exclude_if"):
             return True

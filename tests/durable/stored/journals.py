@@ -3,6 +3,8 @@
 The state is a list of unique entries, to which handlers only append. So a history is linearizable
 exactly if each *view* that a caller has got is a prefix of the final list, and is no shorter than
 the views of the calls that had ended before its own began.
+
+One kind of journal has a plain list, and is large enough for a watch. The other has `StoredDict`s.
 """
 
 import asyncio
@@ -12,17 +14,53 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from holon_actors import StoredActor, handler
+from holon_actors import StoredActor, StoredDict, handler
 
 INTERVAL_S = 2
+_REPEAT = " again at "
 
 
 @dataclass
 class Entries:
     items: list[str] = field(default_factory=list)
+    padding: str = " " * 1_000
+
+    def add(self, entry):
+        self.items.append(entry)
 
 
-class Journal(StoredActor[Entries], raises=PermissionError, shutdown=2):
+@dataclass
+class EntryRows:
+    """The entries are the keys of `rows`. `drafts` has the latest few, so rows are deleted too."""
+
+    rows: StoredDict[str, bool] = field(default_factory=StoredDict)
+    drafts: StoredDict[str, int] = field(default_factory=StoredDict)
+
+    @property
+    def items(self):
+        return list_entries(vars(self))
+
+    def add(self, entry):
+        name = entry if entry not in self.rows else f"{entry}{_REPEAT}{len(self.rows)}"
+        self.rows[name] = True
+        if len(self.rows) % 5 == 0:
+            self.drafts.clear()
+        elif len(self.drafts) > 1:
+            del self.drafts[next(iter(self.drafts))]
+        self.drafts[name] = len(self.rows)
+
+
+def list_entries(fields):
+    """Return the entries of either kind of state."""
+    if "items" in fields:
+        return fields["items"]
+    names = list(fields["rows"])
+    for name, position in fields["drafts"].items():
+        assert names[position - 1] == name, f"the draft of {name} is of another moment"
+    return [name.partition(_REPEAT)[0] for name in names]
+
+
+class Writing:
     """An entry that starts with "undone" is made only by code that then fails."""
 
     def __init__(self, key, failed_reminders, hosts_of_entries):
@@ -31,7 +69,7 @@ class Journal(StoredActor[Entries], raises=PermissionError, shutdown=2):
 
     def append(self, entry):
         self.hosts_of_entries[entry] = (self.system.name, asyncio.get_running_loop().time())
-        self.state.items.append(entry)
+        self.state.add(entry)
         return self.state.items
 
     @handler
@@ -73,8 +111,8 @@ class Journal(StoredActor[Entries], raises=PermissionError, shutdown=2):
 
     @handler
     def write_by_timer_and_pipe(self, entry: str) -> list[str]:
-        self.schedule(0.3, Journal.write(f"timer {entry}"))
-        self.pipe_to_self(asyncio.sleep(0.2, Journal.write(f"pipe {entry}")))
+        self.schedule(0.3, type(self).write(f"timer {entry}"))
+        self.pipe_to_self(asyncio.sleep(0.2, type(self).write(f"pipe {entry}")))
         return self.append(entry)
 
     @handler(concurrent=9)
@@ -112,7 +150,7 @@ class Journal(StoredActor[Entries], raises=PermissionError, shutdown=2):
     def plan(self, entry: str) -> list[str]:
         number = int(entry.rpartition("-")[2])
         delay_s = 1 + number % 7
-        message = Journal.fire(entry, time.time() + delay_s, fails_once=number % 3 == 0)
+        message = type(self).fire(entry, time.time() + delay_s, fails_once=number % 3 == 0)
         self.remind(entry, message, after=delay_s)
         self.append(f"planned {entry}")
         return self.append(entry)
@@ -139,7 +177,19 @@ class Journal(StoredActor[Entries], raises=PermissionError, shutdown=2):
         self.delete()
 
 
+class Journal(Writing, StoredActor[Entries], raises=PermissionError, shutdown=2):
+    pass
+
+
 class QuickJournal(Journal, save_every=INTERVAL_S):
+    pass
+
+
+class RowJournal(Writing, StoredActor[EntryRows], raises=PermissionError, shutdown=2):
+    pass
+
+
+class QuickRowJournal(RowJournal, save_every=INTERVAL_S):
     pass
 
 

@@ -8,9 +8,10 @@ import asyncio
 from collections import Counter, defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import zip_longest
 from unittest import mock
 
-from holon_actors import HistoryGap, StoredActor, StoredRef, handler
+from holon_actors import HistoryGap, StoredActor, StoredDict, StoredRef, handler
 from holon_actors.durable.admin import drop_messages, entity_queries, pruning
 from holon_actors.durable.admin.dead_letters import list_dead_letters
 from holon_actors.durable.admin.message_drops import MessageNotFound
@@ -29,7 +30,17 @@ PRUNED_AGE_S = 12
 
 @dataclass
 class Book:
-    entries: list[str] = field(default_factory=list)
+    """The entries alternate between an ordinary field and a `StoredDict`."""
+
+    even: list[str] = field(default_factory=list)
+    odd: StoredDict[int, str] = field(default_factory=StoredDict)
+
+    def add(self, entry):
+        if len(self.even) == len(self.odd):
+            self.even.append(entry)
+        else:
+            self.odd[len(self.odd)] = entry
+        return len(self.even) + len(self.odd)
 
 
 class Wallet(StoredActor[Book], raises=PermissionError, shutdown=2):
@@ -39,9 +50,8 @@ class Wallet(StoredActor[Book], raises=PermissionError, shutdown=2):
         self.failed_entries = failed_entries
 
     def append(self, entry):
-        self.state.entries.append(entry)
         self.emit(entry)
-        return len(self.state.entries)
+        return self.state.add(entry)
 
     def transfer(self, verb, entry, to):
         self.send(to, Wallet.credit(entry))
@@ -204,8 +214,9 @@ class Run(scenarios.Run):
         await asyncio.sleep(12)  # A host looks this often for events that others have written.
         books = {}
         for key, cls in CLASSES.items():
-            state = (await self.read_stored(cls, key)).state
-            books[key] = [] if state is None else state["entries"]
+            fields = await scenarios.read_fields(self.sim, cls, key)
+            pairs = zip_longest(fields["even"], fields["odd"].values())
+            books[key] = [entry for pair in pairs for entry in pair if entry is not None]
             await self.check_history(key, books[key])
         check_payments(books, self.replies)
         dead_letters = await list_dead_letters(self.store, None)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NoReturn
 
 from holon_transports.errors import CodecError
 
@@ -17,12 +17,33 @@ from holon_actors.durable.entities.state.declarations import reason_of
 from holon_actors.durable.entities.state.field_loading import NO_HINT, Load, choose_cause
 from holon_actors.durable.entities.state.lost_classes import has_classes
 from holon_actors.durable.entities.state.revalidation import loaded_form, stored_form
-from holon_actors.durable.entities.state.stored_fields import Fields, StoredField
+from holon_actors.durable.entities.state.stored_fields import (
+    RECIPE,
+    Fields,
+    StoredField,
+    select_links,
+)
 from holon_actors.durable.entities.state.upgraded_dicts import Origins
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
 
 _UNSET = object()
+
+
+class _OpaqueStoredDict:
+    """What an upgrade gets for a `StoredDict`, whose entries are too many to convert at once."""
+
+    def __init__(self, link: StoredField) -> None:
+        self._link = link
+
+    def _refuse(self, *_: Any) -> NoReturn:
+        raise TypeError(f"upgrade can only keep, rename or drop a StoredDict: {RECIPE}")
+
+    __getattr__ = __len__ = __iter__ = __getitem__ = __setitem__ = __delitem__ = _refuse
+    __contains__ = __eq__ = __hash__ = __or__ = __ror__ = _refuse
+
+    def __deepcopy__(self, _memo: Any) -> _OpaqueStoredDict:
+        return self
 
 
 def upgrade_fields(
@@ -33,7 +54,8 @@ def upgrade_fields(
     A value that they leave as it is keeps its classes and its checksum, also under another name.
     `classes` has those that the hint of each field names.
     """
-    fields = load.old
+    opaque = {name: _OpaqueStoredDict(load.old[name]) for name in select_links(load.old)}
+    fields = load.old = {name: field for name, field in load.old.items() if name not in opaque}
     state: Any = {
         name: loaded_form(field.stored, values.load_untyped) for name, field in fields.items()
     }
@@ -46,11 +68,16 @@ def upgrade_fields(
             typed = loaded_form(stored, values.load_exact)
             origins.add(arguments[name], loaded_form(stored, values.load_untyped), typed)
 
+    state |= opaque
     for version in versions:
         state = _call_upgrade(load.entity, cls, state, version)
 
-    upgraded: Fields = {}
+    upgraded = {name: kept._link for name, kept in state.items() if type(kept) is _OpaqueStoredDict}
+    state = {name: value for name, value in state.items() if name not in upgraded}
     origins.note_result(state)
+    is_doubled = len(set(map(id, upgraded.values()))) < len(upgraded)
+    if is_doubled or any(map(origins.is_in_result, opaque.values())):
+        raise StateUnreadable(*load.entity, None, "its upgrade has nested or doubled a StoredDict")
     for name, value in state.items():
         new = stored_form(value, any_class=True)
         old_name = _stored_name_of(name, arguments, state)

@@ -109,12 +109,13 @@ def _is_constant_value(value: Any) -> bool:
 def _is_constant_maker(value: Any) -> bool:
     if value is deepcopy or _is_constant_class(value):
         return True
-    if not (isinstance(value, type) and has_fields(value)) or _runs_own_code(value):
+    if not (isinstance(value, type) and has_fields(value)) or runs_own_code(value):
         return False
     return all(is_constant(factory) for _, factory in find_factories(value) if factory)
 
 
-def _runs_own_code(cls: Any) -> bool:
+def runs_own_code(cls: Any) -> bool:
+    """Return whether building an object of a class runs a hook that may set its fields."""
     if is_model(cls):
         has_hook = cls.__pydantic_post_init__ or cls.__pydantic_custom_init__
         return bool(has_hook or cls.__pydantic_decorators__.model_validators)
