@@ -29,6 +29,8 @@ from holon_actors.integrations.http import (
     Route,
     UploadFile,
 )
+from holon_actors.serving import abandoned_calls
+from holon_actors.serving import server as flow_server
 from tests.integrations.http.kit import serving
 from tests.support.waiting import until
 
@@ -362,3 +364,36 @@ async def test_an_upload_is_closed_when_a_thread_that_outlives_its_call_returns(
         go_on.set()
         await until(lambda: uploads[0].file.closed)
     assert sizes == [3]
+
+
+@pytest.mark.parametrize("is_async", [True, False], ids=["async", "thread"])
+async def test_an_upload_stays_open_for_a_call_that_outlives_its_client(is_async, monkeypatch):
+    uploads, contents, abandoned, go_on = [], [], [], threading.Event()
+
+    def abandon(running):
+        abandoned_calls.abandon(running)
+        # This comes after the end of the request, which would close the file.
+        asyncio.get_running_loop().call_soon(abandoned.append, running)
+
+    def read_in_thread(file: UploadFile) -> None:
+        uploads.append(file)
+        go_on.wait(30)
+        contents.append(file.read())
+
+    async def read(file: UploadFile) -> None:
+        uploads.append(file)
+        await until(go_on.is_set)
+        contents.append(file.read())
+
+    monkeypatch.setattr(flow_server, "abandon", abandon)
+    async with HttpServer(flows={"f": read if is_async else read_in_thread}) as server:
+        _, writer = await asyncio.open_connection("127.0.0.1", server.port)
+        writer.write(b"POST /f HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\nabc")
+        await until(lambda: uploads)
+        writer.close()
+        await until(lambda: abandoned)
+        was_closed = uploads[0].file.closed
+        go_on.set()
+        await until(lambda: uploads[0].file.closed)
+    assert not was_closed
+    assert contents == [b"abc"]
