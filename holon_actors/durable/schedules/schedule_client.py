@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
+from itertools import islice
 from typing import Any, NamedTuple
 
 from holon_actors.durable.client import (
@@ -279,9 +280,15 @@ def declare(
             raise ConfigError(f"two schedules have the name {name!r}: give one a `name=`")
         named = flows[schedule] = _flow_of(schedule, registry)
         try:
-            job_at(schedule, named, 0, b"")
+            # The hint `date` takes only midnight, so one time of a schedule may pass by chance.
+            for time in islice(schedule._times.after(0), 2):
+                job_at(schedule, named, time, b"")
         except FlowInputError as error:
-            add_note(error, f"The input of schedule {name!r} is its `input=`, or its time.")
+            add_note(
+                error,
+                f"The input of schedule {name!r} is its `input=`, or its time as a `datetime`. To"
+                " keep the flow's defaults, pass input=Args().",
+            )
             raise
     return flows
 

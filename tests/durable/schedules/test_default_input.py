@@ -9,6 +9,7 @@ import pytest
 from pydantic import AwareDatetime
 
 from holon_actors import Args, ConfigError, Schedule, flow
+from holon_actors.flows import FlowInputError
 from holon_actors.testing import TestEngine
 
 if TYPE_CHECKING:
@@ -68,3 +69,20 @@ def test_a_default_of_none_needs_a_hint_or_an_input(hint):
     run_once(report, input=Args())
     run_once(report, is_stored=True)
     assert inputs == [None, DUE]
+
+
+@pytest.mark.parametrize(
+    "times", [{"cron": "0 7 * * *"}, {"cron": "0 0,12 2 * *"}, {"every": "1h"}]
+)
+def test_a_date_is_refused_at_the_start_unless_the_schedule_is_due_at_midnight(times):
+    schedule = Schedule(report_with(date | None, None, []), **times)
+    with pytest.raises(FlowInputError, match=r"input=Args\(\)"), TestEngine(schedules=[schedule]):
+        pass
+
+
+def test_a_schedule_for_midnight_in_its_own_zone_passes_the_date():
+    inputs = []
+    schedule = Schedule(report_with(date, None, inputs), cron="0 0 * * *", tz="Asia/Tokyo")
+    with TestEngine(schedules=[schedule], start=datetime(2030, 1, 1, tzinfo=UTC)) as engine:
+        engine.advance("1d")
+    assert inputs == [date(2030, 1, 2)]
