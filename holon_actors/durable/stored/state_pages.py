@@ -125,4 +125,4 @@ class StatePages:
             for count, _ in enumerate(getattr(state, field).values(), 1):  # This decodes each.
                 if count % _SLICE_ENTRIES == 0:
                     await asyncio.sleep(0)
-        return values.dump(state, any_class=True)
+        return values.dump_for_callers(state, any_class=True)

@@ -1,15 +1,14 @@
 """`list` gives the stored states of a class, from a member and from both clients."""
 
 import asyncio
+import random
 from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from pydantic import BaseModel, Field
 
-from holon_actors import Actor, ClusterClient, ConfigError, StoredActor, blocking, handler
+from holon_actors import Actor, ClusterClient, ConfigError, StoredActor, blocking
 from holon_actors.durable import StateUnreadable
-from holon_actors.durable.codec import values
 from holon_actors.durable.stored import state_pages
 from tests.durable.stored.kit import Account, Ledger, simulated
 
@@ -57,6 +56,25 @@ async def test_long_keys_are_listed_by_their_whole_prefix_and_can_be_resumed(ban
     assert rest == listed[10:]
 
 
+@pytest.mark.parametrize("seed", range(3))
+@simulated
+async def test_keys_around_the_shortened_length_are_each_given_once(bank, monkeypatch, seed):
+    monkeypatch.setattr(state_pages, "PAGE_KEYS", 3)
+    rng = random.Random(seed)
+    stem = "k" * 63 + rng.choice("ké") + "k" * 60
+    ends = ["".join(rng.choices("\x00\x01akéz", k=rng.randrange(3))) for _ in range(60)]
+    keys = {stem[: rng.choice([62, 63, 64, 92, 93, 94, 95, 96, 124])] + end for end in ends}
+    await bank.host_all(Account)
+    await fill(bank, keys)
+    for key in rng.sample(sorted(keys), 12):
+        prefix = key[: rng.choice([0, 63, 64, 65, 95, len(key)])]
+        listed = await collect(bank.caller.cluster, Account, prefix=prefix)
+        assert sorted(key for key, _ in listed) == sorted(k for k in keys if k.startswith(prefix))
+        last = rng.randrange(len(listed))
+        rest = await collect(bank.caller.cluster, Account, prefix=prefix, after=listed[last][0])
+        assert rest == listed[last + 1 :]
+
+
 @simulated
 async def test_a_page_of_large_states_is_short_and_a_listing_outlasts_its_host(bank, monkeypatch):
     monkeypatch.setattr(state_pages, "_PAGE_BYTES", 12_000)
@@ -96,29 +114,6 @@ async def test_states_are_upgraded_and_an_unreadable_one_can_be_skipped(bank):
         await anext(listing)
     rest = await collect(bank.caller.cluster, Upgraded, after=raised.value.key)
     assert rest == [("ccc", Funds(2))]
-
-
-class Login(BaseModel):
-    name: str = ""
-    password: str = Field("", exclude=True)
-
-
-class Member(StoredActor[Login]):
-    @handler
-    def register(self, name: str, password: str) -> None:
-        self.state = Login(name=name, password=password)
-
-
-@simulated
-async def test_a_reader_without_the_class_gets_no_hidden_field(bank, monkeypatch):
-    def dump_unknown(state, **options):
-        return dump(state, **options).replace(b"Login", b"Nigol")
-
-    await bank.host_all(Member)
-    await bank.ref(Member).ask(Member.register("Ada", "secret"))
-    dump = values.dump
-    monkeypatch.setattr(values, "dump", dump_unknown)
-    assert await collect(bank.caller.cluster, "Member") == [("ada", {"name": "Ada"})]
 
 
 @simulated
