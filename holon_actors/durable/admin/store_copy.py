@@ -238,7 +238,8 @@ class StoreCopy:
                 raise ConfigError(
                     f"the source {source.name} has the running host {entry.system_name!r} of"
                     f" {', '.join(entry.names)}, at {entry.address}: stop it. If it has crashed,"
-                    f" run `holon entities prune {entry.names[0]}` on the source"
+                    " or if the source is a restored backup, run"
+                    f" `holon entities prune {entry.names[0]}` on the source, which may take 30 s"
                 )
 
     async def _reserve_target(self) -> None:
