@@ -71,8 +71,8 @@ def test_a_hook_that_runs_during_a_handler_is_found(monkeypatch):
         else:
             apply(limit)
 
-    apply = StopLimit.apply_if_ending
-    monkeypatch.setattr(StopLimit, "apply_if_ending", do_not_wait)
+    apply = StopLimit.time_running_code
+    monkeypatch.setattr(StopLimit, "time_running_code", do_not_wait)
     assert_reported("two at once", actions=["hang"], disturbances=["tell", "stop"])
 
 
@@ -128,8 +128,8 @@ def test_a_timer_that_is_left_after_the_shutdown_is_found(monkeypatch):
         if not limit._cell.has_stopped:
             clear(limit)
 
-    clear = StopLimit.clear
-    monkeypatch.setattr(StopLimit, "clear", keep_the_timer)
+    clear = StopLimit.cancel_timer
+    monkeypatch.setattr(StopLimit, "cancel_timer", keep_the_timer)
     assert_reported("left after the shutdown", actions=["nothing"], disturbances=["tell"])
 
 

@@ -227,7 +227,7 @@ class CurrentWork(InstanceHolder):
             return False
         self._task = task
         if self._flags & CONTROL:
-            self.limit.apply_if_ending()
+            self.limit.time_running_code()
         return True
 
     def answer(self, envelope: Envelope, result: Any) -> None:

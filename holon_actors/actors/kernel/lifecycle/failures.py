@@ -214,7 +214,7 @@ class Failures:
                 lifespan.fail_actor()
                 return
         if cell.calls.has_failures:  # A further call has failed during the wait for this decision.
-            cell.lifecycle.take_when_free()
+            cell.lifecycle.advance_when_free()
         escalated, self._escalated_children = self._escalated_children, ()
         for child in escalated:
             if child.awaits_decision_about_parent:
@@ -265,7 +265,7 @@ class Failures:
         cell = self._cell
         if cell.lifecycle.phase is Phase.ACTIVE:
             was_cancelled = cell.limit.cancelled_task is not None
-            cell.limit.clear()
+            cell.limit.cancel_timer()
             if was_cancelled or child.awaits_decision_about_parent:
                 self.fail(error)
 

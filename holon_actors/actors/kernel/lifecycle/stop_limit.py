@@ -107,33 +107,33 @@ class StopLimit:
 
     # --- the timer ---
 
-    def start(self) -> None:
+    def start_timer(self) -> None:
         """Start the timer, unless it is running."""
         if self._timer is None:
             self._set_timer(self.seconds)
 
-    def start_again(self) -> None:
+    def restart_timer(self) -> None:
         """Start the timer from the beginning, as the limit has changed."""
         self._set_timer(self.seconds)
 
-    def start_afresh(self) -> None:
+    def apply_after_lifting(self) -> None:
         """Forget what has happened under a lifted limit, and give running code its full time."""
-        self.clear()
+        self.cancel_timer()
         if self._cell.is_occupied:
             self._set_timer(self.seconds)
 
-    def start_next_phase(self) -> None:
+    def time_next_phase(self) -> None:
         """Set the timer for the next phase: the stop of the children, or the last hook."""
         if self._cell.has_stopped:
             return
         if self.is_overdue:
             self._set_timer(max(self.seconds, GRACE_S))
         elif self.covers_all_phases:
-            self.start()
+            self.start_timer()
         else:
             self._set_timer(self.seconds)
 
-    def apply_if_ending(self) -> None:
+    def time_running_code(self) -> None:
         """Limit the current handler or hook, if a stop or a restart waits for it.
 
         Code that waits for an actor which continues only after this one is cancelled at once.
@@ -141,7 +141,7 @@ class StopLimit:
         cell = self._cell
         if not (cell.is_ending and cell.is_occupied):
             return
-        self.start()
+        self.start_timer()
         cell.order.continue_awaited(cell.awaited)
         cell._reject_vain_requests()
         if cell.order.waits_in_vain(cell.awaited):
@@ -154,15 +154,15 @@ class StopLimit:
             if cell.order.waits_in_vain(call.awaited):
                 call.cancel()
 
-    def clear(self) -> None:
-        """Remove the limit, as the code that it was for has ended."""
+    def cancel_timer(self) -> None:
+        """Stop timing, as the code that the limit was for has ended."""
         self._set_timer(math.inf)
         self.is_overdue = False
         self.cancelled_task = None
 
-    def reset(self) -> None:
+    def forget_instance(self) -> None:
         """Forget all that concerned an instance that has been replaced."""
-        self.clear()
+        self.cancel_timer()
         self._drain = None
 
     def _set_timer(self, seconds: float) -> None:

@@ -208,7 +208,7 @@ class BacklogDelivery(RoutedDelivery):
             if self.phase is not PoolPhase.OPEN:
                 give_up(envelope, pool, STOPPED, pool.make_closed_error())
             elif not workers:
-                Cell._post(pool, self._pooled(envelope))
+                pool.put_in_own_mailbox(self._pooled(envelope))
             elif self.is_broadcast:
                 _broadcast(workers, self._pooled(envelope))
             else:

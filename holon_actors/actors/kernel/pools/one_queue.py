@@ -4,7 +4,8 @@ Each worker reports whenever it may have become free, or unable to go on. The po
 messages in its own turns, one to each free worker. A worker may fail or stop before it has begun
 that message, and the pool then takes the message back.
 
-The package's docstring defines the terms.
+`Delivery` has the phase of the pool, the `free` workers and the staffing. A cell's `depth` counts
+its unread messages, and its `load` the current one too. The package defines the other terms.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ class QueueDelivery(Delivery):
             return
         if self.free and pool.depth == pool.capacity and pool.dispatcher.on_loop:
             self._hand_out()  # A burst must not be rejected while workers are free.
-        Cell._post(pool, self._pooled(envelope))
+        pool.put_in_own_mailbox(self._pooled(envelope))
 
     async def send(self, message: Any, sender: ActorRef[Any] | None) -> None:
         pool = self._pool
@@ -65,7 +66,7 @@ class QueueDelivery(Delivery):
 
     def close(self) -> None:
         self.enter_phase(PoolPhase.CLOSED)
-        self._pool._schedule()
+        self._pool._schedule()  # The pool's turn starts the drain, even if it has no message.
 
     def is_emptied(self) -> bool:
         return not (self._pool.depth or self._handed)
@@ -88,6 +89,7 @@ class QueueDelivery(Delivery):
         able = list(filter(_is_able, self._staffing.members))
         if not able or not self._pool.depth:
             return None
+        # A worker that has a message from an earlier step comes first, as that message is older.
         worker = min(able, key=lambda worker: (not worker.depth, worker.load))
         if not worker.depth:
             self._hand_next(worker)
@@ -119,7 +121,7 @@ class QueueDelivery(Delivery):
             self.free[worker] = None
         else:
             self.free.pop(worker, None)
-        self._pool._reschedule()
+        self._pool._reschedule()  # This gives it a turn only if it can now hand out or drain.
 
     def _take_back_from(self, worker: Cell) -> None:
         """Put what a worker has from the pool, and has not begun, at the head of the queue."""

@@ -469,7 +469,7 @@ class GuestCell(Cell):
         if self.is_ending and not self.has_stopped:
             self.limit.set_total(seconds)
             if self._flags & BUSY:
-                self.limit.start_again()
+                self.limit.restart_timer()
 
     def release(self) -> None:
         """Stop without an order from home, within the time limit that home gave at the start."""
