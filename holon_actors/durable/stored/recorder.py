@@ -7,6 +7,7 @@ often read gets one. Each read adds to its *credit* for that, and each write tak
 
 from __future__ import annotations
 
+import time
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -30,7 +31,16 @@ _BLIND_CREDIT = -200  # A state that no watch can follow is tried again only aft
 # For a smaller state, a new watch costs several encodings. So it needs a run of reads.
 _LARGE_BYTES = 1_000
 _READS_IN_A_ROW = 32
+_TIMED_BYTES = 20_000  # A smaller state is never slow to encode.
 _BEHIND_SHARE = 0.2  # With `save_every`, this share of a checkpoint's entries ends the interval.
+
+
+def explain_slow_state(size: int, seconds: float) -> str:
+    """Return the advice for a state whose encoding holds up the host."""
+    return (
+        f"serializing its state of {size:,} bytes takes {seconds:.3f} s, so keep its many entries"
+        " in a StoredDict, make it smaller, or use save_every"
+    )
 
 
 class Recorder:
@@ -144,12 +154,14 @@ class Recorder:
                 return self.data
             self._watch = None  # That also has to hold if the encoding raises.
         links = None if dicts is None else self._encode_entries(dicts, state)
-        is_often_read = self._credit >= _WATCH_CREDIT
-        if watch is None and is_often_read:
-            watch = self._make_watch(state)
-        # A state can exceed the limit when newer code has loaded it. It then must not grow.
-        max_bytes = max(len(self._key.writes.data), STATE_BYTES_MAX)
-        data = codec.dump(state, self._unknown, max_bytes=max_bytes, links=links)
+        if watch is None and self._credit >= _WATCH_CREDIT:
+            self._reads += 1
+            is_worth_watching = self._reads >= _READS_IN_A_ROW or len(self.data) >= _LARGE_BYTES
+            watch = self._make_watch(state) if is_worth_watching else None
+        is_small = len(self._key.writes.data) < _TIMED_BYTES
+        data = (
+            codec.dump(state, self._unknown, links=links) if is_small else self._dump_large(links)
+        )
         if codec.attributes.exist:
             self._check_attributes(state, data)
         if data != self.data:
@@ -163,10 +175,15 @@ class Recorder:
             self._watch = watch
         return self.data
 
-    def _make_watch(self, state: Any) -> Watch | None:
-        self._reads += 1
-        if len(self.data) < _LARGE_BYTES and self._reads < _READS_IN_A_ROW:
-            return None
+    def _dump_large(self, links: dict[str, bytes] | None) -> bytes:
+        # A state can exceed the limit when newer code has loaded it. It then must not grow.
+        max_bytes = max(len(self._key.writes.data), STATE_BYTES_MAX)
+        began_s = time.thread_time()
+        data = self._codec.dump(self._actor.state, self._unknown, max_bytes=max_bytes, links=links)
+        self._key.states.note_encoding(self._key, len(data), time.thread_time() - began_s)
+        return data
+
+    def _make_watch(self, state: Any) -> Watch:
         watch = Watch(state)
         if watch.is_blind:
             self._credit = _BLIND_CREDIT

@@ -14,6 +14,7 @@ from pydantic import BaseModel, PrivateAttr
 from holon_actors import ActorSystem, StoredActor, handler
 from holon_actors.durable.codec import values
 from holon_actors.durable.entities import StateCodec, Watch
+from holon_actors.durable.stored import key_states, recorder
 from tests.support.soak import runs
 
 
@@ -169,6 +170,21 @@ async def test_reads_encode_nothing_and_a_change_among_them_is_stored(encodings,
     async with ActorSystem("second") as system:
         system.cluster.host(Order, store=store)
         assert await system.cluster.ref(Order, "one").ask(Order.add(0)) == 6
+
+
+@pytest.mark.parametrize(("slow_s", "count"), [(0.0, 1), (3_600.0, 0)])
+async def test_states_that_are_slow_to_serialize_get_one_warning(
+    monkeypatch, caplog, slow_s, count
+):
+    monkeypatch.setattr(recorder, "_TIMED_BYTES", 1_000)
+    monkeypatch.setattr(key_states, "_SLOW_ENCODING_S", slow_s)
+    async with ActorSystem("shop") as system:
+        system.cluster.host(Order, store=":memory:")
+        for key in "ab" * 5:
+            await system.cluster.ref(Order, key).ask(Order.add(1))
+    texts = [record.getMessage() for record in caplog.records if record.module == "key_states"]
+    assert len(texts) == count
+    assert all("bytes takes" in text and "StoredDict" in text for text in texts)
 
 
 async def test_a_key_that_only_writes_gets_no_watch(monkeypatch):
