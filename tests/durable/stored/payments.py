@@ -95,10 +95,11 @@ class QuickWallet(Wallet, save_every=2, keep_events=KEPT_EVENTS):
 
 
 class Relay(StoredActor[Book]):
-    """It has no state, so `prune` removes its row."""
+    """It deletes the state that its message would store, so `prune` removes its row."""
 
     @handler
     def pay(self, entry: str, to: StoredRef) -> None:
+        self.delete()
         self.send(to, Wallet.credit(entry))
 
 
