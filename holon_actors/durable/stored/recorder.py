@@ -50,6 +50,8 @@ class Recorder:
         state: The loaded state, until an actor has it.
         data: The bytes of the last encoding.
         dicts: The state's `StoredDict`s, if its class has any or the store has tables.
+        must_store: True if the load has changed entries, as a `__post_init__` may. Their rows must
+            not be written without their link.
     """
 
     __slots__ = (
@@ -65,6 +67,7 @@ class Recorder:
         "_watch",
         "data",
         "dicts",
+        "must_store",
         "state",
     )
 
@@ -95,6 +98,7 @@ class Recorder:
         self.data = self._begin_with(self.state)
         if self.data == stored.data:
             self.data = stored.data  # Equal bytes take their memory only once.
+        self.must_store = self.dicts is not None and self.dicts.changes_linked_table()
         if tables is not None:
             ids = [link.table_id for link in select_links(self._unknown).values() if link.size]
             self._kept_tables = {table_id: tables.linked[table_id] for table_id in ids}
@@ -190,7 +194,7 @@ class Recorder:
         return watch
 
     def _check_attributes(self, state: Any, data: bytes) -> None:
-        open_dict = None if self.dicts is None else self.dicts.get_dict
+        open_dict = None if self.dicts is None else self.dicts.copy_dict
         self._attributes = self._codec.check_attributes(
             self._key.name, state, data, self._attributes or {}, open_dict
         )

@@ -176,9 +176,9 @@ class StateDicts:
         staging.begin(table, link)
         return entries
 
-    def get_dict(self, codec: EntryCodec, _link: Link) -> StoredDict[Any, Any]:
-        """Return the dict that a field had at the last encoding."""
-        return self._by_field[codec.field].entries
+    def copy_dict(self, codec: EntryCodec, _link: Link) -> StoredDict[Any, Any]:
+        """Return a copy of the dict that a field had at the last encoding."""
+        return self._by_field[codec.field].entries.copy()
 
     def _decode(self, staging: _Staging, codec: EntryCodec, key: Any, row: bytes) -> Any:
         value, carried, is_generated = codec.load(self._name, key, row)
@@ -265,6 +265,13 @@ class StateDicts:
             count += len(staging.puts) + len(staging.deletes)
             size += staging.put_bytes
         return max(count / CHANGED_ENTRIES_MAX, size / CHANGED_BYTES_MAX)
+
+    def changes_linked_table(self) -> bool:
+        """Return whether rows are staged for a table that the key already has."""
+        return any(
+            (staging.puts or staging.deletes) and staging.table.id in self._tables.linked
+            for staging in self._by_field.values()
+        )
 
     def apply(self, rows: KeyRows, kept: dict[int, Table]) -> None:
         """Apply the last encoding. `kept` has the tables of the fields that the class lacks."""

@@ -269,6 +269,35 @@ async def test_default_entries_are_stored_by_a_reply_only_if_generated(bank, mak
     assert await bank.ref(Room).ask(Room.use()) == [first, "ada"]
 
 
+@dataclass
+class Loads:
+    numbers: StoredDict[int, int] = field(default_factory=StoredDict)
+
+    def __post_init__(self):
+        self.numbers[len(self.numbers)] = 0
+
+
+class Growing(StoredActor[Loads]):
+    @handler
+    def add(self, amount: int, fails: bool = False) -> list[int]:
+        self.state.numbers[0] += amount
+        if fails:
+            raise KeyError
+        return list(self.state.numbers.values())
+
+
+@simulated
+async def test_entries_that_a_load_adds_are_stored_with_their_state(bank):
+    await bank.host(Growing)
+    assert await bank.ref(Growing).ask(Growing.add(1)) == [1]
+    await bank.crash_and_restart()
+    assert await bank.ref(Growing).ask(Growing.add(0)) == [1, 0]
+    await find_outcome(bank.ref(Growing).ask(Growing.add(1, fails=True)))
+    assert await bank.ref(Growing).ask(Growing.add(0)) == [1, 0, 0]
+    await bank.crash_and_restart()
+    assert await bank.ref(Growing).ask(Growing.add(0)) == [1, 0, 0, 0]
+
+
 class Note(BaseModel, frozen=True):
     text: str
 
