@@ -116,7 +116,7 @@ HOST_WORKS = (
     _objects("id", "write with an id", MICROSECONDS, 6, (10_000, 4_000)),
     _objects("transfer", "transfer", MICROSECONDS, 6, (6_000, 2_000)),
     _objects("write-1", "write, one caller", MICROSECONDS, 4, (1_000, 500)),
-    _objects("entry", "one entry among 10,000, one caller", MICROSECONDS, None, (1_000, 500)),
+    _objects("entry", "one entry of 10,000", MICROSECONDS, None, (1_000, 500)),
     _objects("start", "first reply", SECONDS, None),
     _objects("kill", "gap after a crash", SECONDS, None),
 )
