@@ -27,7 +27,7 @@ class OffloadingJournal(Journal):
         await asyncio.to_thread(super().receive, line, sender)
 
 def fill(cls=Journal, count=200, **options):
-    journal = blocking.ActorSystem("app").spawn(cls, **options)
+    journal = blocking.ActorSystem("app", slow_handler=600).spawn(cls, **options)
     for number in range(count):
         journal.tell(number)
     return journal

@@ -40,7 +40,7 @@ _BOUNDED_TABLES = (
     *("holon_transports.codec.stored._idle_encoders", "StoredEncoder.", "Extensions."),
     # Recent events, restarts, threads and calls.
     *("EventHistory.", "Failures._past", "Threads._ending", "CallCounts.", "KnownFlows."),
-    *("NodeTimings.", "_Cause.samples", "AskDeadlines._buckets"),
+    *("NodeTimings.", "Tallies.", "Tally.", "_Cause.samples", "AskDeadlines._buckets"),
     # The pools of an engine's executors and of Redis connections.
     *("Executor._runners", "ExecutorPool.", "_Tcp."),
     # The finished jobs of a coordinator.

@@ -22,8 +22,8 @@ from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cli.attach.connection import Attached, attach_to_process, client_system
 from holon_actors.cli.attach.errors import NodeNotAnswering, NodeNotReached, NoSystem
 from holon_actors.cli.attach.targets import Access, AttachTarget
-from holon_actors.durable.errors import StoreUnavailable
-from holon_actors.durable.stored.roster_rows import identify_copy, read_entries
+from holon_actors.durable import StoreUnavailable
+from holon_actors.durable.admin import identify_copy, read_entries
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store

@@ -21,7 +21,7 @@ from holon_actors.durable.claiming import is_gone
 from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import EngineProcess, Peers, keys
-from holon_actors.durable.stored.roster_rows import decode_entries, identify_copy
+from holon_actors.durable.stored import decode_entries, identify_copy
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage.copy_support import (
     INCOMPLETE,

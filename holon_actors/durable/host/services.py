@@ -49,8 +49,8 @@ from holon_actors.durable.replay import (
     Step,
     StepCall,
     defines_another,
+    may_be_of_module,
 )
-from holon_actors.durable.replay.namesakes import may_be_of_module
 from holon_actors.durable.rows import Event, Head, JobInput, Outcome, run_changes
 from holon_actors.errors import Rejected, see_manual
 from holon_actors.flows import Flow

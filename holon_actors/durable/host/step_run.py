@@ -50,9 +50,9 @@ from holon_actors.durable.replay import (
     StepCall,
     TimeoutCall,
     Watch,
+    explain_labels,
     pause_for,
 )
-from holon_actors.durable.replay.registry import explain_labels
 from holon_actors.durable.rows import Head, JobRecord, life_cycle, record_changes
 from holon_actors.flows import active_probe
 from holon_actors.flows.calling.body import AsyncCall, Wiring

@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.replay.handler_depths import is_supported as can_find_cleanup
     from holon_actors.durable.replay.job_loop import is_running_job_code
     from holon_actors.durable.replay.matching import Pause, Replay, Start
+    from holon_actors.durable.replay.namesakes import may_be_of_module
     from holon_actors.durable.replay.program import (
         Finished,
         Program,
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
         pause_for,
         single_step_of,
     )
-    from holon_actors.durable.replay.registry import Registry, flows_named_in
+    from holon_actors.durable.replay.registry import Registry, explain_labels, flows_named_in
     from holon_actors.durable.replay.submissions import Submission, is_submission
 else:
     __getattr__, __dir__ = on_first_use(__name__)
@@ -77,6 +78,7 @@ __all__ = [
     "can_find_cleanup",
     "compiled",
     "defines_another",
+    "explain_labels",
     "flows_named_in",
     "global_limits_of",
     "is_running_job_code",
@@ -84,6 +86,7 @@ __all__ = [
     "is_submission",
     "job_name_of",
     "mark_as_message",
+    "may_be_of_module",
     "pause_for",
     "single_step_of",
     "step_name",

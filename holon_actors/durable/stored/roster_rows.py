@@ -15,11 +15,9 @@ from dataclasses import astuple, fields
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.keyed.core.entries import Change, Entry, Listed, choose_contacts
-from holon_actors.durable.connection import Idle, idling
-from holon_actors.durable.connection.idling import Cancellable
+from holon_actors.durable.connection import Cancellable, Idle, idling
 from holon_actors.durable.errors import StoreUnavailable
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import pack, unpack
+from holon_actors.durable.rows import keys, pack, unpack
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Row, Store, StoreFailure, Write

@@ -13,9 +13,8 @@ from dataclasses import replace
 from hashlib import blake2b
 from typing import Any
 
-from holon_actors.durable.admin import SEARCH_FIELDS, resume_selected, search_of, selected_by
+from holon_actors.durable.admin import SEARCH_FIELDS, Head, resume_selected, search_of, selected_by
 from holon_actors.durable.client import RESUMABLE, JobFilter, JobStore
-from holon_actors.durable.rows import Head
 from holon_actors.jobs import FINISHED
 
 _COMMANDS = ("resume_many", "cancel_many", "retry_many")

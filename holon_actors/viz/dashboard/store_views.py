@@ -33,13 +33,14 @@ from holon_actors.durable.admin import (
     dead_letters,
     entity_queries,
     find_jobs,
+    find_overdue_work,
+    identify_copy,
     job_views,
     json_text,
     read_timeline,
     replay_dead_letters,
     search_of,
 )
-from holon_actors.durable.admin.overdue_work import find_overdue_work
 from holon_actors.durable.client import (
     JobStore,
     check_flow_name,
@@ -47,7 +48,6 @@ from holon_actors.durable.client import (
     fork_job,
     needs_force,
 )
-from holon_actors.durable.stored.roster_rows import identify_copy
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
