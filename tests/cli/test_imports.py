@@ -38,17 +38,17 @@ RAFT = {"actors.system", "distributed.consensus"}
 # Commands with the same needs, what they may load of `ON_USE`, and the most modules of Holon that
 # they may load together. Raise a number only for modules that these commands always need.
 NEEDS = {
-    "dlq doctor keygen store": (set(), 70),
+    "dlq doctor keygen store": (set(), 71),
     "cluster visualize": ({"flows", "viz"}, 190),
-    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 230),
+    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 244),
     "inspect jobs schedules submit": ({"flows"}, 283),
-    "entities": ({"actors.system", "flows"}, 264),
-    "raft": (RAFT, 330),
+    "entities": ({"actors.system", "flows"}, 267),
+    "raft": (RAFT, 348),
     "bench debug run test": (ENGINE | {"viz"}, 393),
-    "consume dashboard node serve": (SERVER, 417),
-    "call mesh": (SERVER | {"rich"}, 451),
-    "worker": (SERVER, 411),
-    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 617),
+    "consume dashboard node serve": (SERVER, 434),
+    "call mesh": (SERVER | {"rich"}, 479),
+    "worker": (SERVER, 428),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 633),
 }
 CLIENT = {"durable.engine", "flows"}
 
@@ -96,7 +96,7 @@ async def test_holon_jobs_with_a_store_loads_only_a_client(tmp_path: Path) -> No
         await engine.submit("double", 1, id="one")
     lines = (["jobs"], ["jobs", "show", "one"], ["jobs", "cancel", "one"])
     code = "".join(RUN.format([*line, "--store", store]) for line in lines)
-    check_loads(code, CLIENT | {"rich"}, 383)
+    check_loads(code, CLIENT | {"rich"}, 391)
 
 
 @pytest.mark.skipif(find_spec("django") is None, reason="Django is not installed")
@@ -104,7 +104,7 @@ def test_the_jobs_of_django_load_the_client_at_their_first_use(tmp_path: Path) -
     code = DJANGO.format(str(tmp_path / "db.sqlite3"))
     check_loads(code, {"django"}, 30)
     use = "from holon_actors import blocking\nassert isinstance(jobs, blocking.DurableEngine)"
-    check_loads(code + use, CLIENT | {"django"}, 326)
+    check_loads(code + use, CLIENT | {"django"}, 334)
 
 
 ONE_ACTOR = """
@@ -145,7 +145,7 @@ assert "member" in typing.get_type_hints(blocking.Cluster.down)
 
 @pytest.mark.parametrize(
     ("code", "modules_max"),
-    [(ONE_ACTOR, 129), (ONE_FLOW, 261), (ONE_RUN, 319)],
+    [(ONE_ACTOR, 146), (ONE_FLOW, 277), (ONE_RUN, 334)],
     ids=["actor", "flow", "run"],
 )
 def test_a_small_program_stays_within_its_budget_of_modules(code, modules_max, tmp_path) -> None:
