@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from holon_actors import flow, flows
 from holon_actors.durable import JobCancelled
 from holon_actors.durable.claiming.plan import QueueHead, plan_claims
+from holon_actors.durable.connection.store_connection import POLL_S
 from tests.durable.kit import durable, simulated
 
 HEADS = st.lists(
@@ -124,7 +125,9 @@ async def test_a_limit_with_quick_steps_is_kept_busy_by_a_backlog(world):
     jobs = [await world.client.submit(step) for _ in range(300)]
     await world.start(step)
     times = sorted(await asyncio.gather(*jobs))
-    assert max(later - earlier for earlier, later in pairwise(times)) < 0.04
+    assert times[-1] - times[0] < 300 * 0.02 * 1.15
+    # A single gap depends on the seed, but none is a wait for the next poll.
+    assert max(later - earlier for earlier, later in pairwise(times)) < POLL_S / 2
 
 
 @pytest.mark.matrix
