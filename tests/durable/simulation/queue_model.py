@@ -59,7 +59,7 @@ class Job:
     submits: list[Submit] = field(default_factory=list)  # those that have returned it
     token: str | None = None  # of the input with which it has run
     began: float = inf  # its first step
-    ended: float = inf  # its last step, or the first that has failed
+    ended: float = inf  # its last step, or its first failure
     starts_with_step: bool = False  # and not with a wait or a child, which no step observes
     starts_at_limit: bool = False  # that step is the one with the limit
     cancelled: float = inf

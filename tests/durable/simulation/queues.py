@@ -38,6 +38,10 @@ _LIMITS = (
 class QueueReferee(Referee):
     """Also follows the jobs that `if_queued` stores, and those that are deleted."""
 
+    def __init__(self, sim, on_failure):
+        super().__init__(sim)
+        self._on_failure = on_failure
+
     def _observe(self, writes):
         applied = super()._observe(writes)
         for write, is_applied in zip(writes, applied, strict=True):
@@ -52,7 +56,10 @@ class QueueReferee(Referee):
         return applied
 
     def _job_written(self, write, writer):
-        before = self.heads.get(Head.of(write.value).id)
+        head = Head.of(write.value)
+        if head.status == "failed" and head.parent is None:
+            self._on_failure(head.id)
+        before = self.heads.get(head.id)
         if writer is None and before and before.is_unique and not self.records_of(before.id):
             before.owner = None  # "replace" takes a job that has not started from its owner
         super()._job_written(write, writer)
@@ -74,7 +81,7 @@ class _Queues:
 
     def __init__(self, sim, fixed):
         self.sim, self.fixed, self.pick = sim, fixed, partial(_pick, sim)
-        self.referee = QueueReferee(sim)
+        self.referee = QueueReferee(sim, self._note_failure)
         self.referee.has_faults = self.has_faults = self.choose("has_faults", False, True)
         self.model = QueueModel(has_faults=self.has_faults)
         self.nodes = [f"node-{at}" for at in range(self.choose("engines", 1, 2, 3))]
@@ -142,6 +149,11 @@ class _Queues:
             job.starts_at_limit = job.starts_with_step and "charge" not in plan
         self.referee.require(job.token == plan.split()[0], f"{name} has run with two inputs")
         return name
+
+    def _note_failure(self, name):
+        """A failed job gives up its place. No step sees a failure with `OutcomeUnknown`."""
+        job = self.model.jobs[name]
+        job.ended = min(job.ended, self.sim.time())
 
     async def _work(self, plan):
         name = self._note_step(plan)
