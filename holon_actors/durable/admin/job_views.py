@@ -370,11 +370,24 @@ async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     head, outcome_row = await jobs.connection.get_job(job_id, keys.outcome(job_id))
     texts = {}
     if head is not None:
-        texts["input"] = json_text(await plain_input(jobs, job_id, Head.of(head.value).flow))
+        texts["input"] = await _read_input_text(jobs, Head.of(head.value))
     outcome = None if outcome_row is None else Outcome.of(outcome_row.value)
     if outcome is not None and not outcome.is_error:
         texts["result"] = json_text(plain_of(outcome.data).value)
     return texts
+
+
+async def _read_input_text(jobs: JobStore, head: Head) -> str:
+    """Return the input of a job. Only an engine that has a flow can tell whether it takes secrets
+    or hidden fields, so until there is one, an input that is not validated is hidden.
+    """
+    if head.started_at is None:
+        (rows,) = (await jobs.connection.read([keys.under(keys.LEASES)])).rows
+        served = {name for row in rows for name, *_ in Lease.of(row.value).flows}
+        data = await jobs.input_of(head.id)
+        if data and head.flow not in served and not values.is_validated(data):
+            return "(hidden: submitted by name, and no engine has this flow)"
+    return json_text(await plain_input(jobs, head.id, head.flow))
 
 
 async def value_reprs(jobs: JobStore, job_id: str, flow: str, plain: set[str]) -> dict[str, str]:

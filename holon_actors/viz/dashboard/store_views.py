@@ -17,7 +17,7 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, fields, replace
 from functools import partial
 from typing import Any
 
@@ -42,17 +42,19 @@ from holon_actors.durable.admin import (
     search_of,
 )
 from holon_actors.durable.client import (
+    JobFilter,
     JobStore,
     check_flow_name,
     check_id,
     fork_job,
     needs_force,
 )
+from holon_actors.durable.rows import Head
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
 from holon_actors.viz.dashboard.many_jobs import change_many_jobs, is_for_many_jobs
-from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown
+from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown, without_quoted_values
 
 PAGE = 50  # the rows in one page of a list
 
@@ -271,8 +273,22 @@ def _one_of(query: Query, name: str, allowed: tuple[str, ...]) -> str | None:
     return text
 
 
+class _VisitorsFilter(JobFilter):
+    """Searches only the part of an error that is shown without control rights. Otherwise a visitor
+    could find out a quoted input, one character after another.
+    """
+
+    def matches(self, head: Head) -> bool:
+        shown_error = without_quoted_values(head.current_error)
+        return super().matches(head) and (self.error or "").casefold() in shown_error.casefold()
+
+
 async def _jobs(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    page = await find_jobs(jobs, search_of(query))
+    search = search_of(query)
+    if search.filter.error is not None and not with_values:
+        conditions = (getattr(search.filter, field.name) for field in fields(JobFilter))
+        search = replace(search, filter=_VisitorsFilter(*conditions))
+    page = await find_jobs(jobs, search)
     return {
         "jobs": await job_views.summaries(jobs, page.heads, with_values=with_values),
         "next": None if page.next is None else page.next.hex(),
