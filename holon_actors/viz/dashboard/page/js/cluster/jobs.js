@@ -6,8 +6,9 @@ import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
 import { count, nowSeconds, plural, shortened } from "../format.js";
 import { href, replaceUrl } from "../router.js";
-import { numeric, showTable } from "../tables.js";
-import { badge, link, pager, panel, quiet, relativeTime, showError } from "../widgets.js";
+import { storeTable } from "../store/elements.js";
+import { numeric } from "../tables.js";
+import { badge, link, pager, panel, relativeTime, showError } from "../widgets.js";
 import { elapsedTime, progress, renderJob } from "./job.js";
 
 const STATUSES = ["running", "done", "failed", "cancelled"];
@@ -111,11 +112,9 @@ function watch(list, query) {
 }
 
 function showList(list, { jobs, has_more: hasMore }, query) {
-  const rows = h("div", {});
   const page = Number(query.page || 1);
   const emptyText = query.q || query.status || page > 1 ? "No job matches." : "No jobs yet.";
-  if (jobs.length) showTable(rows, "List of jobs", COLUMNS, jobs.map(rowOf));
-  else fill(rows, quiet(emptyText));
+  const rows = storeTable("List of jobs", COLUMNS, jobs.map(rowOf), emptyText);
   const pageHref = (number) => href(["jobs"], { ...query, page: number > 1 ? number : null });
   const newer = page > 1 ? pageHref(page - 1) : null;
   const older = hasMore ? pageHref(page + 1) : null;
@@ -127,7 +126,7 @@ function rowOf(job) {
     link(href(["jobs", job.id]), h("code", {}, job.id)),
     job.flow,
     badge(job.status),
-    progress(job),
+    h("div", {}, progress(job)),
     relativeTime(job.accepted_at),
     elapsedTime(job),
     shortened(job.error, ROW_ERROR_MAX),

@@ -7,6 +7,7 @@ import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
 import { count, plural } from "../format.js";
 import { href } from "../router.js";
+import { storeTable } from "../store/elements.js";
 import { showTable } from "../tables.js";
 import { badge, link, pager, panel, properties, quiet, showError } from "../widgets.js";
 
@@ -65,13 +66,12 @@ function listPanel(workers, differences, page) {
   const rows = workersOnPage.map((worker) => [
     link(href(["workers", worker.name]), worker.name),
     stateOf(worker),
-    labelsOf(worker),
-    loadOf(worker),
-    flowLines(worker, differences),
+    h("div", {}, labelsOf(worker)),
+    h("div", {}, loadOf(worker)),
+    h("div", {}, flowLines(worker, differences)),
     worker.release,
   ]);
-  const body = h("div", { class: "cluster-workers" });
-  showTable(body, "List of workers", COLUMNS, rows);
+  const body = h("div", { class: "cluster-workers" }, storeTable("List of workers", COLUMNS, rows));
   const slots = workers.reduce((sum, worker) => sum + worker.slots, 0);
   const total = quiet(`${plural(workers.length, "worker")}, ${plural(slots, "slot")}`);
   const pageHref = (number) => href(["workers"], { page: number });

@@ -193,7 +193,7 @@ function storedPanels(entity) {
   const failure = entity.failure ? failureNote(entity.failure) : null;
   const state = stateBlock(entity.state, entity.version);
   return [
-    panel("Stored state", quiet(`as last saved in ${entity.store}`), state),
-    panel("Reminders", null, failure, remindersOf(entity)),
+    panel("Stored state", quiet(`as last saved in ${entity.store}`), failure, state),
+    panel("Reminders", null, remindersOf(entity)),
   ];
 }
