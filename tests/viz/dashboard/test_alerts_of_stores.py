@@ -3,7 +3,7 @@
 import asyncio
 import re
 import sqlite3
-from contextlib import closing, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
 
 import pytest
@@ -147,6 +147,30 @@ async def test_work_without_any_host_has_an_alert_until_a_host_starts(store_url,
         async with ActorSystem("second", heartbeat=1) as second:
             second.cluster.host(Mailer, store=store_url)
             await operator.see_end("has been due")
+
+
+@pytest.mark.full
+async def test_a_name_whose_last_host_has_left_has_an_alert_until_it_has_another(tmp_path):
+    seed = f"ipc://{tmp_path}/voter"
+
+    @asynccontextmanager
+    async def running_host(name):
+        async with ActorSystem(name, bind=f"ipc://{tmp_path}/{name}", heartbeat=1) as host:
+            await host.cluster.join(seed, 60, voter=False)
+            host.cluster.host(Mailer, store=tmp_path / "store.db")
+            await ask(host, "ada", Mailer.plan(600))
+            yield
+
+    async with ActorSystem("voter", bind=seed, heartbeat=1) as voter:
+        await voter.cluster.join(seed, 60)
+        async with watching(voter) as operator:
+            async with running_host("first"):
+                await operator.page.get_by_role("link", name="Keys", exact=True).click()
+                await operator.read("first")
+            await operator.follow("Mailer has no host", "No member hosts")
+            async with running_host("second"):
+                await operator.see_end("has no host")
+                await operator.read("second")
 
 
 @pytest.mark.full

@@ -5,7 +5,7 @@ import logging
 import subprocess
 import sys
 import time
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 import pytest
 
@@ -15,6 +15,7 @@ from holon_actors.mesh import MeshNode, StaticDiscovery
 from holon_actors.viz import Dashboard
 from holon_actors.viz.dashboard import call_history
 from holon_actors.viz.dashboard.routes import OwnSystem
+from tests.distributed.processes import Started
 from tests.support.services.server import kept_port
 from tests.viz.dashboard.browser import opened
 from tests.viz.dashboard.test_page import Stuck, pytestmark, sees
@@ -62,6 +63,35 @@ async def wait(seconds: float) -> None:
     if seconds < 0:
         raise ValueError("a negative time")
     await asyncio.sleep(seconds)
+
+
+HOLDING = """
+import asyncio, os, time
+from holon_actors import flow
+
+@flow
+async def hold(seconds: float) -> None:
+    await asyncio.sleep(seconds)
+
+@flow
+async def block(until_file: str) -> None:
+    while not os.path.exists(until_file):
+        time.sleep(0.05)
+"""
+
+
+@asynccontextmanager
+async def running_worker(folder, address, name):
+    """Yield the process of a worker with one slot, and the flows of `HOLDING`."""
+    file = folder / "holding.py"
+    file.write_text(HOLDING)
+    arguments = ("worker", str(file), "--join", address, "--name", name, "--concurrency=1")
+    process = (await asyncio.to_thread(Started, *arguments)).process
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.communicate()
 
 
 def let_the_calls_age(monkeypatch):
@@ -233,6 +263,44 @@ async def test_a_cluster_shows_a_job_without_workers_and_the_job_that_has_failed
             await operator.follow("Job long .check. failed", "the long one")
             await operator.notice("5 jobs failed recently")
             await operator.see_all_end_with_time()
+
+
+@pytest.mark.full
+async def test_a_job_whose_workers_are_killed_has_an_alert_until_another_one_joins(tmp_path):
+    address = f"ipc://{tmp_path}/c.sock"
+    async with (
+        Coordinator(bind=address, heartbeat=1) as coordinator,
+        running_worker(tmp_path, address, "ada") as ada,
+        watching(coordinator.system) as operator,
+    ):
+        job = await coordinator.submit("hold", 600, id="report")
+        await operator.page.goto(f"{operator.dashboard.address}/#/workers/ada")
+        await operator.read("report")
+        await operator.page.get_by_text("Nothing needs attention").wait_for()
+        ada.kill()
+        await operator.follow("1 job has no worker", "No worker is connected")
+        async with running_worker(tmp_path, address, "bob"):
+            await operator.see_end("no worker")
+            await job.cancel()
+
+
+@pytest.mark.full
+async def test_workers_that_do_not_respond_have_an_alert_until_they_go_on(tmp_path):
+    address = f"ipc://{tmp_path}/c.sock"
+    first, second = tmp_path / "first", tmp_path / "second"
+    async with (
+        Coordinator(bind=address, heartbeat=1) as coordinator,
+        running_worker(tmp_path, address, "ada"),
+        running_worker(tmp_path, address, "bob"),
+        watching(coordinator.system) as operator,
+    ):
+        jobs = [await coordinator.submit("block", str(file)) for file in (first, second)]
+        await operator.follow("2 workers do not respond", "unresponsive")
+        first.touch()
+        await operator.notice("1 worker does not respond")
+        second.touch()
+        await operator.see_end("not respond")
+        await asyncio.gather(*jobs)
 
 
 @pytest.mark.full

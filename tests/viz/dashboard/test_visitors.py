@@ -12,7 +12,6 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.viz.dashboard import store_views
 from holon_actors.viz.dashboard.routes import Shown
 
-
 pytestmark = pytest.mark.system
 
 
