@@ -100,7 +100,7 @@ async def test_a_timeline_has_each_attempt_wait_event_and_child(page, *_):
 
 @application
 async def test_a_nan_or_an_infinity_is_not_shown_as_null(page, engine, *_):
-    await engine.submit("unknown", {"scores": [math.nan, -math.inf]}, id="odd")
+    await engine.submit("reserve", {"scores": [math.nan, -math.inf]}, id="odd")
     text = (await page.get("values", id="odd"))["input"]
     assert "".join(text.split()) == '{"scores":[NaN,-Infinity]}'
 

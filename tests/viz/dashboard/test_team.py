@@ -39,8 +39,12 @@ async def test_each_request_has_the_rights_that_authorize_returns_for_it():
     async def authorize(_):
         return rights
 
+    @flow
+    async def charge(card: str) -> None: ...
+
     store = CountingStore()
-    await DurableEngine(store).submit("charge", "private", id="a")
+    async with DurableEngine(store, [charge]) as engine:
+        await engine.execute(charge, "private", id="a")
     async with client_of(store, authorize) as client:
         for rights, status in (("control", 200), ("read", 403)):
             values = await client.get("api/store/values?id=a")
