@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
+from uuid import uuid4
 
 import pytest
 
@@ -214,12 +215,13 @@ LISTEN = """paths => {
     reason=missing() or "",
 )
 async def test_an_event_source_that_meets_a_full_server_reconnects_by_itself(engine):
-    paths = ["/ticks", "/jobs/a/stream"]
+    job_id = str(uuid4())
+    paths = ["/ticks", f"/jobs/{job_id}/stream"]
     async with (
         serving([report, ticks, home], store=engine, max_streams=1) as send,
         opened() as page,
     ):
-        await engine.submit(report, id="a")
+        await engine.submit(report, id=job_id)
         await page.goto(send.server.address)
         async with AsyncExitStack() as stack:
             for path in paths:
