@@ -138,8 +138,12 @@ async def test_an_operator_logs_in_and_repairs_an_outage_in_three_clicks(tmp_pat
 @pytest.mark.timeout(180)
 @pytest.mark.skipif(missing() is not None and not REQUIRED, reason=missing() or "")
 async def test_an_expired_login_clears_the_page_until_the_user_logs_in_again():
+    @flow
+    async def charge(card: str) -> None: ...
+
     store = CountingStore()
-    await DurableEngine(store).submit("charge", "private", id="first")
+    async with DurableEngine(store, [charge]) as engine:
+        await engine.execute(charge, "private", id="first")
     async with served(store) as address, opened(expected="status of 40") as page:
         await page.goto(f"{address}/login/control")
         await page.get_by_role("link", name="first", exact=True).click()
