@@ -28,6 +28,7 @@ from holon_actors.durable.admin import (
     COUNT_MAX,
     FILTERS,
     ErrorSurvey,
+    Head,
     Plain,
     Window,
     dead_letters,
@@ -49,7 +50,6 @@ from holon_actors.durable.client import (
     fork_job,
     needs_force,
 )
-from holon_actors.durable.rows import Head
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
