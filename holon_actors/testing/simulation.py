@@ -29,6 +29,7 @@ from holon_actors.testing._choices.sources import ScheduledChoices
 from holon_actors.testing._choices.tape import STREAMS, ReplayedChoices, SeededChoices, Stream, Tape
 from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo, Pct, RandomOrder
 from holon_actors.testing._run.cluster import Start
+from holon_actors.testing._run.garbage import collection_pause
 from holon_actors.testing._run.session import Choices, RunLimits, SimulationRun
 from holon_actors.testing.conditions import invariant
 from holon_actors.testing.disk import SimDisk
@@ -161,13 +162,15 @@ class Simulation:
         """
         self.begin()
         error: BaseException | None = None
-        try:
-            return self.step(scenario)
-        except BaseException as raised:
-            error = raised
-            raise
-        finally:
-            self.end(error)
+        # A collection between the scenario and the shutdown would change the steps of the latter.
+        with collection_pause:
+            try:
+                return self.step(scenario)
+            except BaseException as raised:
+                error = raised
+                raise
+            finally:
+                self.end(error)
 
     def begin(self) -> None:
         """Set up the run. `run` calls `begin`, `step` and `end`; call them yourself to run several

@@ -552,6 +552,34 @@ def test_bad_settings_are_refused_before_the_run(options: Any) -> None:
         Simulation(1, **options)
 
 
+def test_a_run_is_the_same_whenever_the_process_would_collect_garbage() -> None:
+    async def count():
+        try:
+            yield 1
+        finally:
+            await asyncio.sleep(1)
+
+    async def scenario(sim: Simulation) -> None:
+        sim.node("a").spawn(Echo)
+        for _ in range(3):
+            circle = [count()]
+            circle.append(circle)
+            await anext(circle[0])
+
+    fingerprints = set()
+    thresholds = gc.get_threshold()
+    try:
+        for threshold in (1, 10**9):
+            gc.collect()
+            gc.set_threshold(threshold)
+            simulation = Simulation(1)
+            simulation.run(scenario)
+            fingerprints.add(simulation.fingerprint())
+    finally:
+        gc.set_threshold(*thresholds)
+    assert len(fingerprints) == 1
+
+
 def test_an_interrupted_run_puts_everything_back() -> None:
     async def scenario(sim: Simulation) -> None:
         sim.node("a").spawn(Echo).tell(1000.0)

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 import builtins
-import gc
 import io
 import logging
 import os
@@ -86,7 +85,6 @@ class _Patches:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._saved: list[tuple[Any, str, Any]] = []  # owner, name and original value
-        self._collecting = False  # whether automatic garbage collection was on before
         self._loggers: list[logging.Logger] = []
         self.active: dict[int, Guard] = {}  # by thread
 
@@ -117,10 +115,6 @@ class _Patches:
             real = getattr(owner, name)
             self._saved.append((owner, name, real))
             setattr(owner, name, make(real, self.active))
-        # The time of a garbage collection depends on all earlier work of the process, and its
-        # effects (the end of a generator, a warning) would become part of the run.
-        self._collecting = gc.isenabled()
-        gc.disable()
         self._loggers = _loggers()
         for logger in self._loggers:
             logger.addFilter(self._is_outside)
@@ -136,8 +130,6 @@ class _Patches:
             logger.removeFilter(self._is_outside)
         while self._saved:
             setattr(*self._saved.pop())
-        if self._collecting:
-            gc.enable()
 
 
 def _loggers() -> list[logging.Logger]:

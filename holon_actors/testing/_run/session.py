@@ -30,6 +30,7 @@ from holon_actors.testing._loop.scheduling import CallbackScheduler
 from holon_actors.testing._nemesis.nemesis import Nemesis
 from holon_actors.testing._run.cluster import SimNodes
 from holon_actors.testing._run.durable_notes import DurableNotes
+from holon_actors.testing._run.garbage import collection_pause
 from holon_actors.testing._run.guard import Guard
 from holon_actors.testing._run.outcomes import Outcomes
 from holon_actors.testing.disk import SimDisk
@@ -115,7 +116,7 @@ class SimulationRun:
     @contextmanager
     def _guarded(self, error: BaseException | None = None) -> Iterator[None]:
         """Guard a block, and raise an outcome that it has caught, unless the run has an `error`."""
-        with self._guard, self._outcomes.watching():
+        with collection_pause, self._guard, self._outcomes.watching():
             try:
                 yield
             finally:
