@@ -80,4 +80,6 @@ async def test_an_operator_finds_the_failed_item_the_live_log_and_the_outdated_w
             await page.reload()
             await sees(page, "Worker ada", "#view")
             await sees(page, "gpu", "#view")
+            await sees(page, "Workers run different code for invert", "#findings")
             await is_accessible()
+        await page.get_by_text("Workers run different code for invert").wait_for(state="detached")
