@@ -4,6 +4,7 @@ import pickle
 from collections.abc import Iterator
 
 import pytest
+from holon_transports import CodecError
 from sqlalchemy import StaticPool
 from sqlalchemy.orm.exc import DetachedInstanceError
 from sqlmodel import Session, create_engine, select
@@ -60,14 +61,24 @@ def test_a_relationship_raises_until_the_row_is_in_a_session(db):
     assert len(db.merge(club).players) == 1
 
 
-def test_unsaved_related_rows_are_not_lost_in_silence(db):
-    with pytest.warns(RuntimeWarning, match="players has unsaved rows"):
-        club = stored(stored(Club(name="United", players=[Player(name="Bob")])))
+@pytest.mark.parametrize(
+    "row",
+    [
+        lambda: Club(name="United", players=[Player(name="Bob")]),
+        lambda: Player(name="Bob", club=Club(name="United")),
+    ],
+)
+def test_related_rows_that_nothing_would_save_are_refused(row):
+    with pytest.raises(CodecError, match="unsaved rows"):
+        stored(row())
+
+
+def test_related_rows_that_a_session_will_save_are_left_out(db):
+    original = Club(name="United", players=[Player(name="Bob")])
+    db.add(original)
+    club = stored(stored(original))
     with pytest.raises(DetachedInstanceError, match=r"Club\.players was not stored"):
         len(pickle.loads(pickle.dumps(club)).players)
-    db.add(club)
-    db.flush()
-    assert club.players == []
 
 
 def test_rows_stay_equal_and_keep_their_private_attributes(db):
