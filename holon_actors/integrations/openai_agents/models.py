@@ -21,7 +21,7 @@ from holon_actors.flows.probe import Recorder, active_probe, is_in_open_step
 from holon_actors.integrations.openai_agents import responses
 from holon_actors.integrations.openai_agents.proxy import Proxy
 from holon_actors.integrations.openai_agents.questions import question_digest
-from holon_actors.integrations.openai_agents.tools import warn_unless_step
+from holon_actors.integrations.openai_agents.tools import check_is_step
 
 _RETRY_HEADERS = ("retry-after", "retry-after-ms", "x-should-retry")
 
@@ -110,7 +110,7 @@ class DurableModel(Proxy):
     ) -> Any:
         """Run `request` as a step. The other arguments are those of `Model.get_response`."""
         for tool in tools:
-            warn_unless_step(tool)
+            check_is_step(tool)
         recorder = active_probe.get()
         assert isinstance(recorder, Recorder)
         # The question is not the step's key, because stored records may lack it.

@@ -12,10 +12,9 @@ run only in memory.
 from __future__ import annotations
 
 import inspect
-import logging
 from contextlib import suppress
 from copy import copy
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any
 
 import agents
@@ -42,17 +41,11 @@ _STORED_USAGE = "holon_usage_1"
 _STRUCTURED_OUTPUT = agents.ToolOutputText | agents.ToolOutputImage | agents.ToolOutputFileContent
 _TOOLS_WITH_LOCAL_EFFECTS = (agents.ComputerTool, agents.LocalShellTool, agents.ApplyPatchTool)
 
-_log = logging.getLogger("holon_actors.durable")
-
 
 def durable_tool(tool: agents.Tool) -> agents.Tool:
     """Return a tool whose calls are steps. Raises `ConfigError` if they cannot be."""
-    if _has_local_effects(tool):
-        raise ConfigError(
-            f"durable() does not support {type(tool).__name__}, whose actions every replay would"
-            " repeat: use a function tool"
-        )
     if not isinstance(tool, _Invocable):
+        check_is_step(tool)
         return tool  # It runs on the model's server, as a part of the request.
     if isinstance(tool.on_invoke_tool, _Invoker):
         return tool
@@ -79,20 +72,21 @@ def appended_tool(tool: agents.Tool) -> agents.Tool:
     return _with_invoker(tool, _CloneInvoker(tool, None))
 
 
-def warn_unless_step(tool: agents.Tool) -> None:
-    """Log a warning if every replay would repeat the calls of a tool."""
-    if isinstance(tool, _Invocable):
-        # Such a tool is in no agent's list, as when the runner adds it to a sandbox agent.
-        is_function = _origin_of(tool) in (None, agents.ToolOriginType.FUNCTION)
-        if is_function and not isinstance(tool.on_invoke_tool, _Invoker):
-            _warn_once(tool.name, "put it into the tools of the agent")
-    elif _has_local_effects(tool):
-        _warn_once(tool.name, "use a function tool")
-
-
-@lru_cache(1024)
-def _warn_once(tool_name: str, advice: str) -> None:
-    _log.warning("the tool %r is no step, so each replay calls it again: %s", tool_name, advice)
+def check_is_step(tool: agents.Tool) -> None:
+    """Raise `ConfigError` if every replay would repeat the calls of a tool."""
+    if _has_local_effects(tool):
+        raise ConfigError(
+            f"durable() does not support {type(tool).__name__}, whose actions every replay would"
+            " repeat: use a function tool"
+        )
+    if not isinstance(tool, _Invocable) or isinstance(tool.on_invoke_tool, _Invoker):
+        return
+    # Such a tool is in no agent's list, as when the runner adds it to a sandbox agent.
+    if _origin_of(tool) in (None, agents.ToolOriginType.FUNCTION):
+        raise ConfigError(
+            f"the tool {tool.name!r} is no step, so every replay would call it again: put it into"
+            " the tools of the agent, or run the agent within a step"
+        )
 
 
 def _has_local_effects(tool: agents.Tool) -> bool:

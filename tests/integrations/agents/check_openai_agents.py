@@ -445,10 +445,9 @@ def test_the_new_parts_of_a_clone_are_durable(server, part, caplog):
 
     assert in_job(output) == "done"
     assert refunds == [900]
-    assert "is no step" not in caplog.text
 
 
-def test_a_clone_rejects_no_tool_and_one_that_is_no_step_gets_a_warning(server, caplog):
+def test_a_tool_of_a_clone_that_is_no_step_is_rejected_only_in_a_job(server):
     server.reply = lambda request: [says("hello")]
     agent = durable(agents.Agent("a", model=model_of(server)))
     clone = agent.clone(tools=[agents.LocalShellTool(executor=print)])
@@ -456,8 +455,9 @@ def test_a_clone_rejects_no_tool_and_one_that_is_no_step_gets_a_warning(server, 
     async def output():
         return (await run_whole(clone, "Hello")).final_output
 
-    assert in_job(output) == "hello"
-    assert caplog.text.count("is no step") == 1
+    assert asyncio.run(output()) == "hello"
+    with pytest.raises(ConfigError, match="LocalShellTool"):
+        in_job(output)
 
 
 @pytest.mark.parametrize("route", ["handoff", "tool", "clone"])
@@ -664,7 +664,7 @@ def test_a_job_may_add_a_handoff_to_a_clone(server):
 
 
 @pytest.mark.parametrize("owner", ["copy", "clone", "clone of the copy"])
-def test_an_appended_tool_runs_once(server, owner, caplog):
+def test_an_appended_tool_runs_once(server, owner):
     refunds = []
     server.reply = hand_off_or_refund
     agent = durable(agents.Agent("a", model=model_of(server)))
@@ -679,7 +679,6 @@ def test_an_appended_tool_runs_once(server, owner, caplog):
 
     assert in_job(output) == "done"
     assert refunds == [900]
-    assert "is no step" not in caplog.text
 
 
 @pytest.mark.parametrize("named", ["itself", "default", "target", "handoff"])
