@@ -42,6 +42,7 @@ from holon_actors.testing import (
     UnknownNode,
     eventually,
 )
+from holon_actors.testing._run.garbage import collection_pause
 from tests.support.soak import runs
 from tests.testing.kit import PYTHONS, Echo, Get, Put, Register, interpreter, output
 
@@ -578,6 +579,35 @@ def test_a_run_is_the_same_whenever_the_process_would_collect_garbage() -> None:
     finally:
         gc.set_threshold(*thresholds)
     assert len(fingerprints) == 1
+
+
+def test_a_collection_between_two_scenarios_leaves_the_run_the_same() -> None:
+    closed = []
+
+    async def count():
+        try:
+            yield 1
+        finally:
+            await asyncio.sleep(1)
+            closed.append(True)
+
+    async def abandon_a_generator(sim: Simulation) -> None:
+        circle = [count()]
+        circle.append(circle)
+        await anext(circle[0])
+
+    def run(between) -> str:
+        simulation = Simulation(1)
+        simulation.begin()
+        simulation.step(abandon_a_generator)
+        between()
+        simulation.step(lambda sim: asyncio.sleep(5))
+        simulation.end()
+        return simulation.fingerprint()
+
+    with collection_pause:
+        assert run(gc.collect) == run(lambda: None)
+    assert closed == [True, True]
 
 
 def test_an_interrupted_run_puts_everything_back() -> None:

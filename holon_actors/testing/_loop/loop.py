@@ -22,7 +22,7 @@ import math
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from itertools import count, islice
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple
 
@@ -35,6 +35,7 @@ from holon_actors.testing._loop.steps import StepTrace
 from holon_actors.testing._loop.virtual_time import VirtualTimeLoop
 from holon_actors.util.loops.asyncio_private import (
     LOG_SHIELDED_ERROR,
+    async_generators_of,
     callback_of,
     context_of,
     has_unretrieved_error,
@@ -97,6 +98,7 @@ class SimLoop(VirtualTimeLoop):
         self._moved_at = 0  # the step at which time last moved
         self._tasks: list[asyncio.Task[Any]] = []
         self._tasks_kept = _ENDED_KEPT  # the length at which `_tasks` is cleaned up next
+        self._collected_generators: list[AsyncGenerator[Any, Any]] = []
         self._task_number = 0
         self._future_number = 0
         self.gather_numbers = count(1)  # the hashes of the futures that `asyncio.gather` returns
@@ -316,6 +318,15 @@ class SimLoop(VirtualTimeLoop):
         if threading.get_ident() != self.thread_id:
             self.reject_thread("loop.call_soon_threadsafe")
         return self.call_soon(callback, *args, context=context)
+
+    def _asyncgen_finalizer_hook(self, generator: AsyncGenerator[Any, Any]) -> None:
+        """Close an async generator that is garbage, or leave that to the end of the run."""
+        if self.is_running():
+            super()._asyncgen_finalizer_hook(generator)  # type: ignore[misc]
+        elif not self._closed:
+            # Between two scenarios the process collects garbage at times that no seed determines.
+            self._collected_generators.append(generator)
+            async_generators_of(self).add(generator)  # That set holds it only weakly.
 
     def reject_thread(self, operation: str) -> NoReturn:
         """Fail the run, and raise `RealWorldRefused` in the thread that has called."""

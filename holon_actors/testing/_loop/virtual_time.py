@@ -28,6 +28,7 @@ _NS = 1_000_000_000
 _CANCELLED_KEPT = 64  # with fewer cancelled timers the heap is not cleaned up
 # The private members of `BaseEventLoop` that the simulation's loops inherit or override.
 _INHERITED_MEMBERS = (
+    "_asyncgen_finalizer_hook",
     "_check_closed",
     "_closed",
     "_debug",
