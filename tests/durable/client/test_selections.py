@@ -215,13 +215,12 @@ async def test_the_step_of_a_terminated_and_deleted_job_stores_nothing(world):
 
 
 @pytest.mark.parametrize("method", ["cancel_all", "resume_all", "delete_all"])
-@pytest.mark.parametrize("name", ["key", "tag"])
-async def test_an_explicit_none_warns_that_it_selects_all(caplog, method, name):
+@pytest.mark.parametrize("name", ["key", "tag", "error"])
+async def test_a_filter_that_is_none_is_rejected_as_it_would_select_all(method, name):
     operation = getattr(DurableEngine(":memory:"), method)
-    await operation(status="done")
-    assert not caplog.text
-    await operation(status="done", **{name: None})
-    assert f"{method}({name}=None) selects all jobs" in caplog.text
+    assert await operation(status="done") == 0
+    with pytest.raises(ConfigError, match=f"{name}=None"):
+        await operation(status="done", **{name: None})
 
 
 @pytest.mark.parametrize("is_running", [True, False])

@@ -1,14 +1,15 @@
 """The one way of a job's input into the store."""
 
 import datetime as dt
-import logging
 import random
+import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import IntEnum, StrEnum
 from http import HTTPStatus
 from pathlib import PurePosixPath
+from types import ModuleType
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -18,7 +19,7 @@ import pytest
 from dateutil import tz
 from holon_transports import CodecError
 
-from holon_actors import flow
+from holon_actors import flow, message
 from holon_actors.durable import DurableEngine, KeyReused
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.digests import value_digest
@@ -140,10 +141,7 @@ async def test_an_id_is_not_used_again_for_another_class_with_the_same_fields(wo
 
 @pytest.mark.parametrize("by_name", [(True, True), (True, False), (False, True)])
 @simulated
-async def test_another_class_under_the_id_of_a_job_by_name_is_logged(world, monkeypatch, by_name):
-    warned, log = [], logging.getLogger("holon_actors.durable")
-    monkeypatch.setattr(log, "warning", lambda text, *args: warned.append(text % args))
-
+async def test_another_class_under_the_id_of_a_job_by_name_is_rejected(world, by_name):
     @flow(durable=True)
     async def book(changes: list[Deposit | Withdrawal]) -> str:
         return type(changes[0]).__name__
@@ -153,6 +151,27 @@ async def test_another_class_under_the_id_of_a_job_by_name_is_logged(world, monk
         assert await engine.execute(first, [Deposit(5)], id="order") == "Deposit"
         for same in (Deposit(5), {"cents": 5}):
             await engine.submit(second, [same], id="order")
-        assert not warned
-        await engine.submit(second, [Withdrawal(5)], id="order")
-        assert "with Deposit in its input, so the submit with Withdrawal" in warned.pop()
+        with pytest.raises(KeyReused):
+            await engine.submit(second, [Withdrawal(5)], id="order")
+
+
+@pytest.mark.parametrize("lead", ["attribute", "alias"])
+async def test_a_submit_with_a_renamed_class_finds_its_job(monkeypatch, lead):
+    module = ModuleType(f"bank_with_an_{lead}")
+    monkeypatch.setitem(sys.modules, module.__name__, module)
+
+    def define(name):
+        cls = dataclass(type(name, (), {"__annotations__": {"cents": int}}))
+        cls.__module__ = module.__name__
+        setattr(module, name, cls)
+        return cls
+
+    client = DurableEngine(":memory:")
+    await client.submit("book", define("Payment")(5), id="order")
+    credit = define("Credit")
+    if lead == "attribute":
+        module.Payment = credit
+    else:
+        message(aliases=["old_bank.Payment"])(credit)
+    await client.submit("book", credit(5), id="order")
+    assert await client.count() == 1

@@ -53,6 +53,17 @@ def find_class(name: str) -> type | None:
     return allowed if allowed and loaded and origin_of(allowed) == origin_of(loaded) else loaded
 
 
+def is_old_name(short_name: str, classes: Iterable[type]) -> bool:
+    """Return whether a name without its module still leads to one of these renamed classes."""
+    for cls in classes:
+        aliases = getattr(cls, "__wire_aliases__", ())
+        if short_name in [alias.rpartition(".")[-1] for alias in aliases]:
+            return True
+        if _find_in_module(f"{cls.__module__}.{short_name}") is cls:
+            return True
+    return False
+
+
 def _find_in_module(name: str) -> type | None:
     parts = name.split(".")
     for count in range(len(parts) - 1, 0, -1):
