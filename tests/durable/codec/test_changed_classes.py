@@ -305,6 +305,13 @@ def test_a_request_that_was_parsed_twice_has_one_request_digest():
     assert request_digest(cls(id=uuid.uuid4())) != request_digest(cls(id=uuid.uuid4()))
 
 
+@pytest.mark.parametrize("kind", KINDS[:-1], ids=str)
+def test_an_added_field_changes_no_request_digest(kind):
+    old = define("Grown", TOTAL)(500)
+    new = define("Grown", TOTAL, Field(2, "added", "added", *kind))(500)
+    assert request_digest(old) == request_digest(new)
+
+
 def test_old_code_cannot_replace_an_object_that_carries_a_value():
     data = dump_nested(define("Line", TOTAL, NOTE)(500, "fragile"))
     codec, _ = make_outer_codec(define("Line", TOTAL))
