@@ -25,6 +25,7 @@ def make_token():
 @dataclass
 class Audit:
     created_at: datetime = field(default_factory=datetime.now)
+    seen_at: float = field(default_factory=time.time)
 
 
 def define_user(**defaults):
@@ -105,9 +106,17 @@ TIMES = [
     (date, date.today),
     (float, time.time),
     (int, time.time_ns),
-    (str, lambda: datetime.now(UTC).isoformat()),
     (Audit, Audit),
 ]
+IDS_LIKE_TIMES = [
+    (str, lambda: f"{date.today():%Y%m%d}-12{next(_tokens) % 60:02}"),
+    (int, lambda: int(time.time()) * 1000 + next(_tokens) % 1000),
+]
+
+
+@pytest.mark.parametrize("default", IDS_LIKE_TIMES)
+async def test_a_read_of_an_unknown_key_stores_an_id_that_looks_like_a_time(store, default):
+    assert await find_stored_state(store, define_user(number=default), "replies") is not None
 
 
 @pytest.mark.parametrize("default", [*TIMES, (list, list)])
@@ -115,7 +124,9 @@ async def test_a_read_of_an_unknown_key_stores_no_time_and_no_constant(store, de
     assert await find_stored_state(store, define_user(added=default), "replies") is None
 
 
-@pytest.mark.parametrize("default", [*TIMES, (str, make_token), (list, list)])
+@pytest.mark.parametrize(
+    "default", [*TIMES, (int, lambda: int(time.time())), (str, make_token), (list, list)]
+)
 async def test_a_read_stores_an_added_field_unless_its_default_is_constant(store, default):
     await find_stored_state(store, define_user(), "renames")
     state = await find_stored_state(store, define_user(added=default), "replies")

@@ -3,26 +3,24 @@
 Such a *generated* default has to be stored once a caller can have seen it. It is known by its
 difference from the default that the class gave at the start of the host.
 
-For a key without a stored state, the present time does not count. Otherwise a field such as
-`created_at` would make each read of an unknown key store that key.
+For a key without a stored state, a time does not count. Otherwise a field such as `created_at`
+would make each read of an unknown key store that key. A time is a `date` or a `datetime`, or has a
+factory such as `time.time`. Any other number or text may be an id, however much it looks like one.
 """
 
 from __future__ import annotations
 
-import time
-from contextlib import suppress
-from datetime import date, datetime
+from datetime import date
 from math import inf
 from typing import Any
+
+from holon_transports.codec.classes.factories import find_factories
+from holon_transports.codec.stored import struct_of
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.entities.state.codec import StateCodec
 from holon_actors.durable.entities.state.revalidation import are_equal, loaded_form
 from holon_actors.durable.entities.state.stored_fields import fields_and_notes
-
-_NEAR_S = 2 * 86_400.0  # This allows for any time zone.
-_NEAR_NUMBER_S = 60.0  # A random number must not be taken for a time.
-_UNITS_PER_S = (1, 1e3, 1e6, 1e9)
 
 
 class GeneratedDefaults:
@@ -36,14 +34,19 @@ class GeneratedDefaults:
     def are_in(self, data: bytes, stored: bytes) -> bool:
         """Return whether a loaded state has a generated default. `stored` is empty without one."""
         if not stored:
-            return data != self.first_data and _differs(_load_fields(data), self._first)
+            state_class = self._codec.state_class
+            return data != self.first_data and _differs(
+                _load_fields(data), self._first, state_class
+            )
         added_names = self._first.keys() - fields_and_notes(stored)[0].keys()
         if not added_names:
             return False
         # The loaded state would also differ by what an upgrade has set.
         fresh = _load_fields(self._dump_default())
+        own = struct_of(self._codec.state_class).own
         return any(
-            _is_now(fresh.get(name)) or not are_equal(fresh.get(name), self._first[name])
+            own.is_generated(own.own_name(name))
+            or not are_equal(fresh.get(name), self._first[name])
             for name in added_names
         )
 
@@ -59,19 +62,13 @@ def _load_fields(data: bytes) -> dict[str, Any]:
     return {name: loaded_form(field.stored, values.load_untyped) for name, field in fields.items()}
 
 
-def _differs(value: Any, first: Any) -> bool:
-    """Return whether two plain values differ in more than the present time."""
+def _differs(value: Any, first: Any, factory: Any = None) -> bool:
+    """Return whether two plain values that `factory` has made differ in more than a time."""
+    if isinstance(value, date) or getattr(factory, "__module__", None) == "time":
+        return False
     if isinstance(value, dict) and isinstance(first, dict) and value.keys() == first.keys():
-        return any(_differs(value[name], first[name]) for name in value)
+        factories = dict(find_factories(factory)) if isinstance(factory, type) else {}
+        return any(_differs(value[name], first[name], factories.get(name)) for name in value)
     if isinstance(value, list | tuple) and type(first) is type(value) and len(value) == len(first):
         return any(map(_differs, value, first))
-    return not (isinstance(value, date) or _is_now(value) or are_equal(value, first))
-
-
-def _is_now(value: Any) -> bool:
-    if isinstance(value, int | float):
-        return any(abs(value / units - time.time()) < _NEAR_NUMBER_S for units in _UNITS_PER_S)
-    if isinstance(value, str | date):
-        with suppress(ValueError, OverflowError, OSError):
-            return abs(datetime.fromisoformat(str(value)).timestamp() - time.time()) < _NEAR_S
-    return False
+    return not are_equal(value, first)
