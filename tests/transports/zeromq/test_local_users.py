@@ -56,6 +56,12 @@ def test_the_user_of_a_connection_is_known_until_it_is_closed(host, dialled):
             assert find_peer_user(accepted) is None
 
 
+def test_a_socket_that_has_got_the_descriptor_of_an_ended_connection_has_no_user():
+    one, other = socket.socketpair()
+    with one, other:
+        assert find_peer_user(one) is None
+
+
 @pytest.mark.parametrize(
     ("host", "insecure"), [("127.0.0.1", False), ("::1", False), ("127.0.0.1", True)]
 )

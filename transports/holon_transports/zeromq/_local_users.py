@@ -59,7 +59,10 @@ def connect_to_self() -> Iterator[socket.socket]:
 
 
 def _ask_kernel(family: int, source: Any, destination: Any) -> int | None:
-    if sys.platform != "linux":
+    # The descriptor of an ended connection may belong to another kind of socket by now.
+    if sys.platform != "linux" or not (
+        isinstance(source, tuple) and isinstance(destination, tuple)
+    ):
         return None
     hosts = (socket.inet_pton(family, address[0]) for address in (source, destination))
     request = _REQUEST.pack(family, socket.IPPROTO_TCP, _ALL_BITS)
