@@ -7,6 +7,7 @@ import random
 import types
 import uuid
 from collections.abc import Callable
+from decimal import Decimal
 from typing import Annotated, Any, NamedTuple
 
 import pydantic
@@ -310,6 +311,21 @@ def test_an_added_field_changes_no_request_digest(kind):
     old = define("Grown", TOTAL)(500)
     new = define("Grown", TOTAL, Field(2, "added", "added", *kind))(500)
     assert request_digest(old) == request_digest(new)
+
+
+@pytest.mark.parametrize("path", [name for name, path in PATHS.items() if path.is_command])
+@pytest.mark.parametrize(
+    ("hint", "default", "given"), [(float, 0, {"rate": 0}), (float, 1, {}), (Decimal, "1.5", {})]
+)
+def test_a_default_that_validation_has_converted_is_not_set(path, hint, default, given):
+    rate = (hint, pydantic.Field(default, validate_default=True))
+    new = register_message(pydantic.create_model("Quote", __module__=__name__, rate=rate))
+    at_default, changed = PATHS[path].write(new(**given)), PATHS[path].write(new(rate=2))
+    old = register_message(pydantic.create_model("Quote", __module__=__name__))
+
+    assert PATHS[path].read(at_default, old) == old()
+    with pytest.raises(CodecError, match="which the sender has set"):
+        PATHS[path].read(changed, old)
 
 
 def test_old_code_cannot_replace_an_object_that_carries_a_value():

@@ -31,7 +31,7 @@ from holon_transports.errors import ClassChanged, CodecError
 REMARKS = "remarks/1"  # The kind of their definition. Another form needs another kind.
 ANY_VALUE = "*"  # This stands for the digest of a default, if the class derives the field.
 _HAS_DEFAULTS = "+"  # It comes last, like the notes of a struct: `stored.decode` relies on that.
-_SCALAR_CODES = frozenset({Code.DATETIME, Code.DATE, Code.TIME, Code.UUID})
+_SCALAR_CODES = frozenset({Code.DATETIME, Code.DATE, Code.TIME, Code.UUID, Code.DECIMAL})
 
 _RENAMED = (
     "the value has {lost} and lacks {gained}, unlike the class here. If a field was renamed, the"
@@ -172,10 +172,11 @@ class Change:
             if defaults is None:
                 return field not in optional
             cell = dict(zip(self._written, cells, strict=True))[field]
-            if field in defaults:
-                return not self.remarks.is_default(field, cell, name_of)
-            # The model has generated the value itself. A container may have been filled since.
-            return reading.is_repeated or field not in unset or not _is_scalar(cell)
+            # The model has made such a value itself. A container may have been filled since.
+            is_untouched = field in unset and _is_scalar(cell)
+            if field in defaults:  # A validator may have converted the default.
+                return not (is_untouched or self.remarks.is_default(field, cell, name_of))
+            return reading.is_repeated or not is_untouched
 
         self.check(reading, is_set)
 
@@ -207,6 +208,8 @@ def digest_of(cell: Any, name_of: NameOf) -> str:
 def _replace_ids(cell: Any, name_of: NameOf) -> Any:
     if type(cell) is Mark:
         return (int(cell.code),)
+    if type(cell) is float and cell.is_integer():  # Validation makes 0.0 of the default 0.
+        return int(cell)
     if type(cell) is dict:
         return {key: _replace_ids(part, name_of) for key, part in cell.items()}
     if type(cell) is not list:
