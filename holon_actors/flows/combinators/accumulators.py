@@ -2,18 +2,17 @@
 
 All that `hash()` rejects is copied, such as lists and dicts. A hashable object may be compared by
 its identity, as a sentinel, a lock or a row is, so it stays itself. If that is the accumulator, a
-run that changes it gets an error.
+run that changes and returns it gets an error.
 """
 
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Iterator, MappingView
 from copy import deepcopy
 from functools import cached_property
 from io import BytesIO, StringIO
-from types import NoneType
+from types import MappingProxyType, NoneType
 from typing import Any
 
 from holon_actors.errors import ConfigError
@@ -21,29 +20,37 @@ from holon_actors.errors import ConfigError
 _CURE = "call functools.reduce in a function, which makes a new one for each run"
 
 
-def first_accumulator(initial: Any, label: str) -> AbstractContextManager[Any]:
-    """Return a block that gives the accumulator for the run within it. Raises `ConfigError`."""
-    if type(initial) in (int, float, str, NoneType):  # These common ones cannot change.
-        return nullcontext(initial)
-    if _is_hashable(initial):
-        return _unchanged(initial, label)
-    return nullcontext(_copy(initial, label))
+class Accumulator:
+    """The `first` accumulator of one run. Raises `ConfigError`."""
 
+    def __init__(self, initial: Any, label: str) -> None:
+        self.first = initial
+        self._label = label
+        self._shared_attributes: list[Any] | None = None
+        if type(initial) in (int, float, str, NoneType):  # These common ones cannot change.
+            return
+        if _is_shared(initial):
+            self._shared_attributes = _attribute_values(initial)
+        else:
+            self.first = _copy(initial, label)
 
-@contextmanager
-def _unchanged(initial: Any, label: str) -> Iterator[Any]:
-    before = _attribute_values(initial)
-    yield initial
-    if _attribute_values(initial) != before:
-        raise ConfigError(
-            f"{label}: the function has changed its initial {type(initial).__name__}, which all"
-            f" runs share: return a new accumulator, or {_CURE}"
-        )
+    def check(self, total: Any) -> None:
+        """Raise `ConfigError` if a run has collected its items in the object that all runs share.
+
+        If the result is another object, a change of the first one proves nothing. Immutable
+        objects, such as URLs and expressions of SQL, fill their caches when they are read.
+        """
+        is_shared = total is self.first and self._shared_attributes is not None
+        if is_shared and _attribute_values(total) != self._shared_attributes:
+            raise ConfigError(
+                f"{self._label}: the function has changed its initial {type(total).__name__}, which"
+                f" all runs share: return a new accumulator, or {_CURE}"
+            )
 
 
 def _copy(initial: Any, label: str) -> Any:
     # `deepcopy` takes the objects in its memo for their own copies.
-    memo = {id(part): part for part in _hashable_parts(initial)}
+    memo = {id(part): part for part in _shared_parts(initial)}
     try:
         return deepcopy(initial, memo)
     except TypeError as error:
@@ -63,23 +70,25 @@ def _attribute_values(value: Any) -> list[Any]:
         if not isinstance(getattr(type(value), name, None), cached_property)
     }
     slots = [getattr(value, name, None) for name in getattr(type(value), "__slots__", ())]
-    return list(_hashable_parts([attributes, slots]))
+    return list(_shared_parts([attributes, slots]))
 
 
-def _hashable_parts(value: Any) -> Iterator[Any]:
-    """Yield the outermost hashable objects within a value."""
+def _shared_parts(value: Any) -> Iterator[Any]:
+    """Yield the outermost objects within a value that are not copied."""
     pending = [value]
     visited = set()
     while pending:
         part = pending.pop()
-        if _is_hashable(part):
+        if _is_shared(part):
             yield part
         elif id(part) not in visited:
             visited.add(id(part))
             pending += gc.get_referents(part)
 
 
-def _is_hashable(value: Any) -> bool:
+def _is_shared(value: Any) -> bool:
+    if isinstance(value, MappingProxyType | MappingView):  # Nothing can change or copy these.
+        return True
     try:
         hash(value)
     except TypeError:

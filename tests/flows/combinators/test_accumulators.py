@@ -2,12 +2,16 @@
 
 import functools
 import io
+import operator
 import threading
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
+from types import MappingProxyType
 
 import pytest
 from pydantic import BaseModel
+from sqlalchemy import column, select
+from yarl import URL
 
 from holon_actors import ConfigError, flows
 
@@ -87,3 +91,22 @@ def test_a_change_of_a_hashable_accumulator_is_refused(change):
 def test_a_write_to_a_shared_buffer_is_refused():
     with pytest.raises(ConfigError, match="has changed its initial StringIO"):
         flows.reduce(changing(io.StringIO.write), io.StringIO())(["tea"])
+
+
+IMMUTABLE = {
+    "expression": (lambda: column("price"), operator.add),
+    "condition": (lambda: column("id") == 0, lambda total, item: total | (column("id") == item)),
+    "query": (
+        lambda: select(column("id")),
+        lambda total, item: total.where(total.selected_columns.id > item),
+    ),
+    "URL": (lambda: URL("http://shop"), lambda total, item: total / f"{total.host}{item}"),
+    "view": (lambda: MappingProxyType({0: 0}), lambda total, item: {**total, item: 0}),
+    "view in a list": (lambda: [MappingProxyType({})], lambda total, item: [*total, item]),
+    "keys": ({1: 0, 2: 0}.keys, lambda total, item: total & {1, item}),
+}
+
+
+@pytest.mark.parametrize(("make", "step"), IMMUTABLE.values(), ids=IMMUTABLE)
+def test_a_read_only_accumulator_gives_what_plain_python_gives(make, step):
+    assert str(flows.reduce(step, make())([1, 2])) == str(functools.reduce(step, [1, 2], make()))
