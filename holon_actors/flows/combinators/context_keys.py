@@ -31,6 +31,10 @@ class ContextKeys:
             with suppress(ValueError):  # The garbage collector closes a coroutine in any context.
                 read_names.reset(token)
 
+    def list_names(self) -> list[str]:
+        """Return the names that runs have read so far, in the same order on each replica."""
+        return sorted(self._names.copy())
+
     def values_in(self, context: Context) -> dict[str, Any]:
         """Return the entries of a context on which a result may depend.
 

@@ -80,3 +80,16 @@ async def test_a_waiter_gets_neither_the_result_nor_the_error_of_another_tenant(
     requests = map(request, [first, "south", "south"])
     _, *results = await asyncio.gather(*requests, return_exceptions=True)
     assert (results, runs) == ([2, 2], [first, "south"])
+
+
+@pytest.mark.parametrize("first_context", [{}, {"request": 1}])
+@pytest.mark.parametrize("read", [READS["with a default"], lambda _: {**flows.current_context()}])
+async def test_a_new_replica_does_not_get_the_result_of_a_context_without_its_value(
+    read, first_context
+):
+    store = DictStore()
+    first, second = (flows.memoize(flow(read, name="read"), store=store) for _ in range(2))
+    with flows.context(**first_context).active():
+        await first(1)
+    with flows.context(tenant="south").active():
+        assert await second(1) == read(1)
