@@ -1,6 +1,8 @@
 """A returned generator keeps the resources of its call open if it holds one."""
 
 import gc
+import sqlite3
+from contextlib import closing
 from contextvars import ContextVar
 from types import SimpleNamespace
 
@@ -126,3 +128,41 @@ def test_a_reader_that_leaves_or_never_reads_rolls_nothing_back():
     exporter(write, events)()
     gc.collect()
     assert events == ["write", "commit", "commit"]
+
+
+async def test_a_generator_that_holds_only_a_plain_value_keeps_no_connection_open():
+    @resource(scope="call")
+    def database():
+        with closing(sqlite3.connect(":memory:")) as connection:
+            yield connection
+
+    @resource(scope="call")
+    def current_user(db=needs(database)):
+        return SimpleNamespace(name="ada")
+
+    @flow
+    def export(_, *, db=needs(database), user=needs(current_user)):
+        return (f"{user.name} {number}" for (number,) in db.execute("SELECT 1").fetchall())
+
+    async with Engine() as engine:
+        assert list(await engine.execute(export, 1)) == ["ada 1"]
+
+
+def test_a_generator_holds_a_resource_through_plain_resources():
+    events = []
+    session = open_session(events)
+
+    @resource(scope="call")
+    def repository(db=needs(session)):
+        return SimpleNamespace(db=db)
+
+    @resource(scope="call")
+    def service(orders=needs(repository)):
+        return SimpleNamespace(orders=orders)
+
+    @flow
+    def export(*, shop=needs(service)):
+        return (shop.orders.db.append("write") for _ in range(1))
+
+    list(export())
+    assert events == ["write", "commit"]

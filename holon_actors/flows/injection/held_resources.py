@@ -1,18 +1,19 @@
 """Keeps the resources of a call open while a generator that the call has returned still uses them.
 
 Such a generator, alone or in a `StreamingResponse`, runs after its function has returned. If it
-*holds* a resource, which means that its variables lead to one, it is replaced by a generator that
-closes the call's resources at its end. An error of the generator reaches them. A reader that leaves
-early does not, because the function has succeeded.
+*holds* a resource, which means that its variables lead to one with a `yield`, it is replaced by a
+generator that closes the call's resources at its end. An error of the generator reaches them. A
+reader that leaves early does not, because the function has succeeded.
 
-Any other generator is left as it is, so that a long stream holds no connection.
+Any other generator is left as it is. So a long stream holds no connection, and a connection closes
+in the thread that has opened it, as `sqlite3` requires.
 """
 
 from __future__ import annotations
 
 import gc
 import inspect
-from collections.abc import AsyncGenerator, Collection, Generator, Iterator, Mapping
+from collections.abc import AsyncGenerator, Generator, Iterator, Mapping
 from contextlib import AsyncExitStack, ExitStack, aclosing, suppress
 from contextvars import Context, ContextVar, copy_context
 from types import AsyncGeneratorType, FunctionType, GeneratorType, ModuleType
@@ -38,7 +39,7 @@ def pass_to_stream(
         return result
     is_response = not isinstance(stream, GeneratorType | AsyncGeneratorType)
     items = stream._pieces if is_response else stream
-    if not _holds_any(items, resources.values()):
+    if not _holds_any(items, resources):
         return result
     needs_loop = any(resource.is_async for resource in resources)
     closing_items = _with_closing(items, _Closer(stack.pop_all(), needs_loop=needs_loop))
@@ -65,14 +66,17 @@ def _frame_of(items: Any) -> Any:
     return items.gi_frame if inspect.isgenerator(items) else items.ag_frame
 
 
-def _holds_any(items: Any, resources: Collection[Any]) -> bool:
-    wanted = {id(resource) for resource in resources if resource is not None}
+def _holds_any(items: Any, resources: Mapping[Resource[Any], Any]) -> bool:
+    opened = {id(value) for value in resources.values() if value is not None}
+    wanted = opened & {id(value) for resource, value in resources.items() if resource.yields}
     pending = [(items, 0)]
     depths: dict[int, int] = {}
     while pending and wanted:
         value, depth = pending.pop()
         if id(value) in wanted:
             return True
+        if id(value) in opened:  # A service may lead to a repository, and that to the connection.
+            depth = 0
         has_references = gc.is_tracked(value) or type(value) in (dict, tuple)
         if has_references and depths.get(id(value), _DEPTH_MAX) > depth:
             depths[id(value)] = depth
