@@ -32,7 +32,9 @@ _KEEP_BYTES = "surrogateescape"
 _CHARSET = re.compile(r"iso-8859-15?|windows-125[0-8]", re.IGNORECASE)
 # `parse_options_header` ignores this parameter (RFC 8187), but it is the only standard way to send
 # a name that is not ASCII with a body that is the file itself.
-_ENCODED_FILENAME = re.compile(r";\s*filename\*=(utf-8|iso-8859-1)'[^']*'([^\s;]*)", re.IGNORECASE)
+_ENCODED_FILENAME = re.compile(
+    r""";\s*filename\*\s*=\s*"?([\w-]*)'[^']*'([^\s;"]*)""", re.IGNORECASE
+)
 _DECODERS: dict[bytes, type[Base64Decoder | QuotedPrintableDecoder]] = {
     b"base64": Base64Decoder,
     b"quoted-printable": QuotedPrintableDecoder,
@@ -218,7 +220,8 @@ def filename_in(disposition: bytes) -> str | None:
     encoded = _ENCODED_FILENAME.search(disposition.decode("latin-1"))
     if encoded is None:
         return _name_in(disposition, b"filename")
-    charset, name = encoded.groups()
+    declared, name = encoded.groups()
+    charset = declared if _CHARSET.fullmatch(declared) else "UTF-8"
     return _decoded(unquote_to_bytes(name), "a filename in the request", charset)
 
 

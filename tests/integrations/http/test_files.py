@@ -82,6 +82,10 @@ async def test_a_file_comes_from_a_form_or_is_the_whole_body() -> None:
         ('filename="a; name=b.txt"', "a; name=b.txt"),
         ('filename="東京.txt"', "東京.txt"),
         ("filename*=UTF-8''..%2F%C3%A9%0A.txt", "é.txt"),
+        ("filename*=\"UTF-8''K%C3%B6ln.txt\"", "Köln.txt"),
+        ("filename* = utf8'de'K%C3%B6ln.txt", "Köln.txt"),
+        ("filename*=ISO-8859-1''K%F6ln.txt", "Köln.txt"),
+        ("filename*=us-ascii''a.txt", "a.txt"),
         ('filename=".."', ""),
     ],
 )
