@@ -57,7 +57,8 @@ def _refuse(flow: Flow[Any, Any], descriptions: Iterator[str], consequence: str)
     for description in descriptions:
         raise ConfigError(
             f"flow {flow.meta.name!r}: {description} cannot be resolved, so {consequence}: define"
-            " or import its names at the top level of the module, and not under TYPE_CHECKING"
+            " or import its names at the top level of the module, and not under TYPE_CHECKING; if"
+            " the function is a library's, call it from a function of your own"
         )
 
 
