@@ -30,6 +30,13 @@ async def facts(text: str = "") -> list:
 async def wait() -> None:
     await asyncio.Event().wait()
 """
+BANK = """
+from holon_actors import flow
+
+audit = flow(str, http=False)
+wire = flow(float, http=False)
+pay = flow(abs) | wire
+"""
 TOKEN = {"authorization": "Bearer a"}
 
 
@@ -64,6 +71,18 @@ async def test_callers_limits_proxies_and_the_lock_apply_to_both_protocols(serve
         assert await client.call("facts", "") == ["ada", "127.0.0.1", "asyncio"]
         with pytest.raises(GrpcCallError, match="larger than max"):
             await client.call("facts", "x" * 100)
+
+
+@pytest.mark.parametrize(
+    ("options", "names"),
+    [("--http 0", ["pay"]), ("--http 0 --processes 1", ["pay"]), ("--grpc 0", ["audit", "pay"])],
+)
+def test_a_server_announces_only_the_flows_that_clients_can_call(
+    start_holon, write, options, names
+) -> None:
+    write("bank.py", BANK)
+    process = start_holon("serve", "bank.py", "--json", *options.split())
+    assert json.loads(process.stdout.readline())["flows"] == names
 
 
 async def test_a_server_runs_on_uvloop_and_its_traces_have_its_name(serve) -> None:
