@@ -145,7 +145,7 @@ class StoredJobs:
         async with responding(self.engine, self.timeout_s):
             details = await self.store.describe(job_id)
             flow = details.info.flow
-            job_input = await plain_input(self.store, job_id, flow)
+            job_input = await plain_input(self.store, job_id)
             details = replace(details, input=job_input, progress=await self._progress(job_id))
             is_suspended = flow in await self.engine.suspended()
             is_done = details.info.status == "done"

@@ -206,8 +206,10 @@ def test_a_suspended_flow_is_shown_and_starts_no_job(store):
 @pytest.mark.system
 def test_the_input_of_a_flow_with_secrets_is_not_shown(store, holon):
     holon("submit", "login", "--input", "hunter2", "--id", "a", "--store", store.address)
+    assert "no engine has this flow" in store.json("show", "a")["input"]
+    shown = store.jobs("show", "a").out
     store.work()
-    shown = store.jobs("show", "a").out + store.jobs("show", "a", "--json").out
+    shown += store.jobs("show", "a").out + store.jobs("show", "a", "--json").out
     assert ("input" in shown, "hunter2" in shown) == (True, False)
 
 

@@ -123,8 +123,8 @@ Only `check` needs your code. It replays each job as if FILE were the only code,
 steps, and writes nothing. It exits with 1 if it lists a job. In Python, that is
 `await check_jobs(store, flows)` from `holon_actors.durable.inspection`.
 
-`show` masks an input that was submitted by name to a flow that takes secrets, once an engine with
-that flow has started.
+`show` masks an input that was submitted by name to a flow that takes secrets or hidden fields, or
+that no engine has yet.
 
 `send` exits with 1 if the job has finished.
 

@@ -218,12 +218,20 @@ def plain_value(data: bytes) -> Any:
     return plain_of(data).value
 
 
-async def plain_input(jobs: JobStore, job_id: str, flow: str) -> Any:
-    """Return the input of a job, or a mask if it may have a secret."""
+async def plain_input(jobs: JobStore, job_id: str) -> Any:
+    """Return the input of a job, or a mask if it may have a secret or a hidden field. Only an
+    engine that has the flow can tell, so until there is one, an unvalidated input is hidden.
+    """
+    (row,) = await jobs.connection.get([keys.head(job_id)])
     data = await jobs.input_of(job_id)
-    if data is None:
+    if row is None or data is None:
         return None
-    return shown_input(data, flow, await read_secret_flows(jobs.connection)).value
+    head = Head.of(row.value)
+    if data and head.started_at is None and not values.is_validated(data):
+        (leases,) = (await jobs.connection.read([keys.under(keys.LEASES)])).rows
+        if head.flow not in {name for lease in leases for name, *_ in Lease.of(lease.value).flows}:
+            return "(hidden: submitted by name, and no engine has this flow)"
+    return shown_input(data, head.flow, await read_secret_flows(jobs.connection)).value
 
 
 async def plain_progress(jobs: JobStore, ids: Sequence[str]) -> list[Any]:
@@ -370,24 +378,11 @@ async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     head, outcome_row = await jobs.connection.get_job(job_id, keys.outcome(job_id))
     texts = {}
     if head is not None:
-        texts["input"] = await _read_input_text(jobs, Head.of(head.value))
+        texts["input"] = json_text(await plain_input(jobs, job_id))
     outcome = None if outcome_row is None else Outcome.of(outcome_row.value)
     if outcome is not None and not outcome.is_error:
         texts["result"] = json_text(plain_of(outcome.data).value)
     return texts
-
-
-async def _read_input_text(jobs: JobStore, head: Head) -> str:
-    """Return the input of a job. Only an engine that has a flow can tell whether it takes secrets
-    or hidden fields, so until there is one, an input that is not validated is hidden.
-    """
-    if head.started_at is None:
-        (rows,) = (await jobs.connection.read([keys.under(keys.LEASES)])).rows
-        served = {name for row in rows for name, *_ in Lease.of(row.value).flows}
-        data = await jobs.input_of(head.id)
-        if data and head.flow not in served and not values.is_validated(data):
-            return "(hidden: submitted by name, and no engine has this flow)"
-    return json_text(await plain_input(jobs, head.id, head.flow))
 
 
 async def value_reprs(jobs: JobStore, job_id: str, flow: str, plain: set[str]) -> dict[str, str]:
