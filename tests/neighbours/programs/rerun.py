@@ -9,5 +9,7 @@ page = AppTest.from_file(sys.argv[1], default_timeout=60)
 for _ in range(20):
     page.run()
     assert not page.exception, page.exception
-gc.collect()
+# What one collection removes from a weak cache is garbage only for the next.
+while gc.collect():
+    pass
 print(page.text[0].value, sum(type(value).__name__ == "DataOfRun" for value in gc.get_objects()))
