@@ -11,6 +11,7 @@ mostly one of the alternative schemas of a union.
 from __future__ import annotations
 
 import re
+from codecs import BOM_UTF8
 from collections import Counter
 from collections.abc import Collection, Mapping
 from contextlib import ExitStack
@@ -92,6 +93,7 @@ class MultipartForm:
         self._header_value = b""
         self._headers: dict[bytes, bytes] = {}  # those of the current part
         self._part: _Part
+        self._has_begun = False
         self._is_complete = False  # True after the closing boundary
         _, options = parse_options_header(_bytes_of(content_type))
         if not options.get(b"boundary"):
@@ -112,6 +114,10 @@ class MultipartForm:
 
     def take(self, chunk: bytes) -> None:
         """Parse the next piece of the body."""
+        if not self._has_begun:
+            # Behind these the first boundary would start no line, and its part would be skipped.
+            chunk = chunk.lstrip(BOM_UTF8 + b" \t\r\n")
+            self._has_begun = bool(chunk)
         try:
             self._parser.write(chunk)
         except FormParserError as error:

@@ -118,9 +118,10 @@ async def test_text_that_is_not_utf8_is_a_400(
 
 
 @pytest.mark.parametrize("size", [1, 1_000])
-def test_text_before_and_after_the_parts_of_a_form_is_ignored(size):
+@pytest.mark.parametrize("before", [b"This is a form.\r\n", b"\xef\xbb\xbf", b"\n  "])
+def test_text_before_and_after_the_parts_of_a_form_is_ignored(before, size):
     body, kind = part(b'name="note"', b"tea")
-    body = b"This is a form.\r\n%b\r\nThat was it." % body
+    body = b"%b%b\r\nThat was it." % (before, body)
     form = MultipartForm(kind, (), ExitStack())
     for at in range(0, len(body), size):
         form.take(body[at : at + size])
