@@ -80,6 +80,36 @@ async def test_an_ask_to_a_killed_host_without_bind_is_repeated_at_the_takeover(
     assert await ask_all(caller, Account.add(0)) == [1] * len(KEYS)
 
 
+@pytest.mark.parametrize("caller", ["client", "host", "host without bind", "member"])
+@pytest.mark.parametrize("fault", ["kill", "power cut"])
+@simulated
+async def test_asks_with_ids_keep_their_order_if_the_caller_reads_the_roster_late(
+    bank, caller, fault
+):
+    sim = bank.sim
+    survivor, _ = host(sim, "a"), host(sim, "b")
+    await survivor.cluster.join("sim://caller", voter=False)
+    if caller == "client":
+        cluster = make_client(sim)
+    elif caller == "member":
+        cluster = bank.caller.cluster
+    else:
+        cluster = host(sim, "client", **({} if caller == "host" else {"bind": None})).cluster
+    await asyncio.sleep(3)
+    ref = cluster.ref(Account, await find_key_of("b", cluster))
+    sim.network.slow("client", "store", extra_s=0.3)
+    if fault == "power cut":
+        sim.network.isolate("b")
+    sim.crash("b")
+    notes = [str(number) for number in range(60)]
+    asks = []
+    for note in notes:
+        asks.append(asyncio.create_task(ref.ask(Account.note(note), id=note, timeout=60)))
+        await asyncio.sleep(0.1)
+    await asyncio.gather(*asks)
+    assert await ref.ask(Account.note(None)) == notes
+
+
 @simulated
 async def test_an_ask_without_an_id_that_follows_a_kill_waits_for_the_successor(bank):
     host(bank.sim, "a"), host(bank.sim, "b")
