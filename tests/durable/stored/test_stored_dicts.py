@@ -6,7 +6,7 @@ import pickle
 import random
 from dataclasses import dataclass, field, make_dataclass, replace
 from itertools import count, islice
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
 import pytest
 from pydantic import BaseModel, Field
@@ -350,6 +350,16 @@ def define_holder(hint, factory=StoredDict, base=StoredActor):
 def test_a_wrong_declaration_is_explained(hint, factory, text):
     with pytest.raises(ConfigError, match=text):
         make_codec(define_holder(hint, factory))
+
+
+def test_a_final_field_of_an_entry_is_judged_by_its_type():
+    def define(hint):
+        entry = make_dataclass("Entry", [("value", Final[hint])], frozen=True)
+        return define_holder(StoredDict[str, entry])
+
+    make_codec(define(int))
+    with pytest.raises(ConfigError, match=r"list\[int\] in Entry.value"):
+        make_codec(define(list[int]))
 
 
 def test_an_entity_cannot_have_one():

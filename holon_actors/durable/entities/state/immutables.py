@@ -14,7 +14,7 @@ from fractions import Fraction
 from functools import lru_cache
 from pathlib import PurePath
 from types import UnionType
-from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get_origin
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -102,7 +102,7 @@ def find_mutable_hint(hint: Any, place: str, seen: tuple[Any, ...] = ()) -> str 
     arguments = get_args(hint)[:1] if cls is Annotated else get_args(hint)
     parts = [(argument, place) for argument in arguments]
     aliased = getattr(cls, "__supertype__", None) or getattr(cls, "__value__", None)
-    has_only_arguments = cls in (Annotated, Union, UnionType, tuple, frozenset) and arguments
+    has_only_arguments = cls in (Annotated, Final, Union, UnionType, tuple, frozenset) and arguments
     if aliased is not None:
         parts.append((aliased, place))
         seen = (*seen, cls)
