@@ -11,10 +11,11 @@ import time
 from math import inf
 from typing import TYPE_CHECKING, Any
 
+from holon_transports.codec.stored import Carried
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities import STATE_BYTES_MAX, Watch, select_links
+from holon_actors.durable.entities import STATE_BYTES_MAX, Loaded, Watch, select_links
 from holon_actors.durable.stored.core.rows import KeyRows
 from holon_actors.durable.stored.core.tables import CHANGED_ENTRIES_MAX, KeyTables, Table
 from holon_actors.durable.stored.core.writes import StoredState
@@ -119,6 +120,8 @@ class Recorder:
             self.dicts.encode(state)
             links = self.dicts.links
         data = codec.dump(state, self._unknown, max_bytes=inf, links=links)
+        if self.dicts is not None:
+            self.dicts.other_objects = codec.list_objects(state)
         # The state's attributes that are no fields, as of the last encoding.
         self._attributes = codec.attributes.values_in(state) if codec.attributes.exist else None
         return data
@@ -127,6 +130,8 @@ class Recorder:
         """Return the bytes of the default state that `delete` has given the actor."""
         self._unknown = {}
         self._kept_tables = None
+        if self.dicts is not None:
+            self.dicts.carried = Carried()
         self.data = self._begin_with(self._actor.state)
         if self.dicts is not None:
             self._default_share = self.dicts.measure_staged()
@@ -168,6 +173,8 @@ class Recorder:
         )
         if codec.attributes.exist:
             self._check_attributes(state, data)
+        if dicts is not None and dicts.may_carry:
+            dicts.other_objects = codec.list_objects(state)
         if data != self.data:
             self.data = data
             self._reads = 0
@@ -217,10 +224,14 @@ class Recorder:
 
     def _encode_entries(self, dicts: StateDicts, state: Any) -> dict[str, bytes]:
         """Stage the changed entries, and return the links."""
+        other_objects = []
         if dicts.carried or type(self._unknown) is not dict:
-            self._unknown = self._codec.share_carried(state, self._unknown, dicts.carried)
+            dicts.may_carry = True
+            self._codec.check_dump(Loaded(state, {}))  # A cycle would have no end of objects.
+            other_objects = self._codec.list_objects(state)
+            self._unknown = self._codec.share_carried(other_objects, self._unknown, dicts.carried)
         if dicts.is_changed(state):
-            dicts.encode(state)
+            dicts.encode(state, other_objects)
         # With `save_every`, a refusal would drop changes that have been confirmed.
         is_limited = dicts.must_apply and not self._key.states.interval.exists
         if is_limited and dicts.measure_staged() > 1 + self._default_share:

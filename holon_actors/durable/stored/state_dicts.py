@@ -7,7 +7,7 @@ object, and its successor finds the tables as they were.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from holon_transports.codec.stored import Carried
@@ -137,6 +137,8 @@ class StateDicts:
     Attributes:
         links: By field, the links as of the last encoding.
         carried: The stored fields that the classes of the decoded entries lack.
+        may_carry: True if `carried` has something, or the first use of an entry may add to it.
+        other_objects: While that holds, the objects in the other fields at the last encoding.
         may_generate: True if the first use of an entry may give it a generated default.
         must_apply: True if a checkpoint has something to do.
     """
@@ -150,6 +152,8 @@ class StateDicts:
     ) -> None:
         self.links: dict[str, bytes] = {}
         self.carried = Carried()
+        self.may_carry = False
+        self.other_objects: list[Any] = []
         self.may_generate = False
         self.must_apply = False
         self.signal = Signal()
@@ -166,6 +170,7 @@ class StateDicts:
         table = self._tables.linked[link.table_id] if link.size else Table(_NO_TABLE)
         fit_table(self._name, codec, link, table)
         has_old_rows = not table.checksums <= {codec.checksum}
+        self.may_carry |= has_old_rows
         self.may_generate |= has_old_rows and codec.may_generate
 
         def decode(key: Any, row: bytes) -> Any:
@@ -200,8 +205,11 @@ class StateDicts:
                 return True
         return False
 
-    def encode(self, state: Any) -> None:
-        """Stage the changed entries, and renew `links`. Raises `CodecError`."""
+    def encode(self, state: Any, other_objects: Sequence[Any] = ()) -> None:
+        """Stage the changed entries, and renew `links`. Raises `CodecError`.
+
+        If anything is carried, it needs the objects that the state's other fields have now.
+        """
         self.signal.is_set = False  # A thread may set it again from here on.
         self.must_apply = True
         try:
@@ -210,7 +218,7 @@ class StateDicts:
                 entries = getattr(state, field, None)
                 by_field[field] = self._find_staging(codec, entries, by_field.values())
             if self.carried:
-                self._check_carriers(list(by_field.values()))
+                self._check_carriers(list(by_field.values()), other_objects)
             for field, staging in by_field.items():
                 self.links[field] = staging.encode(self._codecs[field], self.carried, self._new_id)
         except BaseException:
@@ -242,7 +250,7 @@ class StateDicts:
         self._stagings[id(entries)] = staging
         return staging
 
-    def _check_carriers(self, in_state: list[_Staging]) -> None:
+    def _check_carriers(self, in_state: list[_Staging], other_objects: Sequence[Any]) -> None:
         """Raise `ClassChanged` if a value that carries a field may have been replaced by a copy."""
         gone: list[tuple[_Staging, Any]] = []
         new_values: list[Any] = []
@@ -254,7 +262,10 @@ class StateDicts:
                 gone += [(staging, key) for key in changed if key in staging.carriers]
                 new_values += notes.assigned.values() if staging in in_state else ()
         old_values = [staging.carriers[key] for staging, key in gone]
-        self.carried.check_replaced(list_parts(old_values), list_parts(new_values))
+        self.carried.check_replaced(
+            [*list_parts(old_values), *self.other_objects],
+            [*list_parts(new_values), *other_objects],
+        )
         for staging, key in gone:
             staging.carriers.pop(key, None)
 

@@ -113,6 +113,55 @@ async def test_after_a_rollback_an_entry_keeps_its_new_field_wherever_it_moves(d
     assert (list_sold(state, None), state.last.note) == ([3, 5], "fragile")
 
 
+def copy_out(state, _item):
+    state.last = replace(state.items.pop(1), sold=9)
+
+
+def copy_in(state, _item):
+    state.items[4] = replace(state.last, sold=9)
+    state.last = None
+
+
+def fill_with_notes(state, item):
+    state.items[1] = item(1, "fragile")
+    state.last = item(2, "heavy")
+
+
+def add_cycle(state, _item):
+    state.last = [state.items[1]]
+    state.last.append(state.last)
+
+
+@pytest.mark.parametrize("change", [copy_out, copy_in])
+async def test_after_a_rollback_no_copy_takes_the_place_of_an_entry_in_another_field(
+    deploy, change
+):
+    await deploy(fill, more=[NOTE])
+    await deploy(annotate, more=[NOTE])
+    if change is copy_in:
+        await deploy(lambda state, _: setattr(state, "last", state.items.pop(1)))
+    with pytest.raises(CodecError, match="was replaced"):
+        await deploy(change)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [lambda state, _: state.items.pop(1), lambda state, _: setattr(state, "last", None)],
+    ids=["entry", "field"],
+)
+async def test_after_a_rollback_an_object_can_leave_beside_another_of_its_class(deploy, change):
+    await deploy(fill_with_notes, more=[NOTE])
+    await deploy(change)
+    state = await deploy(lambda state, _: state, more=[NOTE])
+    assert len([item for item in (*state.items.values(), state.last) if item and item.note]) == 1
+
+
+async def test_after_a_rollback_a_cycle_is_refused_as_always(deploy):
+    await deploy(fill_with_notes, more=[NOTE])
+    with pytest.raises(CodecError, match="field last"):
+        await deploy(add_cycle)
+
+
 async def test_an_unreadable_entry_fails_only_its_readers_and_the_check(deploy):
     await deploy(fill)
     required = [("size", int, field(kw_only=True))]
