@@ -234,6 +234,7 @@ async def test_the_stack_of_a_stream_begins_with_its_generator(system, method, n
     feed = system.spawn(Feed)
     async with aclosing(feed.stream(method())) as items:
         await anext(items)
+        await iterate_until(lambda: len(functions(_stacks.of_actor(feed))) == len(names))
         assert functions(_stacks.of_actor(feed)) == names
     feed.kill()
 
