@@ -1,9 +1,11 @@
 """A default is stored once a caller or an effect relies on it, and not for a mere read."""
 
 import asyncio
+import random
 import time
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime
+from enum import Enum
 from itertools import count
 
 import pytest
@@ -119,7 +121,36 @@ async def test_a_read_of_an_unknown_key_stores_an_id_that_looks_like_a_time(stor
     assert await find_stored_state(store, define_user(number=default), "replies") is not None
 
 
-@pytest.mark.parametrize("default", [*TIMES, (list, list)])
+class Side(Enum):
+    LEFT = "left"
+
+
+@dataclass
+class Trial:
+    group: str = field(default_factory=lambda: random.choice("A"))
+
+
+# Each of these happens to give the same value every time.
+CHOICES = [
+    (str, lambda: random.choice("A")),
+    (bool, lambda: random.random() > 1),
+    (Side, lambda: random.choice(list(Side))),
+    (Trial, Trial),
+]
+
+
+@pytest.mark.parametrize("default", CHOICES)
+@pytest.mark.parametrize("is_known", [False, True])
+async def test_a_read_stores_a_random_choice_among_few_values(store, default, is_known):
+    if is_known:
+        await find_stored_state(store, define_user(), "renames")
+    assert "added" in await find_stored_state(store, define_user(added=default), "replies")
+
+
+CONSTANTS = [(list, list), (str, str), (str, lambda: "free"), (Side, lambda: Side.LEFT)]
+
+
+@pytest.mark.parametrize("default", [*TIMES, *CONSTANTS])
 async def test_a_read_of_an_unknown_key_stores_no_time_and_no_constant(store, default):
     assert await find_stored_state(store, define_user(added=default), "replies") is None
 

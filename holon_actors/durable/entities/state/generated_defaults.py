@@ -1,7 +1,8 @@
 """Finds the defaults of a state that the next load would not give again, such as a random token.
 
 Such a *generated* default has to be stored once a caller can have seen it. It is known by its
-difference from the default that the class gave at the start of the host.
+difference from the default that the class gave at the start of the host. A number or a text from a
+factory counts without a difference, because a choice among few values often gives the same twice.
 
 For a key without a stored state, a time does not count. Otherwise a field such as `created_at`
 would make each read of an unknown key store that key. A time is a `date` or a `datetime`, or has a
@@ -14,7 +15,7 @@ from datetime import date
 from math import inf
 from typing import Any
 
-from holon_transports.codec.classes.factories import find_factories
+from holon_transports.codec.classes.factories import find_factories, is_constant
 from holon_transports.codec.stored import struct_of
 
 from holon_actors.durable.codec import values
@@ -28,26 +29,35 @@ class GeneratedDefaults:
 
     def __init__(self, codec: StateCodec) -> None:
         self._codec = codec
-        self.first_data = self._dump_default()
-        self._first = _load_fields(self.first_data)
+        first_data = self._dump_default()
+        self._first = _load_fields(first_data)
+        self._own = struct_of(codec.state_class).own
+        factories = dict(find_factories(codec.state_class))
+        self._factories = {name: factories.get(self._own.own_name(name)) for name in self._first}
+        # The bytes of a default that has nothing generated. They are empty if each default has.
+        self.constant_data = b"" if self._may_differ(self._first) else first_data
 
     def are_in(self, data: bytes, stored: bytes) -> bool:
         """Return whether a loaded state has a generated default. `stored` is empty without one."""
         if not stored:
-            state_class = self._codec.state_class
-            return data != self.first_data and _differs(
-                _load_fields(data), self._first, state_class
-            )
+            return data != self.constant_data and self._may_differ(_load_fields(data))
         added_names = self._first.keys() - fields_and_notes(stored)[0].keys()
         if not added_names:
             return False
         # The loaded state would also differ by what an upgrade has set.
         fresh = _load_fields(self._dump_default())
-        own = struct_of(self._codec.state_class).own
+        added = {name: fresh.get(name) for name in added_names}
+        # For a key that has a row already, a time counts too.
+        return self._may_differ(added) or any(
+            self._own.is_generated(self._own.own_name(name))
+            or not are_equal(value, self._first[name])
+            for name, value in added.items()
+        )
+
+    def _may_differ(self, fields: dict[str, Any]) -> bool:
         return any(
-            own.is_generated(own.own_name(name))
-            or not are_equal(fresh.get(name), self._first[name])
-            for name in added_names
+            _may_differ(value, self._first.get(name), self._factories.get(name))
+            for name, value in fields.items()
         )
 
     def _dump_default(self) -> bytes:
@@ -62,13 +72,15 @@ def _load_fields(data: bytes) -> dict[str, Any]:
     return {name: loaded_form(field.stored, values.load_untyped) for name, field in fields.items()}
 
 
-def _differs(value: Any, first: Any, factory: Any = None) -> bool:
-    """Return whether two plain values that `factory` has made differ in more than a time."""
+def _may_differ(value: Any, first: Any, factory: Any = None) -> bool:
+    """Return whether the plain values of `factory`, such as these two, vary in more than a time."""
     if isinstance(value, date) or getattr(factory, "__module__", None) == "time":
         return False
     if isinstance(value, dict) and isinstance(first, dict) and value.keys() == first.keys():
         factories = dict(find_factories(factory)) if isinstance(factory, type) else {}
-        return any(_differs(value[name], first[name], factories.get(name)) for name in value)
+        return any(_may_differ(value[name], first[name], factories.get(name)) for name in value)
     if isinstance(value, list | tuple) and type(first) is type(value) and len(value) == len(first):
-        return any(map(_differs, value, first))
+        return any(map(_may_differ, value, first))
+    if isinstance(value, int | float | str) and factory is not None and not is_constant(factory):
+        return True
     return not are_equal(value, first)
