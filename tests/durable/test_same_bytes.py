@@ -1,4 +1,7 @@
-"""Stores, digests and links have the bytes of 0.4.0, and the same values come back from them."""
+"""Stores, digests and links have the bytes of 0.4.0, and the same values come back from them.
+
+The additions for changed classes are left out. The tests beside the last release cover those.
+"""
 
 import pytest
 
