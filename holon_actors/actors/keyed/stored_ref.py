@@ -129,7 +129,8 @@ class StoredRef(KeyRef):
         has none.
 
         Raises `HistoryGap` if the next event has been removed. That is no error at the start of a
-        call with `last`, or without `after`. An object whose class is unknown here is a dict.
+        call with `last`, or without `after`. An object whose class is unknown here raises
+        `CodecError`. If the reference was made from a name, it is a dict instead.
         """
         # Imported here, as only a reader needs the codec of stored values.
         from holon_actors.durable import HistoryReading  # noqa: PLC0415
