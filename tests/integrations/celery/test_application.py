@@ -45,7 +45,7 @@ def test_operators_see_arguments_only_as_argsrepr_shows_them(app_with):
     jobs = jobs_of(app)
 
     async def read_as_dashboard():
-        return await plain_input(jobs._engine._jobs, result.id, "pay")
+        return await plain_input(jobs._engine._jobs, result.id)
 
     shown = jobs._read(read_as_dashboard)
     assert shown["args"] == "(<card>,)"
