@@ -78,10 +78,7 @@ def with_real_defaults(signature: Signature) -> Signature:
 
 
 def _default_of(field: Any) -> Any:
-    if field.is_required():
-        return Parameter.empty
-    # `get_default` of pydantic 2.10.0 calls no factory without the values of the other fields.
-    return field.get_default() if field.default_factory is None else field.default_factory()
+    return Parameter.empty if field.is_required() else field.get_default(call_default_factory=True)
 
 
 def with_field_defaults(

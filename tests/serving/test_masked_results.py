@@ -168,7 +168,7 @@ async def test_an_unchanged_result_is_encoded_once_although_it_refers_to_its_res
     def page(number: int, *, viewer=needs(login)) -> Page:
         return Page(viewer=viewer)
 
-    # pydantic 2.10 itself reads a computed field twice for each encoding.
+    # How often one encoding reads a computed field is up to pydantic.
     Page(viewer=SimpleNamespace(role="guest")).model_dump_json()
     roles_of_one_encoding = roles.copy()
     roles.clear()
