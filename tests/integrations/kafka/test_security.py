@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -98,10 +99,11 @@ async def test_a_wrong_password_is_named(shop: Shop) -> None:
 async def test_the_commands_log_in_with_a_file_of_settings(shop: Shop, tmp_path: Path) -> None:
     settings = tmp_path / "login.toml"
     settings.write_text("".join(f'{n} = "{text}"\n' for n, text in login(shop.broker).items()))
-    place = ["--kafka", shop.broker.tls_address, "--topic=any", "--group=g", "--dlq=any"]
+    place = ["--kafka", shop.broker.tls_address, "--topic=any", "--group=g", "--dlq=any.dlq"]
     for command in (["dlq", "list"], ["consume", f"{Path(__file__).parent}/member.py:double"]):
         process = await started(*command, *place, f"--kafka-client={settings}")
-        assert b"no topic 'any', or none that the user may" in (await process.communicate())[1]
+        _, errors = await process.communicate()
+        assert re.search(rb"no topic 'any(\.dlq)?', or none that the user may", errors), errors
 
 
 @pytest.mark.parametrize(
