@@ -7,9 +7,10 @@ loop, so are turns of it.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 
-__all__ = ["until"]
+__all__ = ["until", "wait_until"]
 
 EVERY_S = 0.002
 
@@ -19,3 +20,12 @@ async def until(condition: Callable[[], object], within_s: float = 30.0) -> None
     async with asyncio.timeout(within_s):
         while not condition():  # noqa: ASYNC110  # see the module
             await asyncio.sleep(EVERY_S)
+
+
+def wait_until(condition: Callable[[], object], within_s: float = 30.0) -> None:
+    """Block like `until`. This suits a condition that runs an event loop of its own."""
+    deadline = time.monotonic() + within_s
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError("the condition has not come true")
+        time.sleep(EVERY_S)

@@ -5,7 +5,6 @@ import json
 import signal
 import sqlite3
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
@@ -19,7 +18,7 @@ from tests.durable.stored import meter_host
 from tests.durable.stored.kit import Meter
 from tests.durable.stored.test_roster_processes import LOOPBACK, HostProcess
 from tests.support.last_release import THIS_VERSION
-from tests.support.waiting import until
+from tests.support.waiting import wait_until
 from tests.viz.dashboard.browser import opened
 from tests.viz.dashboard.test_keys_page import check_page
 from tests.viz.dashboard.test_page import sees
@@ -39,7 +38,7 @@ def store(tmp_path):
 
 @pytest.fixture
 def start(store, runtime_dir):
-    """Start a host of meters, and wait until it has replied."""
+    """Start a host of meters, and wait until it has replied and the store lists it."""
     with ExitStack() as stack:
 
         def start(name, bind=""):
@@ -50,6 +49,8 @@ def start(store, runtime_dir):
             stack.callback(process.kill)
             host = HostProcess(process)
             host.add("ada", 0)
+            # A host passes asks on to the earlier hosts before it has written its own entry.
+            wait_until(lambda: name in list_hosts(store))
             return host
 
         yield start
@@ -63,9 +64,17 @@ def list_hosts(store):
     return sorted(entry.system_name for entry in on_store(store, read_entries))
 
 
-def count_entries(store):
-    with ThreadPoolExecutor(1) as threads:  # Reading the store takes an event loop of its own.
-        return len(threads.submit(list_hosts, store).result())
+def wait_for_hosts(holon, *target, field, expected):
+    """Return the first report with some hosts. Each learns of a change by its next read."""
+    report = {}
+
+    def has_expected_hosts():
+        report.update(read_json(holon("attach", *target, "keyed", "--json")))
+        hosts = report["names"][0]["hosts"]
+        return {host["node"]: host.get(field) for host in hosts} == expected
+
+    wait_until(has_expected_hosts)
+    return report
 
 
 def copy_file(store):
@@ -81,16 +90,13 @@ def test_the_store_leads_to_the_keys_before_and_after_a_takeover(holon, start, s
     assert holon("tell", "--store", store, KEY, '{"type": "add", "cents": 5}').code == 0
     asked = holon("ask", "--store", store, KEY, '{"type": "add", "cents": 2}', "--json")
     assert read_json(asked) == 7
-    report = read_json(holon("attach", "--store", store, "keyed", "--json"))
+    leases = {"first": True, "second": True}
+    report = wait_for_hosts(holon, "--store", store, field="has_lease", expected=leases)
     hosts = report["names"][0]["hosts"]
-    assert [(host["node"], host["has_lease"]) for host in hosts] == [
-        ("first", True),
-        ("second", True),
-    ]
     assert report["silent"] == []
 
     first.kill()
-    asyncio.run(until(lambda: count_entries(store) == 1))
+    wait_until(lambda: list_hosts(store) == ["second"])
     assert read_json(holon("ask", "--store", store, KEY, LOCATE, "--json")) == "second"
     *_, last_line = holon("attach", "--store", store, stdin="keyed\n").out.splitlines()
     assert last_line.startswith(f"Meter: first ({hosts[0]['address']}) was taken over")
@@ -102,8 +108,8 @@ def test_a_host_without_bind_passes_an_ask_on_and_is_shown_beside_one_with_bind(
 ):
     start("server", LOOPBACK)
     start("script")
-    hosts = read_json(holon("attach", "server", "keyed", "--json"))["names"][0]["hosts"]
-    assert [(host["node"], host["shards"]) for host in hosts] == [("script", 0), ("server", 4096)]
+    report = wait_for_hosts(holon, "server", field="shards", expected={"script": 0, "server": 4096})
+    hosts = report["names"][0]["hosts"]
     assert read_json(holon("ask", hosts[0]["address"], KEY, LOCATE, "--json")) == "server"
 
 
