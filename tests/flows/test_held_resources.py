@@ -4,6 +4,8 @@ import gc
 import sqlite3
 from contextlib import closing
 from contextvars import ContextVar
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 
 import pytest
@@ -166,3 +168,35 @@ def test_a_generator_holds_a_resource_through_plain_resources():
 
     list(export())
     assert events == ["write", "commit"]
+
+
+def read_files(directory):
+    for file in Path(directory).glob("*.txt"):
+        yield file.read_text()
+
+
+@pytest.mark.parametrize("make_path", [Path, str])
+@pytest.mark.parametrize("wrap", [Path, str, lambda path: SimpleNamespace(directory=path)])
+def test_a_generator_holds_a_temporary_directory_through_a_path_within_it(wrap, make_path):
+    @resource(scope="call")
+    def workspace():
+        with TemporaryDirectory() as directory:
+            yield wrap(directory)
+
+    @resource(scope="call")
+    def output(space=needs(workspace)):
+        return Path(getattr(space, "directory", space), "output")
+
+    @flow
+    def export(*, directory=needs(output)):
+        directory.mkdir()
+        (directory / "a.txt").write_text("tea")
+        return read_files(make_path(directory))
+
+    assert list(export()) == ["tea"]
+
+
+def test_a_path_elsewhere_keeps_no_resource_open(tmp_path):
+    events = []
+    exporter(lambda _: read_files(tmp_path), events)()
+    assert events == ["commit"]

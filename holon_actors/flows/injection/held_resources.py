@@ -1,9 +1,12 @@
 """Keeps the resources of a call open while a generator that the call has returned still uses them.
 
 Such a generator, alone or in a `StreamingResponse`, runs after its function has returned. If it
-*holds* a resource, which means that its variables lead to one with a `yield`, it is replaced by a
-generator that closes the call's resources at its end. An error of the generator reaches them. A
-reader that leaves early does not, because the function has succeeded.
+*holds* a resource, it is replaced by a generator that closes the call's resources at its end. An
+error of the generator reaches them. A reader that leaves early does not, because the function has
+succeeded.
+
+A generator holds a resource with a `yield` if its variables lead to that, or to a path within its
+directory. Otherwise a search of a temporary directory would find nothing, and raise no error.
 
 Any other generator is left as it is. So a long stream holds no connection, and a connection closes
 in the thread that has opened it, as `sqlite3` requires.
@@ -13,9 +16,11 @@ from __future__ import annotations
 
 import gc
 import inspect
+import os
 from collections.abc import AsyncGenerator, Generator, Iterator, Mapping
 from contextlib import AsyncExitStack, ExitStack, aclosing, suppress
 from contextvars import Context, ContextVar, copy_context
+from pathlib import PurePath
 from types import AsyncGeneratorType, FunctionType, GeneratorType, ModuleType
 from typing import Any
 
@@ -68,12 +73,16 @@ def _frame_of(items: Any) -> Any:
 
 def _holds_any(items: Any, resources: Mapping[Resource[Any], Any]) -> bool:
     opened = {id(value) for value in resources.values() if value is not None}
-    wanted = opened & {id(value) for resource, value in resources.items() if resource.yields}
+    yielded = [value for resource, value in resources.items() if resource.yields]
+    wanted = opened.intersection(map(id, yielded))
+    directories = tuple(path for value in yielded for path in _list_paths(value))
     pending = [(items, 0)]
     depths: dict[int, int] = {}
     while pending and wanted:
         value, depth = pending.pop()
         if id(value) in wanted:
+            return True
+        if directories and isinstance(value, str | PurePath) and str(value).startswith(directories):
             return True
         if id(value) in opened:  # A service may lead to a repository, and that to the connection.
             depth = 0
@@ -82,6 +91,15 @@ def _holds_any(items: Any, resources: Mapping[Resource[Any], Any]) -> bool:
             depths[id(value)] = depth
             pending += _references_of(value, depth)
     return False
+
+
+def _list_paths(value: Any) -> list[str]:
+    """Return the paths that a resource is, or has as its attributes."""
+    return [
+        str(part)
+        for part in (value, *getattr(value, "__dict__", {}).values())
+        if isinstance(part, PurePath) or (isinstance(part, str) and os.path.isabs(part))  # noqa: PTH117
+    ]
 
 
 def _references_of(value: Any, depth: int) -> Iterator[tuple[Any, int]]:
