@@ -73,6 +73,48 @@ def test_related_rows_that_nothing_would_save_are_refused(row):
         stored(row())
 
 
+CHANGES = {
+    "a removed club": (Player, lambda player: setattr(player, "club", None)),
+    "removed players": (Club, lambda club: club.players.clear()),
+    "a changed club": (Player, lambda player: setattr(player.club, "name", "United")),
+    "a changed player": (Club, lambda club: setattr(club.players[0], "name", "Bob")),
+}
+
+
+@pytest.mark.parametrize(("table", "change"), CHANGES.values(), ids=CHANGES)
+def test_a_change_of_a_relationship_that_nothing_would_save_is_refused(db, table, change):
+    row = db.get(table, 1)
+    change(row)
+    db.close()
+    with pytest.raises(CodecError, match="unsaved rows or changes"):
+        stored(row)
+
+
+def test_a_relationship_that_was_only_read_is_left_out(db):
+    club = db.get(Club, 1)
+    assert club.players[0].club is club
+    db.close()
+    assert (stored(club).name, stored(club.players[0]).name) == ("Rovers", "Ada")
+
+
+def test_a_relationship_may_change_together_with_its_foreign_key(db):
+    club, leaving = db.get(Club, 1), db.get(Player, 1)
+    db.close()
+    leaving.club = leaving.club_id = None
+    joining = Player(name="Bob", club=club, club_id=club.id)
+    db.add_all(map(stored, [leaving, joining, Player(name="Cy", club=None)]))
+    db.commit()
+    clubs = db.exec(select(Player.name, Player.club_id)).all()
+    assert dict(clubs) == {"Ada": None, "Bob": 1, "Cy": None}
+
+
+def test_a_saved_row_in_a_relationship_without_its_foreign_key_is_refused(db):
+    club = db.get(Club, 1)
+    db.close()
+    with pytest.raises(CodecError, match="set the foreign key instead"):
+        stored(Player(name="Bob", club=club))
+
+
 def test_related_rows_that_a_session_will_save_are_left_out(db):
     original = Club(name="United", players=[Player(name="Bob")])
     db.add(original)
