@@ -2,13 +2,19 @@
 
 import asyncio
 import random
+import secrets
 import time
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime
+from decimal import Decimal
 from enum import Enum
+from functools import partial
 from itertools import count
+from random import choice
 
+import numpy as np
 import pytest
+from pydantic import BaseModel, model_validator
 
 from holon_actors import ActorSystem, StoredActor, handler
 from holon_actors.durable.admin import entity_queries
@@ -130,12 +136,54 @@ class Trial:
     group: str = field(default_factory=lambda: random.choice("A"))
 
 
+@dataclass
+class Ticket:
+    seat: str = ""
+
+    def __post_init__(self):
+        self.seat = self.seat or pick_seat()
+
+
+class Seats:
+    @staticmethod
+    def pick():
+        return [pick_seat()]
+
+
+class Voucher(BaseModel):
+    code: str = ""
+
+    @model_validator(mode="after")
+    def fill_code(self):
+        self.code = self.code or secrets.choice("A")
+        return self
+
+
+def pick_seat():
+    return choice("A")
+
+
+def make_board():
+    return [[0] * 3 for _ in range(3)]
+
+
+dice = np.random.default_rng(0)
+
 # Each of these happens to give the same value every time.
 CHOICES = [
     (str, lambda: random.choice("A")),
     (bool, lambda: random.random() > 1),
     (Side, lambda: random.choice(list(Side))),
     (Trial, Trial),
+    (Trial, lambda: Trial()),
+    (Ticket, Ticket),
+    (list[str], lambda: Seats.pick()),
+    (Voucher, Voucher),
+    (list[str], lambda: random.sample("A", 1)),
+    (list[int], lambda: dice.integers(1, size=2).tolist()),
+    (dict[str, bool], lambda: {"is_invited": random.random() > 1}),
+    (str | None, partial(random.choice, [None])),
+    (Decimal, lambda: choice([Decimal("9.99")])),
 ]
 
 
@@ -147,7 +195,13 @@ async def test_a_read_stores_a_random_choice_among_few_values(store, default, is
     assert "added" in await find_stored_state(store, define_user(added=default), "replies")
 
 
-CONSTANTS = [(list, list), (str, str), (str, lambda: "free"), (Side, lambda: Side.LEFT)]
+CONSTANTS = [
+    (list, list),
+    (str, str),
+    (str, lambda: "free"),
+    (Side, lambda: Side.LEFT),
+    (list[list[int]], make_board),
+]
 
 
 @pytest.mark.parametrize("default", [*TIMES, *CONSTANTS])
