@@ -110,3 +110,10 @@ IMMUTABLE = {
 @pytest.mark.parametrize(("make", "step"), IMMUTABLE.values(), ids=IMMUTABLE)
 def test_a_read_only_accumulator_gives_what_plain_python_gives(make, step):
     assert str(flows.reduce(step, make())([1, 2])) == str(functools.reduce(step, [1, 2], make()))
+
+
+def test_a_value_that_has_only_filled_its_cache_may_be_the_result():
+    def add_missing(url, name):
+        return url if name in url.query else url.update_query({name: "1"})
+
+    assert flows.reduce(add_missing, URL("http://shop/?page=2"))(["page"]).query_string == "page=2"
