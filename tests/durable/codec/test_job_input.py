@@ -117,6 +117,26 @@ async def test_a_submit_by_name_and_one_by_flow_are_the_same_job():
 
 
 @dataclass
+class Purchase:
+    item: str
+    quantity: int = 1
+
+
+@pytest.mark.parametrize("is_first_by_name", [False, True])
+async def test_an_object_with_a_default_is_the_same_input_by_name_and_by_flow(is_first_by_name):
+    @flow
+    def buy(purchase: Purchase) -> str:
+        return purchase.item
+
+    first, second = ("buy", buy) if is_first_by_name else (buy, "buy")
+    client = DurableEngine(":memory:")
+    await client.submit(first, Purchase("tea"), id="order")
+    await client.submit(second, Purchase("tea"), id="order")
+    with pytest.raises(KeyReused):
+        await client.submit(second, Purchase("tea", 2), id="order")
+
+
+@dataclass
 class Deposit:
     cents: int
 
