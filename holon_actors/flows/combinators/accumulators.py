@@ -71,7 +71,7 @@ def _attribute_values(value: Any) -> list[Any]:
     return [hash(value), *_shared_parts(compared)]
 
 
-def _is_cache(cls: type, name: str) -> bool:
+def _is_cache(cls: type[object], name: str) -> bool:
     # An object that is hashed by its value shows a change of a private attribute in its hash.
     is_hashed_by_value = cls.__hash__ is not object.__hash__
     if is_hashed_by_value and name.startswith("_"):
