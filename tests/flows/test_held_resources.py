@@ -4,6 +4,7 @@ import gc
 import sqlite3
 from contextlib import closing
 from contextvars import ContextVar
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
@@ -170,13 +171,23 @@ def test_a_generator_holds_a_resource_through_plain_resources():
     assert events == ["write", "commit"]
 
 
+@dataclass
+class Workspace:
+    directory: str
+
+
+@dataclass(slots=True)
+class SlottedWorkspace:
+    directory: str
+
+
 def read_files(directory):
     for file in Path(directory).glob("*.txt"):
         yield file.read_text()
 
 
 @pytest.mark.parametrize("make_path", [Path, str])
-@pytest.mark.parametrize("wrap", [Path, str, lambda path: SimpleNamespace(directory=path)])
+@pytest.mark.parametrize("wrap", [Path, str, Workspace, SlottedWorkspace])
 def test_a_generator_holds_a_temporary_directory_through_a_path_within_it(wrap, make_path):
     @resource(scope="call")
     def workspace():
@@ -196,7 +207,25 @@ def test_a_generator_holds_a_temporary_directory_through_a_path_within_it(wrap, 
     assert list(export()) == ["tea"]
 
 
-def test_a_path_elsewhere_keeps_no_resource_open(tmp_path):
+OTHER_RESOURCES = {
+    "a connection beside the directory": lambda path: SimpleNamespace(directory=path, db=object()),
+    "a directory whose name starts alike": lambda path: path.with_name(path.name[:-1]),
+}
+
+
+@pytest.mark.parametrize("make", OTHER_RESOURCES.values(), ids=OTHER_RESOURCES)
+def test_a_path_keeps_no_other_resource_open(tmp_path, make):
     events = []
-    exporter(lambda _: read_files(tmp_path), events)()
-    assert events == ["commit"]
+
+    @resource(scope="call")
+    def library():
+        yield make(tmp_path)
+        events.append("closed")
+
+    @flow
+    def export(*, _library=needs(library)):
+        return read_files(tmp_path / "books")
+
+    items = export()
+    assert events == ["closed"]
+    assert list(items) == []

@@ -59,24 +59,18 @@ def _copy(initial: Any, label: str) -> Any:
 
 
 def _attribute_values(value: Any) -> list[Any]:
-    """Return the attributes of an object as a flat list, apart from its caches."""
-    if isinstance(value, type | MappingProxyType | MappingView):
+    """Return the attributes of an object as a flat list, apart from its cached properties."""
+    if isinstance(value, type):
         return []
     if isinstance(value, StringIO | BytesIO):
         return [value.getvalue()]
-    cls = type(value)
-    attributes = {name: getattr(value, name, None) for name in getattr(cls, "__slots__", ())}
-    attributes |= getattr(value, "__dict__", {})
-    compared = {name: attributes[name] for name in attributes if not _is_cache(cls, name)}
-    return [hash(value), *_shared_parts(compared)]
-
-
-def _is_cache(cls: type[object], name: str) -> bool:
-    # An object that is hashed by its value shows a change of a private attribute in its hash.
-    is_hashed_by_value = cls.__hash__ is not object.__hash__
-    if is_hashed_by_value and name.startswith("_"):
-        return True
-    return isinstance(getattr(cls, name, None), cached_property)
+    attributes = {
+        name: attribute
+        for name, attribute in getattr(value, "__dict__", {}).items()
+        if not isinstance(getattr(type(value), name, None), cached_property)
+    }
+    slots = [getattr(value, name, None) for name in getattr(type(value), "__slots__", ())]
+    return list(_shared_parts([attributes, slots]))
 
 
 def _shared_parts(value: Any) -> Iterator[Any]:

@@ -5,8 +5,9 @@ Such a generator, alone or in a `StreamingResponse`, runs after its function has
 error of the generator reaches them. A reader that leaves early does not, because the function has
 succeeded.
 
-A generator holds a resource with a `yield` if its variables lead to that, or to a path within its
-directory. Otherwise a search of a temporary directory would find nothing, and raise no error.
+A generator holds a resource with a `yield` if its variables lead to that. If the resource is a
+directory, any path within it counts too. Otherwise a search of a temporary directory would find
+nothing, and raise no error.
 
 Any other generator is left as it is. So a long stream holds no connection, and a connection closes
 in the thread that has opened it, as `sqlite3` requires.
@@ -75,14 +76,12 @@ def _holds_any(items: Any, resources: Mapping[Resource[Any], Any]) -> bool:
     opened = {id(value) for value in resources.values() if value is not None}
     yielded = [value for resource, value in resources.items() if resource.yields]
     wanted = opened.intersection(map(id, yielded))
-    directories = tuple(path for value in yielded for path in _list_paths(value))
+    directories = [path for value in yielded for path in _list_directories(value)]
     pending = [(items, 0)]
     depths: dict[int, int] = {}
     while pending and wanted:
         value, depth = pending.pop()
-        if id(value) in wanted:
-            return True
-        if directories and isinstance(value, str | PurePath) and str(value).startswith(directories):
+        if id(value) in wanted or (directories and _is_within(value, directories)):
             return True
         if id(value) in opened:  # A service may lead to a repository, and that to the connection.
             depth = 0
@@ -93,13 +92,29 @@ def _holds_any(items: Any, resources: Mapping[Resource[Any], Any]) -> bool:
     return False
 
 
-def _list_paths(value: Any) -> list[str]:
-    """Return the paths that a resource is, or has as its attributes."""
-    return [
-        str(part)
-        for part in (value, *getattr(value, "__dict__", {}).values())
-        if isinstance(part, PurePath) or (isinstance(part, str) and os.path.isabs(part))  # noqa: PTH117
-    ]
+def _list_directories(resource: Any) -> list[str]:
+    """Return the paths of a resource that is a path, or consists of paths.
+
+    A path beside other attributes, such as a connection, is usually no temporary one.
+    """
+    if isinstance(resource, str | PurePath):
+        parts = [resource]
+    elif hasattr(resource, "__dict__"):
+        parts = list(vars(resource).values())
+    else:
+        parts = [part for part in gc.get_referents(resource) if part is not type(resource)]
+    return [str(part) for part in parts] if all(map(_is_path, parts)) else []
+
+
+def _is_path(value: Any) -> bool:
+    return isinstance(value, PurePath) or (isinstance(value, str) and PurePath(value).is_absolute())
+
+
+def _is_within(value: Any, directories: list[str]) -> bool:
+    if not isinstance(value, str | PurePath):
+        return False
+    path = str(value)
+    return any(path == top or path.startswith(top + os.sep) for top in directories)
 
 
 def _references_of(value: Any, depth: int) -> Iterator[tuple[Any, int]]:
