@@ -90,6 +90,14 @@ def test_a_change_of_a_relationship_that_nothing_would_save_is_refused(db, table
         stored(row)
 
 
+def test_a_deleted_row_has_no_changes_to_lose(db):
+    club = db.get(Club, 1)
+    player = club.players.pop()
+    db.delete(player)
+    db.commit()
+    assert stored(player).name == "Ada"
+
+
 def test_a_relationship_that_was_only_read_is_left_out(db):
     club = db.get(Club, 1)
     assert club.players[0].club is club
