@@ -14,7 +14,7 @@ from random import choice
 
 import numpy as np
 import pytest
-from pydantic import BaseModel, model_validator
+from pydantic import BaseModel, Field, field_validator, model_validator
 
 from holon_actors import ActorSystem, StoredActor, handler
 from holon_actors.durable.admin import entity_queries
@@ -141,7 +141,10 @@ class Ticket:
     seat: str = ""
 
     def __post_init__(self):
-        self.seat = self.seat or pick_seat()
+        self.seat = self.seat or self.choose_seat()
+
+    def choose_seat(self):
+        return pick_seat()
 
 
 class Seats:
@@ -159,6 +162,15 @@ class Voucher(BaseModel):
         return self
 
 
+class Coupon(BaseModel):
+    code: str = Field("", validate_default=True)
+
+    @field_validator("code")
+    @classmethod
+    def fill_code(cls, code):
+        return code or secrets.choice("A")
+
+
 def pick_seat():
     return choice("A")
 
@@ -167,6 +179,7 @@ def make_board():
     return [[0] * 3 for _ in range(3)]
 
 
+seats = Seats()
 dice = np.random.default_rng(0)
 
 # Each of these happens to give the same value every time.
@@ -178,7 +191,9 @@ CHOICES = [
     (Trial, lambda: Trial()),
     (Ticket, Ticket),
     (list[str], lambda: Seats.pick()),
+    (list[str], lambda: seats.pick()),
     (Voucher, Voucher),
+    (Coupon, Coupon),
     (list[str], lambda: random.sample("A", 1)),
     (list[int], lambda: dice.integers(1, size=2).tolist()),
     (dict[str, bool], lambda: {"is_invited": random.random() > 1}),

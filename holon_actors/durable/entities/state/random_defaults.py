@@ -7,7 +7,7 @@ This looks only at the types of what it finds, as `isinstance` would evaluate a 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from types import BuiltinMethodType, FunctionType, MethodType, ModuleType
@@ -40,8 +40,9 @@ def list_hooks(cls: Any) -> list[Any]:
     """Return the methods that may set the fields of a new dataclass or pydantic model."""
     if not is_model(cls):
         return [getattr(cls, "__post_init__", None)]
-    validators = cls.__pydantic_decorators__.model_validators.values()
-    return [cls.model_post_init, *(validator.func for validator in validators)]
+    decorators = cls.__pydantic_decorators__
+    validators = [*decorators.model_validators.values(), *decorators.field_validators.values()]
+    return [cls.__init__, cls.model_post_init, *(validator.func for validator in validators)]
 
 
 def _is_random(maker: Any) -> bool:
@@ -70,12 +71,21 @@ def _list_used(maker: Any) -> Iterator[Any]:
 
 
 def _list_named(function: FunctionType) -> Iterator[Any]:
-    """Yield the values that a function names, also as attributes of modules and classes."""
+    """Yield the values that a function names, also as attributes of those, or of its own class."""
     names = list(names_in(function.__code__))
-    for value in globals_named(names, function.__globals__):
-        yield value
-        if issubclass(type(value), ModuleType | type):
-            yield from globals_named(names, vars(value))
+    values = globals_named(names, function.__globals__)
     for cell in function.__closure__ or ():
         with suppress(ValueError):  # The variable has no value yet.
-            yield cell.cell_contents
+            values.append(cell.cell_contents)
+    yield from values
+    own_class = function.__globals__.get(function.__qualname__.partition(".")[0])
+    for owner in (own_class, *values):
+        for namespace in _list_namespaces(owner):
+            yield from globals_named(names, namespace)
+
+
+def _list_namespaces(owner: Any) -> list[Mapping[str, Any]]:
+    if type(owner) is ModuleType:
+        return [vars(owner)]
+    cls = owner if issubclass(type(owner), type) else type(owner)
+    return [vars(base) for base in cls.__mro__]
