@@ -59,18 +59,21 @@ def _copy(initial: Any, label: str) -> Any:
 
 
 def _attribute_values(value: Any) -> list[Any]:
-    """Return the attributes of an object as a flat list, apart from its cached properties."""
+    """Return the attributes of an object as a flat list, apart from its caches."""
     if isinstance(value, type):
         return []
     if isinstance(value, StringIO | BytesIO):
         return [value.getvalue()]
-    attributes = {
-        name: attribute
-        for name, attribute in getattr(value, "__dict__", {}).items()
-        if not isinstance(getattr(type(value), name, None), cached_property)
-    }
-    slots = [getattr(value, name, None) for name in getattr(type(value), "__slots__", ())]
-    return list(_shared_parts([attributes, slots]))
+    cls = type(value)
+    attributes = {name: getattr(value, name, None) for name in getattr(cls, "__slots__", ())}
+    attributes |= getattr(value, "__dict__", {})
+    compared = [attributes[name] for name in attributes if not _is_cache(cls, name)]
+    return list(_shared_parts(compared))
+
+
+def _is_cache(cls: type, name: str) -> bool:
+    is_private_cache = name.startswith("_") and "cache" in name
+    return is_private_cache or isinstance(getattr(cls, name, None), cached_property)
 
 
 def _shared_parts(value: Any) -> Iterator[Any]:

@@ -88,6 +88,18 @@ def test_a_change_of_a_hashable_accumulator_is_refused(change):
         flows.reduce(changing(change), Account())([1])
 
 
+def test_a_change_of_a_private_list_is_refused_although_the_hash_stays():
+    class Basket:
+        def __init__(self):
+            self._items = []
+
+        def __hash__(self):
+            return 1
+
+    with pytest.raises(ConfigError, match="has changed its initial Basket"):
+        flows.reduce(changing(lambda total, item: total._items.append(item)), Basket())([1])
+
+
 def test_a_write_to_a_shared_buffer_is_refused():
     with pytest.raises(ConfigError, match="has changed its initial StringIO"):
         flows.reduce(changing(io.StringIO.write), io.StringIO())(["tea"])
