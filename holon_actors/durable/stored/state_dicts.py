@@ -253,19 +253,21 @@ class StateDicts:
     def _check_carriers(self, in_state: list[_Staging], other_objects: Sequence[Any]) -> None:
         """Raise `ClassChanged` if a value that carries a field may have been replaced by a copy."""
         gone: list[tuple[_Staging, Any]] = []
-        new_values: list[Any] = []
+        parts = [(self.other_objects, list(other_objects))]  # Each has its old and its new objects.
         for staging in self._stagings.values():
             notes = staging.notes
             with staging.lock:
                 is_whole = notes.is_cleared or staging not in in_state
                 changed = staging.carriers if is_whole else (*notes.removed, *notes.assigned)
-                gone += [(staging, key) for key in changed if key in staging.carriers]
-                new_values += notes.assigned.values() if staging in in_state else ()
-        old_values = [staging.carriers[key] for staging, key in gone]
-        self.carried.check_replaced(
-            [*list_parts(old_values), *self.other_objects],
-            [*list_parts(new_values), *other_objects],
-        )
+                keys = [key for key in changed if key in staging.carriers]
+                new_values = list(notes.assigned.values()) if staging in in_state else []
+            gone += [(staging, key) for key in keys]
+            old_values = [staging.carriers[key] for key in keys]
+            parts.append((list_parts(old_values), list_parts(new_values)))
+        all_old = [value for old, _ in parts for value in old]
+        all_new = [value for _, new in parts for value in new]
+        for old, new in [(all_old, all_new), *parts]:
+            self.carried.check_replaced(old, new, known=all_old)
         for staging, key in gone:
             staging.carriers.pop(key, None)
 

@@ -127,6 +127,49 @@ def fill_with_notes(state, item):
     state.last = item(2, "heavy")
 
 
+def archive_and_copy(state, _item):
+    state.last = state.items[1]
+    state.items[1] = replace(state.last, sold=9)
+
+
+def archive_in_entry_and_copy(state, _item):
+    state.items[4] = state.last
+    state.last = replace(state.last, sold=9)
+
+
+@pytest.mark.parametrize("mapping", [dict, StoredDict])
+@pytest.mark.parametrize("change", [archive_and_copy, archive_in_entry_and_copy])
+async def test_after_a_rollback_no_copy_takes_the_place_of_an_archived_object(
+    deploy, change, mapping
+):
+    await deploy(fill_with_notes, more=[NOTE], mapping=mapping)
+    with pytest.raises(CodecError, match="was replaced"):
+        await deploy(change, mapping=mapping)
+
+
+def swap(state, _item):
+    state.last, state.items[1] = state.items[1], state.last
+
+
+@pytest.mark.parametrize("mapping", [dict, StoredDict])
+@pytest.mark.parametrize(
+    "move",
+    [
+        swap,
+        lambda state, _: setattr(state, "last", state.items[1]),
+        lambda state, _: setattr(state, "last", state.items.pop(1)),
+    ],
+    ids=["swap", "read", "pop"],
+)
+async def test_after_a_rollback_an_entry_may_take_the_place_of_another_object(
+    deploy, move, mapping
+):
+    await deploy(fill_with_notes, more=[NOTE], mapping=mapping)
+    await deploy(move, mapping=mapping)
+    note = await deploy(lambda state, _: state.last.note, more=[NOTE], mapping=mapping)
+    assert note == "fragile"
+
+
 def add_cycle(state, _item):
     state.last = [state.items[1]]
     state.last.append(state.last)
