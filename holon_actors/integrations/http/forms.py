@@ -11,7 +11,6 @@ mostly one of the alternative schemas of a union.
 from __future__ import annotations
 
 import re
-from codecs import BOM_UTF8
 from collections import Counter
 from collections.abc import Collection, Mapping
 from contextlib import ExitStack
@@ -34,7 +33,7 @@ _CHARSET = re.compile(r"iso-8859-15?|windows-125[0-8]", re.IGNORECASE)
 # `parse_options_header` ignores this parameter (RFC 8187), but it is the only standard way to send
 # a name that is not ASCII with a body that is the file itself.
 _ENCODED_FILENAME = re.compile(
-    r""";\s*filename\*\s*=\s*"?([\w-]*)'[^']*'([^\s;"]*)""", re.IGNORECASE
+    r""";\s*filename\*\s*=\s*(")?([\w-]*)'[^']*'((?(1)[^"]*|[^\s;"]*))""", re.IGNORECASE
 )
 _DECODERS: dict[bytes, type[Base64Decoder | QuotedPrintableDecoder]] = {
     b"base64": Base64Decoder,
@@ -93,11 +92,12 @@ class MultipartForm:
         self._header_value = b""
         self._headers: dict[bytes, bytes] = {}  # those of the current part
         self._part: _Part
-        self._has_begun = False
+        self._preamble: bytes | None = b""  # Its last bytes, until the first boundary has come.
         self._is_complete = False  # True after the closing boundary
         _, options = parse_options_header(_bytes_of(content_type))
         if not options.get(b"boundary"):
             raise ContentError("the form is malformed: its Content-Type has no boundary")
+        self._boundary = b"--" + options[b"boundary"]
         callbacks: Any = {
             "on_header_field": self._on_header_name,
             "on_header_value": self._on_header_value,
@@ -114,10 +114,11 @@ class MultipartForm:
 
     def take(self, chunk: bytes) -> None:
         """Parse the next piece of the body."""
-        if not self._has_begun:
-            # Behind these the first boundary would start no line, and its part would be skipped.
-            chunk = chunk.lstrip(BOM_UTF8 + b" \t\r\n")
-            self._has_begun = bool(chunk)
+        if self._preamble is not None:
+            # The parser would skip the first part unless its boundary follows a CRLF, or nothing.
+            preamble, boundary, rest = (self._preamble + chunk).partition(self._boundary)
+            self._preamble = None if boundary else preamble[-len(self._boundary) :]
+            chunk = boundary + rest
         try:
             self._parser.write(chunk)
         except FormParserError as error:
@@ -226,7 +227,7 @@ def filename_in(disposition: bytes) -> str | None:
     encoded = _ENCODED_FILENAME.search(disposition.decode("latin-1"))
     if encoded is None:
         return _name_in(disposition, b"filename")
-    declared, name = encoded.groups()
+    _quote, declared, name = encoded.groups()
     charset = declared if _CHARSET.fullmatch(declared) else "UTF-8"
     return _decoded(unquote_to_bytes(name), "a filename in the request", charset)
 

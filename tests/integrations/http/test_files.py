@@ -86,6 +86,7 @@ async def test_a_file_comes_from_a_form_or_is_the_whole_body() -> None:
         ("filename* = utf8'de'K%C3%B6ln.txt", "Köln.txt"),
         ("filename*=ISO-8859-1''K%F6ln.txt", "Köln.txt"),
         ("filename*=us-ascii''a.txt", "a.txt"),
+        ("filename*=\"UTF-8''my file.txt\"", "my file.txt"),
         ('filename=".."', ""),
     ],
 )

@@ -118,7 +118,7 @@ async def test_text_that_is_not_utf8_is_a_400(
 
 
 @pytest.mark.parametrize("size", [1, 1_000])
-@pytest.mark.parametrize("before", [b"This is a form.\r\n", b"\xef\xbb\xbf", b"\n  "])
+@pytest.mark.parametrize("before", [b"This is a form.\r\n", b"A form.\n", b"\xef\xbb\xbf", b"\n  "])
 def test_text_before_and_after_the_parts_of_a_form_is_ignored(before, size):
     body, kind = part(b'name="note"', b"tea")
     body = b"%b%b\r\nThat was it." % (before, body)
