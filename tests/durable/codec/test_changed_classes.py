@@ -7,6 +7,7 @@ import random
 import types
 import uuid
 from collections.abc import Callable
+from datetime import timedelta
 from decimal import Decimal
 from typing import Annotated, Any, NamedTuple
 
@@ -315,7 +316,8 @@ def test_an_added_field_changes_no_request_digest(kind):
 
 @pytest.mark.parametrize("path", [name for name, path in PATHS.items() if path.is_command])
 @pytest.mark.parametrize(
-    ("hint", "default", "given"), [(float, 0, {"rate": 0}), (float, 1, {}), (Decimal, "1.5", {})]
+    ("hint", "default", "given"),
+    [(float, 0, {"rate": 0}), (float, 1, {}), (Decimal, "1.5", {}), (timedelta, 30, {})],
 )
 def test_a_default_that_validation_has_converted_is_not_set(path, hint, default, given):
     rate = (hint, pydantic.Field(default, validate_default=True))

@@ -31,7 +31,9 @@ from holon_transports.errors import ClassChanged, CodecError
 REMARKS = "remarks/1"  # The kind of their definition. Another form needs another kind.
 ANY_VALUE = "*"  # This stands for the digest of a default, if the class derives the field.
 _HAS_DEFAULTS = "+"  # It comes last, like the notes of a struct: `stored.decode` relies on that.
-_SCALAR_CODES = frozenset({Code.DATETIME, Code.DATE, Code.TIME, Code.UUID, Code.DECIMAL})
+_SCALAR_CODES = frozenset(
+    {Code.DATETIME, Code.DATE, Code.TIME, Code.TIMEDELTA, Code.UUID, Code.DECIMAL}
+)
 
 _RENAMED = (
     "the value has {lost} and lacks {gained}, unlike the class here. If a field was renamed, the"
