@@ -8,15 +8,16 @@ run that changes and returns it gets an error.
 from __future__ import annotations
 
 import gc
+import re
 from collections.abc import Iterator, MappingView
 from copy import deepcopy
-from functools import cached_property
 from io import BytesIO, StringIO
 from types import MappingProxyType, NoneType
 from typing import Any
 
 from holon_actors.errors import ConfigError
 
+_CACHE_WORDS = re.compile("cache|memoized")
 _CURE = "call functools.reduce in a function, which makes a new one for each run"
 
 
@@ -72,8 +73,11 @@ def _attribute_values(value: Any) -> list[Any]:
 
 
 def _is_cache(cls: type, name: str) -> bool:
-    is_private_cache = name.startswith("_") and "cache" in name
-    return is_private_cache or isinstance(getattr(cls, name, None), cached_property)
+    """Return whether a private attribute, or the descriptor of any, is named as a cache."""
+    if name.startswith("_") and _CACHE_WORDS.search(name):
+        return True
+    # Many libraries have a `cached_property` of their own.
+    return bool(_CACHE_WORDS.search(type(getattr(cls, name, None)).__name__))
 
 
 def _shared_parts(value: Any) -> Iterator[Any]:

@@ -129,3 +129,10 @@ def test_a_value_that_has_only_filled_its_cache_may_be_the_result():
         return url if name in url.query else url.update_query({name: "1"})
 
     assert flows.reduce(add_missing, URL("http://shop/?page=2"))(["page"]).query_string == "page=2"
+
+
+def test_a_query_that_has_only_filled_its_cache_may_be_the_result():
+    def add_missing(query, name):
+        return query if name in query.selected_columns else query.add_columns(column(name))
+
+    assert str(flows.reduce(add_missing, select(column("id")))(["id"])) == "SELECT id"
