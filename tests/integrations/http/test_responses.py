@@ -288,7 +288,8 @@ async def test_settings_are_lost_once_events_have_begun(monkeypatch):
             begun.set()
             body = await response.aread()
     assert (response.status_code, "set-cookie" in response.headers) == (200, False)
-    assert body.endswith(b'data: {"text":"tea"}\n\nevent: end\ndata: null\n\n')
+    without_comments = body.replace(b":\n\n", b"")  # One may come between any two events.
+    assert without_comments == b'data: {"text":"tea"}\n\nevent: end\ndata: null\n\n'
 
 
 @pytest.mark.system
