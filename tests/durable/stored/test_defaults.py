@@ -1,6 +1,7 @@
 """A default is stored once a caller or an effect relies on it, and not for a mere read."""
 
 import asyncio
+import os
 import random
 import secrets
 import time
@@ -11,10 +12,12 @@ from enum import Enum
 from functools import partial
 from itertools import count
 from random import choice
+from typing import Annotated
+from uuid import uuid4
 
 import numpy as np
 import pytest
-from pydantic import BaseModel, Field, field_validator, model_validator
+from pydantic import AwareDatetime, BaseModel, Field, field_validator, model_validator
 
 from holon_actors import ActorSystem, StoredActor, handler
 from holon_actors.durable.admin import entity_queries
@@ -111,6 +114,8 @@ async def test_a_generated_default_is_stored_when_it_can_have_left(store, ways, 
 
 TIMES = [
     (datetime, lambda: datetime.now(UTC)),
+    (AwareDatetime, lambda: datetime.now(UTC)),
+    (Annotated[datetime, "when"] | None, datetime.now),
     (date, date.today),
     (float, time.time),
     (int, time.time_ns),
@@ -175,8 +180,12 @@ def pick_seat():
     return choice("A")
 
 
-def make_board():
-    return [[0] * 3 for _ in range(3)]
+@dataclass(init=False)
+class Raffle:
+    lot: str = ""
+
+    def __init__(self, lot=""):
+        self.lot = lot or pick_seat()
 
 
 seats = Seats()
@@ -194,6 +203,10 @@ CHOICES = [
     (list[str], lambda: seats.pick()),
     (Voucher, Voucher),
     (Coupon, Coupon),
+    (Coupon, lambda: Coupon()),
+    (Raffle, Raffle),
+    (list[str], lambda: ["A"[uuid4().int % 1]]),
+    (bool, lambda: os.urandom(1) == b""),
     (list[str], lambda: random.sample("A", 1)),
     (list[int], lambda: dice.integers(1, size=2).tolist()),
     (dict[str, bool], lambda: {"is_invited": random.random() > 1}),
@@ -215,7 +228,7 @@ CONSTANTS = [
     (str, str),
     (str, lambda: "free"),
     (Side, lambda: Side.LEFT),
-    (list[list[int]], make_board),
+    (list[list[int]], lambda: [[0, 0], [0, 0]]),
 ]
 
 
@@ -231,6 +244,19 @@ async def test_a_read_stores_an_added_field_unless_its_default_is_constant(store
     await find_stored_state(store, define_user(), "renames")
     state = await find_stored_state(store, define_user(added=default), "replies")
     assert ("added" in state) == (default[0] is not list)
+
+
+@pytest.mark.parametrize(("make", "is_stored"), [(make_token, True), (str, False)])
+async def test_a_read_stores_the_generated_default_that_a_nested_object_has_gained(
+    store, make, is_stored
+):
+    old = make_dataclass("Device", [("model", str, "")])
+    await find_stored_state(store, define_user(device=(old, old)), "renames")
+    new = make_dataclass(
+        "Device", [("model", str, ""), ("token", str, field(default_factory=make))]
+    )
+    state = await find_stored_state(store, define_user(device=(new, new)), "replies")
+    assert ("token" in state["device"]) == is_stored
 
 
 @pytest.mark.parametrize("way", ["emits", "has an id"])

@@ -43,7 +43,6 @@ from holon_actors.durable.entities.owner.turn_services import TurnServices
 from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.entities.state.codec import EntityType
-from holon_actors.durable.entities.state.generated_defaults import GeneratedDefaults
 from holon_actors.durable.host import JobRunner
 from holon_actors.durable.rows import Lease, Name, keys
 from holon_actors.errors import ConfigError
@@ -107,7 +106,6 @@ class EntityHost:
         self.runner = runner
         self.turn_services = turn_services
         self.types = turn_services.types
-        self.defaults = {name: GeneratedDefaults(kind) for name, kind in self.types.items()}
         # Equal for hosts that can decode the same messages.
         self.code = message_classes_digest()
 
