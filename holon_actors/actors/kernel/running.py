@@ -121,7 +121,6 @@ class TaskOrigin:
         self._item = item
         self._item_id = id(item)
         self._number: int | None = None
-        cell.side_work.note_marked_task()
 
     def release_item(self, cell: Cell) -> None:
         """Know the message by its number from now on, so that a long task does not keep it."""
@@ -161,17 +160,30 @@ def get_task_origin(cell: Cell) -> TaskOrigin | None:
     return origin if origin is not None and origin.cell() is cell else None
 
 
-def is_other_message_current(cell: Cell) -> bool:
-    """Return whether the running code is a task that was started for an earlier message."""
+# While an async handler runs, this list holds its cell, and afterwards None. The tasks and threads
+# that the handler starts copy its context, and so see whether it has ended.
+running_handler: ContextVar[list[Cell | None] | None] = ContextVar("holon_handler", default=None)
+
+
+def owns_current_message(cell: Cell) -> bool:
+    """Return whether an actor has a current message, and the running code works on that one.
+
+    The handler does, and so does what it has started, as in `gather`, until the handler ends.
+    """
+    if cell.current_item is None:
+        return False
     origin = get_task_origin(cell)
-    return origin is not None and not origin.owns_current_message(cell)
+    if origin is not None:
+        return origin.owns_current_message(cell)
+    handler = running_handler.get()
+    return (handler is not None and handler[0] is cell) or running_cell(cell.system) is cell
 
 
-def find_origin_of_new_pipe(cell: Cell) -> TaskOrigin | None:
+def find_origin_of_new_pipe(cell: Cell) -> TaskOrigin:
     """Return the origin of a pipe that the running code starts. A pipe passes its own origin on."""
     outer_origin = get_task_origin(cell)
     if outer_origin is not None:
         return outer_origin
-    if cell.current_item is not None:
+    if owns_current_message(cell):
         return TaskOrigin(cell, cell.current_item)
-    return None if has_started(cell) else _HookOrigin(cell, None)
+    return TaskOrigin(cell, None) if has_started(cell) else _HookOrigin(cell, None)

@@ -300,3 +300,82 @@ class Reconnecting(Actor):
 async def test_every_pipe_that_descends_from_a_hook_can_reply(system) -> None:
     ref = system.spawn(Reconnecting)
     assert [await ref.ask(word) for word in "abcde"] == list("ABCDE")
+
+
+async def in_a_thread(act):
+    await asyncio.to_thread(act)
+
+
+async def in_a_task(act):
+    act()
+
+
+async def in_a_callback(act):
+    asyncio.get_running_loop().call_soon(act)
+    await iterations()
+
+
+async def in_a_task_group(act):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(in_a_task(act))
+
+
+HELPERS = {
+    "gather": lambda act: asyncio.gather(in_a_task(act)),
+    "wait_for": lambda act: asyncio.wait_for(in_a_task(act), 30),
+    "shield": lambda act: asyncio.shield(in_a_task(act)),
+    "task group": in_a_task_group,
+    "to_thread": in_a_thread,
+    "callback": in_a_callback,
+}
+
+
+@pytest.mark.parametrize("dispatcher", ["loop", "thread"])
+@pytest.mark.parametrize("helper", HELPERS)
+async def test_what_a_handler_starts_and_awaits_can_reply_for_it(system, helper, dispatcher):
+    async def handle(me, message, sender):
+        await HELPERS[helper](lambda: me.reply(message))
+
+    ref = system.spawn(Scripted, handle, dispatcher=dispatcher)
+    assert await asyncio.gather(*(ref.ask(number) for number in (5, 6, 7))) == [5, 6, 7]
+
+
+@pytest.mark.parametrize("helper", ["gather", "to_thread", "callback"])
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("verb", ["reply", "defer_reply", "stash", "unhandled", "pipe_to_self"])
+async def test_a_task_cannot_touch_the_message_of_a_later_caller(system, verb, is_async, helper):
+    bob_is_current = asyncio.Event()
+    tasks = []
+    errors = []
+
+    def act(me):
+        try:
+            getattr(me, verb)(*(["for Ada"] if verb in ("reply", "unhandled") else []))
+        except NotInHandler as error:
+            errors.append(error)
+
+    async def serve_ada(me):
+        await bob_is_current.wait()
+        if verb == "pipe_to_self":
+            me.pipe_to_self(in_a_task(lambda: me.reply("for Ada")))
+            await iterations()
+        else:
+            await HELPERS[helper](lambda: act(me))
+
+    def start_task(me):
+        tasks.append(asyncio.create_task(serve_ada(me)))
+
+    async def serve_bob():
+        bob_is_current.set()
+        await tasks[0]
+        return "for Bob"
+
+    def handle(me, message, sender):
+        if message == "Ada":
+            return in_a_task(lambda: start_task(me)) if is_async else start_task(me)
+        return serve_bob() if message == "Bob" else None
+
+    ref = system.spawn(Scripted, handle)
+    ref.tell("Ada")
+    assert await ref.ask("Bob") == "for Bob"
+    assert len(errors) == (verb in ("reply", "defer_reply", "stash"))

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.kernel.mailbox import Envelope, opened
 from holon_actors.actors.kernel.message import CancellableRequest
 from holon_actors.actors.kernel.reasons import CALLER_LEFT
-from holon_actors.actors.kernel.running import is_other_message_current
+from holon_actors.actors.kernel.running import owns_current_message
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
@@ -128,7 +128,7 @@ async def run_call(invoke: Function, actor: Actor, message: Any, sender: Any) ->
 def _find_open_ask(cell: Cell) -> Envelope | None:
     """Return the current message if it is a cancellable ask that the handler has not taken over."""
     message, _, reply = envelope = opened(cell.current_item)
-    if reply is None or cell.has_replied or is_other_message_current(cell):
+    if reply is None or cell.has_replied or not owns_current_message(cell):
         return None
     return envelope if isinstance(message, CancellableRequest) else None
 

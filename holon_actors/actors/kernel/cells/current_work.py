@@ -18,6 +18,7 @@ continues in the usual way, and so does any handler while metrics or traces are 
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import Context
@@ -34,7 +35,7 @@ from holon_actors.actors.kernel.cells.state import (
 )
 from holon_actors.actors.kernel.lifecycle.hooks import Abandoned
 from holon_actors.actors.kernel.mailbox import Envelope, Queue, opened
-from holon_actors.actors.kernel.running import is_other_message_current, task_origin
+from holon_actors.actors.kernel.running import owns_current_message, running_handler, task_origin
 from holon_actors.util.loops.asyncio_private import current_task_of
 
 if TYPE_CHECKING:
@@ -257,6 +258,8 @@ class CurrentWork(InstanceHolder):
         # A marker, an own message or a traced message ends the task, and is left to `deliver`.
         special_item: Any = None
         task = self._task = current_task_of(self.system._loop)
+        handler: list[Cell | None] = [cell]
+        running_handler.set(handler)
         try:
             dispatcher = self._dispatcher
             if results is None:
@@ -280,6 +283,7 @@ class CurrentWork(InstanceHolder):
                     result = await later_steps
             if self._task is not task:
                 return  # The cell has abandoned this task: see `lifecycle.stop_limit`.
+            handler[0] = None
             self.answer(envelope, result)
             queue = self._queue
             for _ in range(dispatcher.batch):
@@ -295,7 +299,10 @@ class CurrentWork(InstanceHolder):
                 message, sender, future = envelope
                 result = dispatcher.call_queued(cell, message, sender)
                 if result is not None and hasattr(result, "__await__"):
+                    handler = [cell]
+                    running_handler.set(handler)
                     result = await dispatcher.watched(cell, result)
+                    handler[0] = None
                     if self._task is not task:
                         return
                 elif dispatcher.times is not None:
@@ -309,6 +316,8 @@ class CurrentWork(InstanceHolder):
             error = (
                 handling.explain_cancellation(cell, envelope, raised) if is_cancelled else raised
             )
+        finally:
+            handler[0] = None
         self._after_task(envelope, error, special_item)
         del error  # The traceback refers to this frame, so they would form a cycle.
 
@@ -384,12 +393,14 @@ class CurrentWork(InstanceHolder):
         Raises `NotInHandler`, which names `verb`, if there is none.
         """
         item = self._current
-        side_work = None if self._rare is None else self._rare.side_work
-        # Testing the context variable here spares each handler's `reply` a call.
-        is_side_task = (
-            side_work is not None and side_work.has_marked_tasks and task_origin.get() is not None
+        dispatcher = self._dispatcher
+        # Most callers are a handler on the event loop, for which this test saves several calls.
+        is_handler = (
+            dispatcher.current is self
+            and threading.get_ident() == dispatcher._thread
+            and task_origin.get() is None
         )
-        if item is None or (is_side_task and is_other_message_current(self)):  # type: ignore[arg-type]
+        if item is None or not (is_handler or owns_current_message(self)):  # type: ignore[arg-type]
             raise NotInHandler(self.address, verb)
         return opened(item)
 

@@ -39,7 +39,6 @@ class SideWork:
         "_has_failed_lifespan",
         "deferred",
         "first_late_child",
-        "has_marked_tasks",
         "lifespans",
         "pipes",
         "receive_timer",
@@ -50,7 +49,6 @@ class SideWork:
         self.timers: dict[Timer, None] = {}
         self.receive_timer: ReceiveTimer | None = None
         self.pipes: dict[asyncio.Task[Any], Cause] = {}
-        self.has_marked_tasks = False  # Whether any task has got a `TaskOrigin` of this actor.
         self.deferred: dict[DeferredReply, None] = {}  # The replies whose asks are still open.
         self.lifespans: tuple[Lifespan, ...] = ()  # The latest comes last.
         self._has_failed_lifespan = False
@@ -75,7 +73,7 @@ class SideWork:
         cell: Cell,
         awaitable: Awaitable[Any],
         source: OwnSource,
-        origin: TaskOrigin | None,
+        origin: TaskOrigin,
         guard: StateGuard | None,
     ) -> None:
         """Start the task of `pipe_to_self`, unless the instance that called it has ended."""
@@ -91,9 +89,8 @@ class SideWork:
 
         async def pipe() -> None:
             current_cause.set(cause)
-            if origin is not None:
-                origin.release_item(cell)
-                task_origin.set(origin)
+            origin.release_item(cell)
+            task_origin.set(origin)
             try:
                 result = await (awaitable if guard is None else guard.run_pipe(awaitable))
                 cell._post_own(result, source)
@@ -117,10 +114,6 @@ class SideWork:
         # A finished pipe may still be listed while the actor handles its result.
         causes = (cause for pipe, cause in self.pipes.items() if not pipe.done())
         return any(counts_start or not cause.is_from_start for cause in causes)
-
-    def note_marked_task(self) -> None:
-        """Note that `Actor.reply` has to check from now on which task calls it."""
-        self.has_marked_tasks = True
 
     def note_late_child(self, uid: int) -> None:
         """Note a child that the start of the next instance would not spawn again."""
