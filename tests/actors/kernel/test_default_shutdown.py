@@ -262,3 +262,54 @@ async def test_a_tell_without_a_handler_or_with_a_wrong_path_warns_but_a_late_on
         system.ref(relay.address).tell("late")
     reasons = sorted(text.rpartition(" ")[2] for text in list_warnings(caplog))
     assert reasons == ["(not-found)", "(unhandled)"]
+
+
+class Poller(Actor):
+    def __init__(self, journal):
+        self.journal = journal
+
+    async def receive(self, feed, sender):
+        await asyncio.sleep(0.05)
+        self.journal.tell(feed)
+        self.ref.tell(feed)
+
+
+@pytest.mark.parametrize("mailbox", [None, Bounded(10), Priority(bool)])
+@virtual
+async def test_what_a_handler_tells_its_own_reference_is_not_waited_for(mailbox, caplog):
+    lines = []
+    async with ActorSystem("app") as system:
+        poller = system.spawn(Poller, system.spawn(Journal, lines), mailbox=mailbox)
+        poller.tell("news")
+        poller.tell("sports")
+    assert lines[:2] == ["news", "sports"]
+    assert len(lines) <= 4
+    assert not list_warnings(caplog)
+
+
+class SyncPoller(Actor):
+    def receive(self, feed, sender):
+        self.ref.tell(feed)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("dispatcher", ["loop", "thread", "process"])
+def test_an_actor_that_polls_ends_without_a_warning_wherever_it_runs(dispatcher, caplog):
+    with blocking.ActorSystem("app") as system:
+        system.spawn(SyncPoller, dispatcher=dispatcher).ask("news", 120)
+    assert not list_warnings(caplog)
+
+
+@virtual
+async def test_what_a_callback_of_an_actor_tells_it_is_waited_for():
+    class Listener(Journal):
+        async def receive(self, line, sender):
+            if line == "listen":
+                asyncio.get_running_loop().call_soon(self.ref.tell, "notice")
+                asyncio.get_running_loop().call_soon(self.ref.tell, "notice")
+            await super().receive(line, sender)
+
+    lines = []
+    async with ActorSystem("app") as system:
+        system.spawn(Listener, lines).tell("listen")
+    assert lines == ["listen", "notice", "notice", "stopped"]

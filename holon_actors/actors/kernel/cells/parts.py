@@ -61,6 +61,7 @@ class Rare:
     behaviours: list[Callable[[Any, Any], Any] | None] = field(default_factory=list)
 
     # The layer of the mailbox, `cell_base`, owns the rest.
+    is_settling: bool = False  # Whether a shutdown waits for the actor's tells.
     stash: list[Envelope] = field(default_factory=list)
     signals: deque[Envelope] | None = None  # These are handled ahead of the mailbox.
     # A future for each caller that waits in `send` for space, in the order in which they came.

@@ -2,8 +2,8 @@
 
 The actors run as usual meanwhile, so their order does not matter. Some never fall idle, as when two
 pass a ball. So the wait has at most `ROUNDS_MAX` *rounds*. A round lasts until each actor with
-tells has finished what it had at the round's start. Asks, timers, pipes and streams are no reason
-to wait.
+tells has finished what it had at the round's start. Asks, timers, pipes, streams and an actor's
+messages to itself are no reason to wait.
 """
 
 from __future__ import annotations
@@ -76,6 +76,7 @@ class Settling:
         rounds_elsewhere = []
         for cell in walk(self._root):
             if not is_idle(cell) and _has_work(cell):
+                cell.note_settling()
                 backlogs.append(_Backlog(cell))
             if cell.has_children_elsewhere and _is_of_user(cell):
                 rounds_elsewhere.append(cell._start_round_elsewhere())
