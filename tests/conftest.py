@@ -88,7 +88,7 @@ def release_0_3_0(
 
 
 @pytest.fixture(scope="session")
-def release_0_13_0(
+def refused_release(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Release:
     """The last release that this version refuses as a peer."""

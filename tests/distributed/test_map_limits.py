@@ -230,7 +230,7 @@ def test_few_large_results_wait_for_a_slow_reader_after_many_small_ones(monkeypa
 
 def test_a_full_map_holds_back_no_task_before_its_last_result():
     sent = []
-    contact = SimpleNamespace(protocol=1, send=sent.append)
+    contact = SimpleNamespace(send=sent.append)
     feeding = feeder.Feeder(contact, OpenedJob(OpenJob("map", "render")), None, None)
     for task in (1, 2, 9, 5):
         feeding.on_part(task, task + 1, feeder.BYTES_AHEAD)

@@ -70,7 +70,7 @@ class GetKeyed:
     `timeout_s` to reply. With `is_local`, the node describes only itself, for another node's reply.
 
     `busiest` adds so many running keys of each name, at most `BUSIEST_MAX`. The hosts first count
-    their messages for `SAMPLE_S`, which delays the reply. A host of release 0.12 lists none.
+    their messages for `SAMPLE_S`, which delays the reply.
     """
 
     BUSIEST_MAX: ClassVar[int] = 1_000

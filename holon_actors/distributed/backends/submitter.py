@@ -26,7 +26,7 @@ from holon_actors.distributed.backends.cluster import (
     Task,
 )
 from holon_actors.distributed.backends.flow_code import FlowCode
-from holon_actors.distributed.messages import PROTOCOL, BatchDone, RunBatch
+from holon_actors.distributed.messages import BatchDone, RunBatch
 from holon_actors.distributed.packed import Packed, size_of
 from holon_actors.serving import FlowNotServed
 
@@ -135,7 +135,6 @@ class Submitter:
             others=None if batch.others is None else _NOTHING,
             code=None,
             keep_above=None,
-            protocol=PROTOCOL,
         )
         try:
             outcome = await self._cluster.run(Task(batch_without_values, values, worker), report)

@@ -221,7 +221,6 @@ class RunningJob:
             plain=opened.plain,
             keep_above=keep_above,
             code=opened.code,
-            protocol=messages.PROTOCOL,
             composition=opened.composition,
             requires=opened.requires,
             depth=opened.depth,

@@ -16,7 +16,7 @@ from holon_actors.durable.rows.layouts import Head, Lease
 from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Row
 
-_OLDEST_RELEASE = (0, 14)  # The oldest release whose engines may share a store with this one.
+_OLDEST_RELEASE = (0, 15)  # The oldest release whose engines may share a store with this one.
 
 
 class Peers:

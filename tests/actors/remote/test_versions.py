@@ -136,11 +136,11 @@ async def test_nodes_that_meet_through_the_other_node_learn_all_versions_without
 
 
 async def test_an_older_release_gets_one_refusal_whichever_side_dials(
-    here: ActorSystem, release_0_13_0: Release
+    here: ActorSystem, refused_release: Release
 ) -> None:
-    refusal = "runs Holon 0.13.0 or older: upgrade it to 0.14.0 first"
-    async with _running(release_0_13_0) as old:
+    refusal = "runs Holon 0.14.0 or older: upgrade it to 0.15.0 first"
+    async with _running(refused_release) as old:
         with pytest.raises(NodeUnreachable, match=refusal):
             await here.connect(old.url, 60)
-    printed = await asyncio.to_thread(release_0_13_0.run, DIALLER, f"tcp://{here.endpoint}")
+    printed = await asyncio.to_thread(refused_release.run, DIALLER, f"tcp://{here.endpoint}")
     assert refusal in printed

@@ -92,7 +92,7 @@ class Cluster:
         code = [FlowFacts(flow, None, choice(["m:1", "m:1", "m:2"])) for flow in "ab"]
         slots = choice([0, 1, 1, 3]) if self.is_faulty else 1
         self.workers.append(name)
-        self.runner.add_worker(name, WorkerReady(name, slots, flows, "", 1, None, code, 64))
+        self.runner.add_worker(name, WorkerReady(name, slots, flows, "", None, code, 64))
 
     def change_worker(self):
         if not self.workers:
@@ -115,7 +115,7 @@ class Cluster:
         if job not in self.store.table.jobs and not (job[-1] == "d" and job in self.results):
             self.results[job] = Counter()
         key, timeout_s = choice([None, None, "key"]), choice([None, None, 3.0])
-        opened = OpenJob(job, choice("aabc"), protocol=1, hash_key=key, timeout_s=timeout_s, **kind)
+        opened = OpenJob(job, choice("aabc"), hash_key=key, timeout_s=timeout_s, **kind)
         self.inputs[job] = 0
         self.runner.open(opened, "client")
 

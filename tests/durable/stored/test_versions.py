@@ -88,6 +88,7 @@ class Shop:
 @pytest.fixture
 async def shop(tmp_path, previous_release):
     fleet = Fleet(tmp_path, order_nodes.__name__)
+    del fleet.seeds[1:]  # A new cluster serves no key without most of its seeds.
     try:
         await asyncio.gather(*(fleet.start(name, previous_release) for name in ("voter0", *HOSTS)))
         await fleet.gateway.cluster.join(fleet.seeds[0], timeout=60, voter=False)
@@ -101,9 +102,9 @@ async def test_an_upgrade_and_its_rollback_lose_no_message_job_id_or_event(shop,
     fleet = shop.fleet
     await shop.place(KEYS[:1], [1])
 
-    # The old host carries all keys, as it cannot be found in the store.
+    # The hosts of both releases share the keys.
     await shop.replace("host0", THIS_VERSION)
-    await shop.wait_for_hosts("host1")
+    await shop.wait_for_hosts(*HOSTS)
     await shop.place(KEYS, [1, 2])
     await shop.check_messages(Courier)
     await shop.check_orders()
@@ -120,9 +121,9 @@ async def test_an_upgrade_and_its_rollback_lose_no_message_job_id_or_event(shop,
     await shop.check_messages(Warehouse)
     await shop.check_orders()
 
-    # A new host takes over from an old one that is killed, once the voters have revoked its lease.
+    # A new host takes over from an old one that is killed.
     await shop.replace("host0", THIS_VERSION)
-    await shop.wait_for_hosts("host1")
+    await shop.wait_for_hosts(*HOSTS)
     await fleet.stop("host1", signal.SIGKILL)
     await shop.place(KEYS, [1, 2, 3, 4])
     await fleet.start("host1", THIS_VERSION)

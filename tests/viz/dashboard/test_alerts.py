@@ -73,8 +73,9 @@ def actor(name: str, **values: Any) -> dict[str, Any]:
     return {"path": f"/user/{name}", "className": "shop.Till", "label": "Till", **idle, **values}
 
 
-def event(kind: str, path: str, at: float = 990) -> dict[str, Any]:
-    return {"kind": kind, "path": path, "at": at, "text": "restart: Traceback\nValueError: no"}
+def event(kind: str, path: str, at: float = 990, times: int = 1) -> dict[str, Any]:
+    text = "restart: Traceback\nValueError: no"
+    return {"kind": kind, "path": path, "at": at, "times": times, "text": text}
 
 
 def endpoint(health: str) -> dict[str, str]:
@@ -119,14 +120,12 @@ CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
         {
             "rows": [],
             "events": [
-                event("ActorFailed", "/user/a"),
-                event("ActorFailed", "/user/a"),
+                event("ActorFailed", "/user/a", times=2),
                 event("ActorFailed", "/user/old", at=100),
                 event("DeadLetter", "/user/b"),
                 event("BlockingHandler", "/user/c"),
                 event("BlockingHandler", "/user/enginesupervisor~1/executor-1"),
                 event("BlockingHandler", "/user/enginesupervisor~1/executor-2"),
-                event("LinkUp", ""),
             ],
         },
         [

@@ -26,7 +26,7 @@ def changes(table: str = "7-0.1", revision: int = 1, **values: Any) -> ActorChan
 
 def events(*numbers: int) -> SystemEventPage:
     return SystemEventPage(
-        [SystemEvent(n, 0.5, "DeadLetter", "/user/a", "str") for n in numbers], 0
+        [SystemEvent(n, 0.5, "DeadLetter", "/user/a", "str") for n in numbers], 0, []
     )
 
 

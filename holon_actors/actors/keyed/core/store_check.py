@@ -34,7 +34,6 @@ class StoreCheck:
             other = peer.position
             is_active = other.is_bidding or other.claims
             if is_active and other.store_id not in (None, self.store_id):
-                if other.store_id:
-                    self.rival = node
+                self.rival = node
                 return False
         return True

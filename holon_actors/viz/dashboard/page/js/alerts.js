@@ -149,7 +149,7 @@ function blockingFlowAlerts(log, now) {
   }));
 }
 
-// Each of `events` is one event, or a tally of several. `isFlowNamed` is true if another alert
+// Each of `events` is the tally of one actor and kind. `isFlowNamed` is true if another alert
 // already names a flow that has blocked the event loop.
 function eventAlerts(events, actors, now, isFlowNamed) {
   const recent = events.filter((event) => now - event.at < RECENT_S);
@@ -162,14 +162,14 @@ function eventAlerts(events, actors, now, isFlowNamed) {
     return { level: "bad", title: `${path} was stopped after a failure`, text, path };
   });
   const others = recent.filter((event) => !stops.includes(event));
-  const failures = groupByActor(others, "ActorFailed").map(({ path, latest, times }) => {
+  const failures = selectKind(others, "ActorFailed").map(({ path, text, times }) => {
     const howOften = times === 1 ? "once" : `${count(times)} times`;
     const title = `${path} failed ${howOften} recently`;
-    return { level: "warn", title, text: errorIn(latest.text), path };
+    return { level: "warn", title, text: errorIn(text), path };
   });
-  const deadLetters = groupByActor(recent, "DeadLetter").map(({ path, latest, times }) => {
+  const deadLetters = selectKind(recent, "DeadLetter").map(({ path, text, times }) => {
     const title = `${plural(times, "dead letter")} to ${path} recently`;
-    return { level: "warn", title, text: latest.text, path };
+    return { level: "warn", title, text, path };
   });
   return [
     ...summarizeExcess(stopped, "stopped after a failure"),
@@ -183,17 +183,17 @@ function eventAlerts(events, actors, now, isFlowNamed) {
 }
 
 function blockingHandlerAlerts(events, isFlowNamed) {
-  const blockers = groupByActor(events, "BlockingHandler");
+  const blockers = selectKind(events, "BlockingHandler");
   const alerts = [];
   if (!isFlowNamed && blockers.some(({ path }) => EXECUTOR_PATH.test(path))) {
     const title = "A flow blocked the event loop recently";
     const text = "Look at the slowest calls to find out which.";
     alerts.push({ level: "warn", title, text, href: "#/flows" });
   }
-  for (const { path, latest } of blockers) {
+  for (const { path, text } of blockers) {
     if (EXECUTOR_PATH.test(path)) continue;
     const title = `${path} blocked the event loop recently`;
-    alerts.push({ level: "warn", title, text: latest.text, path });
+    alerts.push({ level: "warn", title, text, path });
   }
   return alerts;
 }
@@ -209,16 +209,9 @@ function summarizeExcess(alerts, problem) {
   return [...alerts.slice(0, SHOWN_MAX), summary];
 }
 
-// Counts each actor's events of one kind. The actor with the most comes first.
-function groupByActor(events, kind) {
-  const groups = new Map();
-  for (const event of events) {
-    if (event.kind !== kind) continue;
-    const timesBefore = groups.get(event.path)?.times ?? 0;
-    const times = timesBefore + (event.times ?? 1);
-    groups.set(event.path, { path: event.path, latest: event, times });
-  }
-  return [...groups.values()].sort((a, b) => b.times - a.times);
+// Returns the tallies of one kind. The actor with the most events comes first.
+function selectKind(events, kind) {
+  return events.filter((event) => event.kind === kind).sort((a, b) => b.times - a.times);
 }
 
 function engineAlerts(engines) {

@@ -58,7 +58,7 @@ const otherProcesses = new OtherProcesses(facts);
 let subscription = null; // The stream of news. It is null until the facts report an actor system.
 let trouble = null; // Why the system does not respond normally, according to the last news.
 let startedAt = 0; // When the system started, in seconds since 1970.
-let tallies = null; // The counts of the recent events, or null if the system reports none.
+let tallies = []; // The counts of the recent events.
 let freshAt = nowSeconds(); // When the facts have last arrived.
 let expectedAt = freshAt; // Since when facts have been expected without a pause.
 let hasFailedToRead = false; // Whether the last request for the facts has failed.
@@ -224,7 +224,7 @@ function updateAlertsAndHeader() {
     return;
   }
   const availableViews = VIEWS.filter((view) => view.isAvailable(facts));
-  const shown = { actors, parts, trouble, events: tallies ?? events.entries, log: log.entries };
+  const shown = { actors, parts, trouble, events: tallies, log: log.entries };
   const alerts = worstFirst([
     ...staleAlerts,
     ...availableViews.flatMap((view) => view.alerts?.(facts) ?? []),

@@ -10,7 +10,7 @@ import { withTimestamps } from "./news.js";
 import { actorsHref, shownProcess } from "./process.js";
 
 const POLL_MIN_S = 3; // The shortest time between two requests for the same process.
-const ENTRIES_MAX = 500; // So many events are kept for each process, and as many log lines.
+const ENTRIES_MAX = 500; // So many log lines are kept for each process.
 
 export class OtherProcesses {
   constructor(facts) {
@@ -45,8 +45,7 @@ export class OtherProcesses {
     const seenTitles = new Set();
     for (const process of [{ ...shown, name: shownName }, ...this.states.values()]) {
       if (process.trouble?.kind === "lost") continue;
-      const events = process.tallies ?? process.events;
-      for (const alert of systemAlerts({ ...process, events, now })) {
+      for (const alert of systemAlerts({ ...process, now })) {
         // Every process reports a general problem, such as a lost node. It is shown only once.
         if (!alert.path && seenTitles.has(alert.title)) continue;
         seenTitles.add(alert.title);
@@ -72,21 +71,16 @@ class ProcessState {
     this.cursor = ""; // It identifies the last news, so that the server sends only later changes.
     // The other fields accumulate the fields of the news with the same names.
     this.actors = new Actors();
-    this.events = [];
-    this.tallies = null;
+    this.events = []; // These are the tallies.
     this.log = [];
     this.parts = {};
     this.trouble = null;
   }
 
-  apply({ cursor, next, anew, actors, events = [], tallies, log = [], parts, trouble }) {
+  apply({ cursor, next, anew, actors, tallies, log = [], parts, trouble }) {
     if (actors) this.actors.apply(actors);
-    if (anew) {
-      this.events = [];
-      this.log = [];
-    }
-    this.events = [...this.events, ...withTimestamps(events)].slice(-ENTRIES_MAX);
-    if (tallies) this.tallies = withTimestamps(tallies);
+    if (anew) this.log = [];
+    if (tallies) this.events = withTimestamps(tallies);
     this.log = [...this.log, ...log].slice(-ENTRIES_MAX);
     this.dueMs = Math.max(this.dueMs, performance.now() + next * 1e3);
     Object.assign(this.parts, parts);

@@ -103,11 +103,10 @@ function withoutLease({ name, hosts }) {
 
 function explainMissingLease(hosts) {
   const [{ node, stored }] = hosts;
-  if (stored?.rivals?.length) {
+  if (stored?.rivals.length) {
     return `${node} takes no keys, as it cannot reach ${listNodes(stored.rivals)}.`;
   }
-  // A host of stored actors that reports no rivals is of a release in which voters give its lease.
-  const end = stored?.rivals ? "the store replies" : "most voters reply";
+  const end = stored ? "the store replies" : "most voters reply";
   return `The keys of ${listNodes(hosts)} get no messages until ${end}.`;
 }
 
