@@ -1,7 +1,7 @@
 """Runs the handler of some *work*, a reminder or a stored message, as a strict turn.
 
-The work ends in the checkpoint of that turn, so its changes count once. Retries and dead letters
-are those of entities.
+The work ends in the checkpoint of that turn, so its changes count once. A message whose handler has
+saved changes is therefore never run again: an exception or a crash makes a dead letter of it.
 """
 
 from __future__ import annotations
@@ -34,6 +34,10 @@ _DEPLOY_S = 3_600.0
 _UNREADABLE = (
     "%s cannot be read by the code of this host, which may be older than its sender's; it is"
     " retried for an hour, and later messages wait: %s"
+)
+_INTERRUPTED = (
+    "its handler has called save(), and has then been interrupted; a replay repeats the saved"
+    " changes"
 )
 
 _logger = logging.getLogger("holon_actors.durable")
@@ -75,13 +79,17 @@ class WorkTurn:
         instance = self._instance
         if self.work.stored.id is not None and self._skip_if_applied():
             return
+        rows = self._key.writes.rows
+        if rows.head.saved_messages and rows.has_saved_changes(self.work.key):
+            self.give_up(Rejected(_INTERRUPTED), attempts=1)
+            return
         if not self._load_message():
             return
         instance.cell.replace_current(self.message)  # For the handler, it is a `tell`.
         instance.work_turn = self
-        instance.seeds = self._key.writes.rows.open_seeds(self.work)
+        instance.seeds = rows.open_seeds(self.work)
         instance.transactions.begin_strict_turn()
-        instance.transactions.on_checkpoint = self._store_position
+        instance.transactions.on_checkpoint = self._store_progress
         try:
             tracer = instance.cell.system._tracer
             if tracer is None:
@@ -145,12 +153,17 @@ class WorkTurn:
         is_replayed_reminder = not stored.version and stored.sender == [*self._key.name]
         return None if is_replayed_reminder else EntityRef(sender_type, sender_key)
 
-    def _store_position(self) -> None:
-        """Keep the next run of this work from deriving again what `save` or `stash` stores."""
+    def _store_progress(self) -> None:
+        """Keep the next run of this work from repeating what `save` or `stash` stores."""
         seeds = self._instance.seeds
         rows = self._key.writes.rows
-        if seeds is not None and seeds.position and rows.is_current(self.work):
+        if not rows.is_current(self.work):
+            return
+        if seeds is not None and seeds.position:
             rows.set_position(self.work.key, seeds.position)
+        if self.has_saved_changes and self.work.reminder is None:
+            # A handler that stashes its message asks for a further run.
+            rows.mark_saved_changes(self.work.key, has_saved=not self.is_stashed)
 
     def _end_as_handled(self) -> None:
         self._key.writes.rows.end_work(self.work)
@@ -224,7 +237,8 @@ class WorkTurn:
         attempts = 1 + (rows.count_failures(self.work.key) if is_current else 0)
         text = error_text(dump_error(error))
         latest = key.states.connection.in_seconds(0)
-        may_retry = is_current and not isinstance(error, Rejected)
+        is_final = isinstance(error, Rejected) or rows.has_saved_changes(self.work.key)
+        may_retry = is_current and not is_final
         if not (may_retry and rows.plan_retry(self.work, text, latest, asked_backoff(error))):
             self.give_up(error, attempts)
             return

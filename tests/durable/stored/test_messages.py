@@ -1,6 +1,7 @@
 """The messages and jobs that stored actors commit with their state."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
@@ -393,3 +394,34 @@ async def test_a_message_that_old_code_cannot_read_runs_soon_after_the_deploy(
     await asyncio.sleep(6)
     assert await read_bob(bank) == ["new", "later"]
     assert stored_log.text.count("may be older than its sender's") == 1
+
+
+class Mailer(Payer):
+    """Its handler saves a change, and then does what `after_save` names."""
+
+    after_save = "nothing"
+
+    @handler
+    async def credit_and_mail(self, cents: int) -> None:
+        self.state.cents += cents
+        await self.save()
+        if self.after_save == "raises":
+            raise ConnectionError("the mail server is away")
+        await asyncio.sleep(20)
+
+
+@pytest.mark.parametrize(
+    ("after_save", "dead_letters"), [("nothing", 0), ("raises", 1), ("crashes", 1)]
+)
+@simulated
+async def test_a_message_counts_once_although_its_handler_saves(bank, after_save, dead_letters):
+    await bank.host_all(Mailer)
+    messages = [Mailer.credit_and_mail(10), Account.add(1)]
+    with mock.patch.object(Mailer, "after_save", after_save):
+        await bank.ref(Mailer).ask(Mailer.pass_on(Mailer.ref("bob"), messages))
+        await asyncio.sleep(5)
+        if after_save == "crashes":
+            await bank.crash_and_restart()
+        await asyncio.sleep(400)
+    assert await bank.read_cents(Mailer, "bob") == 11
+    assert len(await bank.list_dead_letters()) == dead_letters

@@ -8,6 +8,7 @@ import pytest
 
 from holon_actors import DurableEngine, Entity, StoredActor, flow, flows, handler
 from holon_actors.durable import JobUpdate
+from holon_actors.durable.admin import replay_dead_letters
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.testing import Simulation
 from tests.durable.stored.kit import simulated
@@ -142,6 +143,10 @@ async def test_a_retry_after_a_save_derives_new_jobs(bank, is_sent, fault):
         if fault == "crash":
             await bank.crash_and_restart()
         await asyncio.sleep(30)
+        if is_sent:  # The message has become a dead letter, and its replay continues the work.
+            (dead_letter,) = await bank.list_dead_letters()
+            await replay_dead_letters(bank.connect(), [dead_letter.id])
+            await asyncio.sleep(30)
     assert sorted(dict(charges).values()) == ["ada", "bob", "eve"]
 
 
