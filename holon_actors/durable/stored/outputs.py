@@ -12,15 +12,21 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from holon_actors.actors.errors import ActorStopped, NodeUnreachable
+from holon_transports import CodecError
+
+from holon_actors.actors.errors import ActorStopped, MailboxFull, NodeUnreachable
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.keyed.stored_messages import RAISED_BY_HANDLER
+from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.stored.core.transactions import Transactions
 from holon_actors.durable.stored.core.writes import Release
 from holon_actors.util.values.item_copies import snapshot
+
+# A caller may repeat its ask after such an error, unless that is the handler's own.
+_LIKE_REFUSALS = (ActorStopped, NodeUnreachable, MailboxFull, CodecError, StateUnreadable)
 
 
 class HeldReply(DeferredReply):
@@ -78,8 +84,7 @@ class HeldError:
         hold(error, partial(self._release, error))
 
     def _release(self, error: BaseException, refusal: BaseException | None) -> None:
-        if self._has_id and refusal is None and isinstance(error, ActorStopped | NodeUnreachable):
-            # The caller repeats the ask after such an error, unless it is the handler's own.
+        if self._has_id and refusal is None and isinstance(error, _LIKE_REFUSALS):
             setattr(error, RAISED_BY_HANDLER, True)
         reject(self._reply, refusal or error)
 

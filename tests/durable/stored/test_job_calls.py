@@ -1,11 +1,32 @@
 """A durable function asks a stored actor, as a step that counts once."""
 
 import asyncio
+import sys
+import threading
+from dataclasses import dataclass
+from typing import Any, ClassVar
+from unittest import mock
 
 import pytest
 
-from holon_actors import ActorNotFound, ActorSystem, ConfigError, DurableEngine, flow, handler
+from holon_actors import (
+    ActorNotFound,
+    ActorSystem,
+    Args,
+    CodecError,
+    ConfigError,
+    DurableEngine,
+    HolonError,
+    MailboxFull,
+    NodeUnreachable,
+    flow,
+    handler,
+)
+from holon_actors.durable import StateUnreadable
+from holon_actors.flows import wait_for_event
+from holon_actors.testing import TestEngine
 from tests.durable.stored.kit import Account, Payer, find_outcome, simulated
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -50,6 +71,16 @@ async def call_in_a_way(way: str) -> object:
 async def read_in_step() -> list[str]:
     await Section.ref("a").ask(Section.say(["seen"]))
     return [event async for _, event in Section.ref("a").history()]
+
+
+approvals = []
+
+
+@flow(durable=True)
+async def hold_and_wait() -> None:
+    await Section.ref("a").ask(Section.hold(0))
+    approvals.append(await echo("asked"))
+    await wait_for_event("approved")
 
 
 def start_worker(bank, name="worker"):
@@ -101,13 +132,167 @@ async def test_a_job_that_only_reads_stores_no_state(bank):
 
 
 @simulated
-async def test_a_job_fails_without_a_host_and_cannot_tell(bank):
+async def test_a_job_cannot_tell(bank):
     start_worker(bank)
-    client = DurableEngine(bank.sim.store())
-    with pytest.raises(ActorNotFound, match="no host of Section"):
-        await client.execute(checkout, 0.0)
     with pytest.raises(ConfigError, match="can only await `ask`"):
-        await client.execute(call_in_a_way, "tells")
+        await DurableEngine(bank.sim.store()).execute(call_in_a_way, "tells")
+
+
+@simulated
+async def test_jobs_wait_for_a_host_and_leave_their_slots_to_other_work(bank):
+    worker = bank.sim.node("worker")
+    flows = [call_in_a_way, echo]
+    async with DurableEngine(bank.sim.store(), flows, system=worker, max_concurrency=1) as engine:
+        jobs = [await engine.submit(call_in_a_way, "reads") for _ in range(3)]
+        await asyncio.sleep(600)
+        assert await engine.execute(echo, "passes") == "passes"
+        await bank.host_all(Section)
+        assert await asyncio.gather(*jobs) == [0, 0, 0]
+
+
+@simulated
+async def test_a_job_waits_until_its_own_system_hosts_the_name(bank):
+    worker = bank.sim.node("worker")
+    async with DurableEngine(bank.sim.store(), [checkout], system=worker) as engine:
+        job = await engine.submit(checkout, 0.0)
+        await asyncio.sleep(60)
+        worker.cluster.host(Section, store=bank.sim.store())
+        assert await job == [1, 2, 1]
+
+
+@simulated
+async def test_the_jobs_that_an_engine_claims_at_its_start_reach_their_keys(bank):
+    await bank.host_all(Section)
+    client = DurableEngine(bank.sim.store())
+    jobs = [await client.submit(call_in_a_way, "reads") for _ in range(20)]
+    bank.sim.node(
+        "worker", start=lambda _: DurableEngine(bank.sim.store(), [call_in_a_way]).start()
+    )
+    assert await asyncio.gather(*jobs) == [0] * 20
+
+
+class Fragile(Section):
+    """It fails in the place that `broken` names."""
+
+    broken = ""
+
+    def __init__(self, key):
+        if self.broken == "constructor":
+            raise KeyError("no such setting")
+
+    def started(self):
+        if self.broken == "started":
+            raise KeyError("no such setting")
+
+    @handler
+    def raise_as_a_host_would(self, kind: str) -> None:
+        errors = {
+            "CodecError": CodecError("no"),
+            "MailboxFull": MailboxFull("elsewhere", 1),
+            "NodeUnreachable": NodeUnreachable("elsewhere", "no"),
+            "StateUnreadable": StateUnreadable("Other", "a", None, "no"),
+        }
+        raise errors[kind]
+
+    @handler
+    def reply_with_a_lock(self) -> object:
+        return threading.Lock()
+
+
+@flow(durable=True)
+async def ask_fragile(message: Any, timeout: float | None = None) -> object:
+    try:
+        return await Fragile.ref("a").ask(message, timeout)
+    except HolonError as error:
+        return type(error).__name__
+
+
+@pytest.mark.parametrize("place", ["constructor", "started"])
+@simulated
+async def test_a_job_waits_for_a_key_that_cannot_start_and_logs_why(bank, place, stored_log):
+    await bank.host_all(Fragile)
+    async with DurableEngine(bank.sim.store(), [ask_fragile], system=bank.sim.node("w")) as engine:
+        with mock.patch.object(Fragile, "broken", place):
+            job = await engine.submit(ask_fragile, Args(Account.add(1)), id="patient")
+            assert await engine.execute(ask_fragile, Args(Account.add(5), 20)) == "AskTimeout"
+            await asyncio.sleep(100)
+        assert await job == 1
+    (warning,) = [text for text in stored_log.messages if "job 'patient' waits" in text]
+    assert "no such setting" in warning
+
+
+@pytest.mark.parametrize(
+    "kind", ["CodecError", "MailboxFull", "NodeUnreachable", "StateUnreadable"]
+)
+@simulated
+async def test_any_error_of_the_handler_ends_the_ask_of_a_job(bank, kind):
+    await bank.host_all(Fragile)
+    async with DurableEngine(bank.sim.store(), [ask_fragile], system=bank.sim.node("w")) as engine:
+        assert await engine.execute(ask_fragile, Args(Fragile.raise_as_a_host_would(kind))) == kind
+
+
+@simulated
+async def test_a_reply_that_cannot_be_encoded_ends_the_ask_of_a_job(bank):
+    await bank.host_all(Fragile)
+    async with DurableEngine(bank.sim.store(), [ask_fragile], system=bank.sim.node("w")) as engine:
+        assert await engine.execute(ask_fragile, Args(Fragile.reply_with_a_lock())) == "CodecError"
+
+
+@dataclass
+class Ticket:
+    is_readable: ClassVar[bool] = True
+    seat: int = 0
+
+    def __post_init__(self):
+        if not self.is_readable:
+            raise ValueError("the class has changed")
+
+
+TICKET = Ticket(7)
+
+
+class Counter(Section):
+    @handler
+    def swap(self, old: Ticket | None) -> Ticket:
+        self.state.cents += 1
+        return TICKET
+
+
+@flow(durable=True)
+async def swap_ticket(side: str) -> int:
+    return (await Counter.ref("a").ask(Counter.swap(TICKET if side == "message" else None))).seat
+
+
+@pytest.mark.parametrize("side", ["message", "reply"])
+@simulated
+async def test_a_job_waits_for_code_that_can_read_its_ask(bank, side):
+    await bank.host_all(Counter)
+    async with DurableEngine(bank.sim.store(), [swap_ticket], system=bank.sim.node("w")) as engine:
+        with mock.patch.object(Ticket, "is_readable", False):
+            job = await engine.submit(swap_ticket, side)
+            await asyncio.sleep(100)
+            assert (await engine.describe(job.id)).info.status not in ("done", "failed")
+        assert await job == 7
+    assert await bank.read_cents(Counter, "a") == 1
+
+
+@simulated
+async def test_a_job_outlasts_any_number_of_lost_links_to_one_process(bank):
+    await bank.host_all(Section)
+    start_worker(bank)
+    job = await DurableEngine(bank.sim.store()).submit(checkout, 100.0)
+    for _ in range(3):
+        await asyncio.sleep(10)
+        bank.sim.network.cut("worker", "a")
+        await asyncio.sleep(10)
+        bank.sim.network.heal()
+    assert await job == [1, 2, 1]
+
+
+async def test_a_missing_host_raises_at_once_in_a_test_engine():
+    async with TestEngine([checkout]) as engine:
+        with pytest.raises(ActorNotFound, match="hosts Section"):
+            await engine.execute(checkout, 0.0)
 
 
 @simulated
@@ -131,3 +316,15 @@ async def test_an_engine_reaches_a_host_of_its_own_process(tmp_path, shares_syst
         options = {"system": system} if shares_system else {}
         async with DurableEngine(store, [checkout], **options) as engine:
             assert await engine.execute(checkout, 0.0) == [1, 2, 1]
+
+
+@pytest.mark.system
+async def test_a_replay_without_an_engine_finds_the_result_of_an_ask(tmp_path):
+    store = tmp_path / "shop.db"
+    async with ActorSystem("shop") as system, DurableEngine(store, [hold_and_wait]) as engine:
+        system.cluster.host(Section, store=store)
+        await engine.submit(hold_and_wait, id="order")
+        await until(lambda: approvals)
+    command = [sys.executable, "-m", "holon_actors", "jobs", "check", __name__, "--store", store]
+    check = await asyncio.create_subprocess_exec(*command)
+    assert await check.wait() == 0

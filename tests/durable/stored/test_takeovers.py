@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from holon_actors import ClusterClient, NodeUnreachable, handler
+from holon_actors import AskTimeout, ClusterClient, handler
 from holon_actors.actors.remote.settings import LinkSettings
 from holon_actors.durable import StoreUnavailable
 from holon_actors.durable.rows import keys
@@ -171,7 +171,7 @@ async def test_of_two_hosts_without_a_link_the_one_without_keys_steps_back_and_r
     await locate_all(old.cluster)
     bank.sim.network.cut("old", "new")
     new = host(bank.sim, "new")
-    with pytest.raises(NodeUnreachable, match=r"cannot reach old@sim://old.*bind="):
+    with pytest.raises(AskTimeout, match=r"cannot reach old@sim://old.*bind="):
         await locate_all(new.cluster)
     assert "cannot reach another host" in new._keyed.explain_unready()
     assert await locate_all(old.cluster) == {"old"}
