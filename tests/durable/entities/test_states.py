@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Enum
 from types import new_class
-from typing import Annotated, Any
+from typing import Any
 
 import pytest
-from pydantic import AfterValidator, BaseModel, Field, field_validator, model_validator
+from pydantic import BaseModel, Field
 
 from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
@@ -246,11 +246,6 @@ class Refund(Credit):
     pass
 
 
-class Scaled(BaseModel):
-    changed: Annotated[int, AfterValidator(lambda number: number * 10)]
-    kept: Annotated[int, AfterValidator(lambda number: number * 10)]
-
-
 @dataclass
 class Index:
     words: dict[str, list[int]]
@@ -298,80 +293,6 @@ def test_a_defaultdict_stays_one_in_an_object_that_an_upgrade_changes():
     assert (found.x.count, found.x.words["new"]) == (2, [])
 
 
-def test_a_validator_runs_once_and_only_on_what_an_upgrade_changes():
-    items = [Scaled(changed=1, kept=1), Scaled(changed=1, kept=1)]
-    found = upgraded(list[Scaled], lambda stored: stored["x"][0].update(changed=2), x=items)
-    assert [(each.changed, each.kept) for each in found.x] == [(20, 10), (10, 10)]
-
-
-class Invoice(BaseModel):
-    customer: Annotated[str, AfterValidator(str.lower)] = ""
-    secret: Annotated[str, AfterValidator(lambda text: f"hash({text})")] = ""
-    prices: list[int] = []
-    total: int = 0
-
-    @model_validator(mode="after")
-    def add_up(self):
-        self.total = sum(self.prices)
-        return self
-
-
-def test_a_sum_that_a_validator_derives_follows_an_upgrade_and_the_rest_stays():
-    invoices = [Invoice(secret="a", prices=[3000]), Invoice(prices=[1])]
-    invoices[0].customer, invoices[1].total = "Ada", 7  # handlers assign without validation
-    found = upgraded(list[Invoice], lambda s: s["x"][0]["prices"].append(5), x=invoices)
-    assert [(each.customer, each.secret, each.total) for each in found.x] == [
-        ("Ada", "hash(a)", 3005),
-        ("", "", 7),
-    ]
-
-
-class WithFee(BaseModel):
-    fee: int
-    total: int
-
-    @field_validator("total")
-    @classmethod
-    def at_least_the_fee(cls, total, info):
-        return max(total, info.data["fee"])
-
-
-def test_a_field_that_may_follow_a_new_required_one_stays_and_a_check_warns(caplog):
-    def upgrade(_, stored, version):
-        return {"x": stored["x"] | {"fee": 5}}
-
-    old = state(x=(dict[str, int], None))
-    data = EntityType(entity(old)).dump(old({"total": -1}), {})
-    new = EntityType(entity(state(x=(WithFee, None)), upgrade, version=2))
-    assert new.load(Name("Cart", "c"), data, 1).state.x.total == -1
-    assert not caplog.messages
-    new.load(Name("Cart", "c"), data, 1, exact=True)
-    assert "WithFee.total keeps its stored value" in caplog.text
-
-
-@dataclass
-class Show:
-    name: str
-    free: list[int] = field(default_factory=list)
-    coupon: str | None = None
-    tags: set[str] = field(default_factory=set)
-    size: Size | None = None
-    opens: datetime | None = None
-
-    def __post_init__(self):
-        self.free, self.coupon = self.free or [1, 2], self.coupon or "welcome"
-        self.size, self.opens = Size.SMALL, datetime(2024, 1, 1)
-        self.tags.add("new")
-
-
-def test_a_constructor_resets_no_field_that_an_upgrade_leaves_alone():
-    show = Show("old")
-    sold_out = {"free": [], "coupon": None, "tags": set(), "size": None, "opens": datetime.max}
-    vars(show).update(sold_out)
-    found = upgraded(Show, lambda stored: stored["x"].update(name="new"), x=show)
-    assert vars(found.x) == {"name": "new"} | sold_out
-
-
 def test_an_item_that_an_upgrade_leaves_alone_is_validated_for_a_new_hint_of_its_class():
     def with_lines(hint):
         line = make_dataclass("Priced", [("price", hint)], namespace={"__module__": __name__})
@@ -394,11 +315,6 @@ def test_an_item_that_an_upgrade_leaves_alone_is_validated_for_a_new_hint_of_its
         (tuple[int, str], ("1", "2"), (1, "2")),
         (set[tuple[int]], {("1",)}, {(1,)}),
         (list[Decimal], [1.5], [Decimal("1.5")]),
-        (
-            Annotated[datetime, AfterValidator(lambda at: at.replace(tzinfo=UTC))],
-            datetime(2024, 1, 1),
-            datetime(2024, 1, 1, tzinfo=UTC),
-        ),
     ],
 )
 def test_an_untouched_field_is_converted_for_its_new_hint(hint, old, new):

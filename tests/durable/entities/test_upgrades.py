@@ -1,8 +1,9 @@
 """What an upgrade or a load keeps of the objects in an entity's state."""
 
-from copy import deepcopy
+from copy import copy, deepcopy
 from dataclasses import dataclass, field
 from enum import Enum
+from operator import methodcaller
 from typing import Any, ClassVar
 
 import pytest
@@ -16,11 +17,8 @@ from tests.durable.entities.test_state_format import NAME, holding, kind, read, 
 @dataclass
 class Item:
     sku: str
-    status: str = field(init=False)
+    status: str = "new"
     notes: list[str] = field(default_factory=list, init=False, compare=False)
-
-    def __post_init__(self):
-        self.status = "new"
 
 
 @dataclass
@@ -64,7 +62,7 @@ def paid_gift():
     return gift
 
 
-@pytest.mark.parametrize("copied", [dict, deepcopy, lambda row: {k: row[k] for k in row}])
+@pytest.mark.parametrize("copied", [copy, deepcopy, methodcaller("copy"), lambda row: {} | row])
 def test_the_changed_copy_of_a_stored_dict_keeps_its_class_and_all_that_is_untouched(copied):
     def without_first(rows):
         return [copied(row) | {"sku": row["sku"].upper()} for row in rows[1:]]
@@ -74,9 +72,43 @@ def test_the_changed_copy_of_a_stored_dict_keeps_its_class_and_all_that_is_untou
     assert item == Item("TEA")
 
 
-def test_a_new_dict_in_place_of_a_subclass_fails_the_check():
-    with pytest.raises(StateUnreadable, match="objects of Gift may have become their base class"):
-        upgraded(list[Item], [Gift("cup")], lambda rows: [{"sku": "CUP"}])
+def noted_item():
+    item = Item("cup")
+    item.notes.append("wrapped")
+    return item
+
+
+def failed_login():
+    login = Login(user="Ada")
+    login._failures = 4
+    return login
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "name"),
+    [
+        (Item, Gift("cup"), "sku"),
+        (Item, noted_item(), "sku"),
+        (Login, failed_login(), "user"),
+        (Profile, Profile("Ada", Role.ADMIN), "name"),
+    ],
+)
+def test_a_new_dict_is_refused_in_place_of_an_object_that_has_more(hint, value, name):
+    later = holding(hint, lambda state: {"value": {**state["value"], name: "new"}})
+    with pytest.raises(StateUnreadable, match=f"stored {type(value).__name__}: change the stored"):
+        read(later, stored(holding(hint), value=value))
+
+
+@pytest.mark.parametrize("value", [Login(user="Ada"), Login(user="Ada", theme="dark")])
+def test_a_new_dict_may_replace_an_object_that_its_fields_give_back(value):
+    found = upgraded(Login, value, lambda row: {**row, "user": "bob"})
+    assert (found.user, found.theme, found._initial) == ("bob", value.theme, "b")
+
+
+def test_an_object_that_an_upgrade_returns_may_hold_stored_dicts():
+    value = Profile("Ada", extra={"item": Item("cup")})
+    found = upgraded(Profile, value, lambda row: Profile("Bob", extra=row["extra"]))
+    assert found == Profile("Bob", extra={"item": {"sku": "cup", "status": "new"}})
 
 
 def test_an_upgrade_may_add_a_dict_beside_a_subclass_or_remove_that():
@@ -108,10 +140,13 @@ def test_a_deep_copy_keeps_the_classes_that_no_hint_names():
     assert found == Profile("", Role.ADMIN, extra)
 
 
+def test_a_list_that_an_upgrade_moves_keeps_the_classes_that_no_hint_names():
+    moved = upgraded(dict[str, Any], {"old": [Role.ADMIN]}, lambda roles: {"new": roles["old"]})
+    assert moved == {"new": [Role.ADMIN]}
+
+
 def test_a_changed_model_keeps_its_private_attributes_unless_it_derives_them():
-    login = Login(user="Ada")
-    login._failures = 4
-    found = upgraded(Login, login, lambda row: row | {"user": "ada"})
+    found = upgraded(Login, failed_login(), lambda row: row | {"user": "ada"})
     assert (found._failures, found._initial, found.model_fields_set) == (4, "a", {"user"})
 
 
@@ -137,9 +172,9 @@ def test_unset_fields_are_kept_beside_shared_objects():
     assert found.model_fields_set == {"first", "second"}
 
 
-def test_a_copy_beside_its_original_or_in_a_field_without_its_hint_is_a_new_dict():
+def test_a_copy_keeps_its_class_beside_its_original_but_not_in_a_field_without_its_hint():
     both = upgraded(list[Item], [Gift("cup")], lambda rows: [*rows, rows[0] | {"sku": "tea"}])
-    assert both == [Gift("cup"), Item("tea")]
+    assert both == [Gift("cup"), Gift("tea")]
     data = stored(holding(Item), value=Item("cup"))
     untyped = holding(Any, lambda state: {"value": [dict(state["value"])]})
     assert read(untyped, data).value == [{"sku": "cup", "status": "new"}]
