@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from click.testing import CliRunner
 
 from holon_actors.cli.main import cli
 from holon_actors.distributed import CoordinatorClient, KeyReused
+from holon_actors.flows.loading import load_flow
 from tests.distributed.processes import Started
 from tests.mesh.processes import FLOWS as SERVED
 from tests.support.last_release import THIS_VERSION, Release
@@ -62,6 +64,43 @@ def test_a_cluster_works_while_it_is_upgraded(older: str, previous_release: Rele
             assert worker.end()[0] == 0
     finally:
         assert coordinator.end()[0] == 0
+
+
+MEETING = """
+import asyncio, os, pathlib
+from holon_actors import flow
+
+@flow
+async def meet(directory: str) -> int:
+    '''Return only when both workers have a task.'''
+    pathlib.Path(directory, str(os.getpid())).touch()
+    while len(os.listdir(directory)) < 2:
+        await asyncio.sleep(0.01)
+    return os.getpid()
+"""
+
+
+def test_workers_of_both_releases_share_a_job_without_a_warning(
+    previous_release: Release, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    file = tmp_path / "meeting.py"
+    file.write_text(MEETING)
+    arrivals = tmp_path / "arrivals"
+    arrivals.mkdir()
+
+    async def list_processes(address: str) -> set[int]:
+        async with CoordinatorClient([address]) as client, asyncio.timeout(120):
+            return {pid async for pid in client.map(load_flow(str(file)), [str(arrivals)] * 8)}
+
+    with ExitStack() as stack:
+        coordinator = Started("coordinator", "--bind", "tcp://127.0.0.1:0")
+        stack.callback(coordinator.end)
+        address = coordinator.said["address"]
+        for version in (previous_release, THIS_VERSION):
+            worker = Started("worker", str(file), "--join", address, version=version)
+            stack.callback(worker.end)
+        assert len(asyncio.run(list_processes(address))) == 2
+    assert "different code" not in caplog.text
 
 
 def test_a_mesh_serves_calls_while_it_is_upgraded(previous_release: Release) -> None:

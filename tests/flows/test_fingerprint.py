@@ -22,7 +22,7 @@ from holon_actors.flows.loading import load_flow
 PRICES = '''\
 import functools, os, time
 from holon_actors.flows import flow
-from . import rates
+from . import rates, rules
 from .rates import FEE
 
 STARTED = time.time(), os.getpid(), __file__
@@ -60,7 +60,9 @@ FILES = {
     "__init__.py": "",
     "prices.py": PRICES,
     "rates.py": "FEE = 5\ndef tax():\n    return 1.19\ndef other():\n    return 77\n",
-    "late.py": "def extra():\n    return 13\n",
+    "late.py": 'def extra():\n    return 13\nif __name__ == "__main__":\n    print("a demo")\n',
+    "rules.py": "def registered():\n    return 55\n",
+    "unused.py": "def unused():\n    return 66\n",
 }
 
 Load = Callable[..., Flow[Any, Any]]
@@ -94,9 +96,12 @@ def load(tmp_path: Path) -> Load:
         ("FEE = 5", "FEE = 6"),
         ("1.19", "1.07"),
         ("return 13", "return 14"),
+        ("return 99", "return 98"),
+        ("return 77", "return 76"),
+        ("return 55", "return 54"),
     ],
 )
-def test_a_change_of_anything_that_a_flow_uses_counts(load: Load, old: str, new: str) -> None:
+def test_a_change_in_the_file_or_in_its_imports_counts(load: Load, old: str, new: str) -> None:
     assert fingerprint_of(load(old, new)) != fingerprint_of(load())
 
 
@@ -105,11 +110,11 @@ def test_a_change_of_anything_that_a_flow_uses_counts(load: Load, old: str, new:
     [
         ("calls = 0", "\n\n# a comment\ncalls = (0)"),
         ("The price.", "Other words."),
-        ("return 99", "return 98"),
-        ("return 77", "return 76"),
+        ("return 66", "return 65"),
+        ('print("a demo")', 'print("another demo")'),
     ],
 )
-def test_comments_and_unrelated_code_do_not_count(load: Load, old: str, new: str) -> None:
+def test_comments_main_blocks_and_other_files_do_not_count(load: Load, old: str, new: str) -> None:
     assert fingerprint_of(load(old, new)) == fingerprint_of(load())
 
 
@@ -150,9 +155,9 @@ def adder(amount: int, seen: list[int]) -> Flow[Any, Any]:
 
 def test_stages_arguments_and_closures_count() -> None:
     one = adder(1, [])
-    first, second = flow(lambda x: x + 1), flow(lambda x: x + 2)
+    first = flow(lambda x: x + 1)
     different: list[Any] = [
-        *(one, adder(2, []), first, second, one.retry(1), one.retry(2)),
+        *(one, adder(2, []), first, one.retry(1), one.retry(2)),
         *(one.retry(1, retry_on=OSError), one | first, first | one, flow(abs), flow(len)),
         *(flow(one, isolation="process") | first, flow(partial(pow, 2)), flow(partial(pow, 3))),
         *(flows.constant([1]), flows.constant([2]), flow(itemgetter(1)), flow(int)),

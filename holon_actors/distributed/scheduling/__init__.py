@@ -10,9 +10,17 @@ from holon_actors.distributed.scheduling.job_tasks import JobPlan, JobTasks
 from holon_actors.distributed.scheduling.scheduler import Lost, Scheduler
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import Span, Spans
-from holon_actors.distributed.scheduling.worker import Assignment, FlowKey, Needs, Offer
+from holon_actors.distributed.scheduling.worker import (
+    FINGERPRINT_MARK,
+    Assignment,
+    FlowKey,
+    Needs,
+    Offer,
+    codes_differ,
+)
 
 __all__ = [
+    "FINGERPRINT_MARK",
     "Assignment",
     "FlowKey",
     "JobPlan",
@@ -24,4 +32,5 @@ __all__ = [
     "SchedulingSettings",
     "Span",
     "Spans",
+    "codes_differ",
 ]
