@@ -91,11 +91,11 @@ class Flow(fluent.Fluent, Generic[In, Out]):
       parser or a progress bar, and `itertools.count`, `itertools.cycle` and `itertools.repeat`.
     - Holon does not search where a hint such as `list[Order]` rules an iterator out. If you pass
       the same table many times, then after some million values it searches only what you append.
-    - The last 10,000 items can be replayed, within 32 MiB. An object counts with its direct
-      attributes, and as at least 64 KiB if it or one of them has `close`, `__exit__` or `fileno`.
-      Branches can share 512 objects of any size. For a retry, deeper objects add up to 64 KiB.
-    - A cursor cannot be replayed after a call such as `fetchall()`. An item cannot be replayed once
-      an iterator or a file in it may have been read.
+    - The last 10,000 items can be replayed, within 32 MiB. Plain data, dataclasses, models, arrays
+      and tables count by their size, and any other object as 64 KiB.
+    - An iterator cannot be replayed after a call of one of its methods, such as `fetchall()`. But
+      each attempt may start with `seek`, or with the `execute` of a cursor.
+    - An item cannot be replayed once an iterator or a file in it may have been read.
     - If a `tap` or a predicate seeks backwards in a file, the next stage starts there.
     - A file that has been written up to its end is not rewound. A branch appends to it until the
       branch seeks.

@@ -49,27 +49,16 @@ class Parcel:
         return 1
 
 
-class Connection:
-    def close(self):
-        pass
-
-
 def count_items(items):
     return sum(1 for _ in items)
 
 
 @pytest.mark.parametrize("again", [failing_once, twice])
 @pytest.mark.parametrize("item", [Parcel, lambda number: {"parcel": Parcel(Parcel(number))}])
-def test_many_small_objects_reach_the_second_reader(again, item):
-    assert again(count_items)(map(item, range(1_000))) == [1_000, 1_000]
-
-
-@pytest.mark.parametrize(
-    "item", [Connection, lambda: Parcel(Connection()), lambda: Parcel([bytes(2**16)])]
-)
-def test_large_objects_and_those_that_can_be_closed_are_not_all_kept(item):
-    with pytest.raises(FlowInputError):
-        twice(count_items)(item() for _ in range(600))
+def test_an_object_with_methods_counts_as_64_kib(again, item):
+    assert again(count_items)(map(item, range(500))) == [500, 500]
+    with pytest.raises((ConnectionError, FlowInputError), match="pass a list"):
+        again(count_items)(map(item, range(600)))
 
 
 @pytest.fixture
@@ -84,18 +73,17 @@ def test_each_reader_of_a_cursor_gets_all_rows(again, cursor):
     assert named(cursor) == [("n", [(1,), (2,)])] * 2
 
 
+def test_an_attribute_that_is_only_callable_stays_itself(cursor):
+    assert twice(lambda rows: rows.connection)(cursor) == [cursor.connection] * 2
+
+
 @pytest.mark.services("postgres")
 @pytest.mark.parametrize("again", [failing_once, twice])
 def test_each_reader_of_a_psycopg_cursor_gets_all_rows(again, postgres_url):
-    def rewound(rows):
-        rows.scroll(0, mode="absolute")
-        return rows.fetchall()
-
     import psycopg
 
     with psycopg.connect(postgres_url) as connection:
-        for read in (list, rewound):
-            assert again(read)(connection.execute("VALUES (1), (2)")) == [[(1,), (2,)]] * 2
+        assert again(list)(connection.execute("VALUES (1), (2)")) == [[(1,), (2,)]] * 2
 
 
 def test_rows_that_were_fetched_are_not_missed_by_the_next_reader(cursor):

@@ -72,13 +72,23 @@ def test_each_reader_gets_its_own_length_and_truth_value(count):
     assert flows.parallel([look, look])(Countdown(count)) == [look(Countdown(count))] * 2
 
 
-def test_each_reader_peeks_at_its_own_next_item():
-    class peekable(Countdown):  # as in more-itertools
-        def peek(self):
-            return self.left - 1
+class Pager(Countdown):
+    def take(self, count):
+        return list(itertools.islice(self, count))
 
-    both = flows.parallel([lambda items: (items.peek(), list(items))] * 2)
-    assert both(peekable(2)) == [(1, [1, 0])] * 2
+
+def test_no_reader_follows_one_that_has_called_a_method():
+    attempts = []
+
+    def take_three(pages):
+        attempts.append(pages.take(3))
+        raise ConnectionError
+
+    with pytest.raises(ConnectionError, match=r"not retried: .* take\(\); pass a list"):
+        flows.retry(take_three, delay=0)(Pager(6))
+    assert attempts == [[5, 4, 3]]
+    with pytest.raises(FlowInputError, match="pass a list"):
+        flows.parallel([lambda pages: pages.take(3), list])(Pager(6))
 
 
 def test_the_stand_in_of_a_generator_has_no_length():
@@ -195,20 +205,16 @@ def page_of_xml():
 @pytest.mark.parametrize(
     "make", [lambda: Box([Box(bytes(60_000))]), lambda: Box(Box(Box(bytes(60_000)))), page_of_xml]
 )
-def test_a_retry_counts_the_objects_within_an_item(make):
+def test_a_retry_keeps_a_limited_number_of_objects(make):
     items, counts = most_alive(make)
     flows.retry(lambda boxes: sum(1 for _ in boxes))(items)
     assert 500 < max(counts) < 600
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("make", "count"),
-    [(lambda: Box(bytes(100_000)), 512), (lambda: Box(Box(bytes(60_000))), 1_000)],
-)
-def test_branches_share_large_objects(make, count):
+def test_branches_share_512_objects_of_any_size():
     both = flows.parallel([lambda boxes: sum(1 for _ in boxes)] * 2)
-    assert both(make() for _ in range(count)) == [count, count]
+    assert both(Box(bytes(100_000)) for _ in range(512)) == [512, 512]
 
 
 def test_an_array_counts_by_its_size_and_a_mapped_one_as_an_object(tmp_path):
