@@ -129,6 +129,10 @@ def _memoize(flow: Any, /, *, ttl: float | None, max_size: int | None) -> Any:
     return c.memoize(flow, ttl=ttl, max_size=max_size)
 
 
+def _reduce(flow: Any, /, *, initial: Any) -> Any:
+    return c.reduce(flow, initial)
+
+
 def _sleep(*, seconds: float | None, until: float | None) -> Any:
     require("sleep(until)", until, (seconds is None) != (until is None), "either it or seconds")
     if until is None:
@@ -155,7 +159,7 @@ COMBINATORS: dict[str, Combinator] = {
     "pipe": Combinator(c.pipe),
     "race": Combinator(lambda *branches: c.race(branches)),
     "rate_limit": Combinator(lambda flow, /, *, rate: c.rate_limit(flow, rate)),
-    "reduce": Combinator(c.reduce, lambda body: {"initial": body.initial}),
+    "reduce": Combinator(_reduce, lambda body: {"initial": body.initial}),
     "repeat": Combinator(c.repeat),
     "result": Combinator(c.result),
     "retry": Combinator(_retry, _retry_arguments),
@@ -346,7 +350,7 @@ def _code_in(flow: AnyFlow) -> str | None:
     body = flow.body
     if _kind_of(flow) not in COMBINATORS:
         return None if body.kind == "wait_for_event" else _function_text(body.wrapped_function)
-    for argument in ("key", "store"):
+    for argument in ("key", "store", "factory"):
         if getattr(body, argument, None) is not None:
             return f"{body.kind}({argument}=...)"
     values = COMBINATORS[_kind_of(flow)].arguments(body).values()

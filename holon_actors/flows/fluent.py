@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Self
 
+from holon_actors.flows.inputs import NO_INPUT
+
 if TYPE_CHECKING:
     from holon_actors.flows.durations import Duration
 
@@ -46,11 +48,11 @@ class Fluent:
         """Run this flow on every item of an iterable. See `flows.map`."""
         return _combinators().map(self, concurrency)
 
-    def reduce(self, initial: Any) -> Any:
+    def reduce(self, initial: Any = NO_INPUT, *, factory: Callable[[], Any] | None = None) -> Any:
         """Combine the items of an iterable with this flow, which takes the accumulator and an item.
         See `flows.reduce`.
         """
-        return _combinators().reduce(self, initial)
+        return _combinators().reduce(self, initial, factory=factory)
 
     def filter(self, predicate: Callable[[Any], Any]) -> Any:
         """Run this flow, then keep the items of its result for which `predicate` is true. See

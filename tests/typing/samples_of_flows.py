@@ -129,6 +129,8 @@ reveal_type(flows.map(fetch, concurrency=2))  # T: AsyncFlow[Iterable[int], list
 reveal_type(flows.map(plain))  # T: SyncFlow[Iterable[int], list[bytes]]
 reveal_type(inc.map())  # T: SyncFlow[Iterable[int], list[int]]
 reveal_type(flows.reduce(add, 0))  # T: SyncFlow[Iterable[int], int]
+reveal_type(flows.reduce(add, factory=int))  # T: SyncFlow[Iterable[int], int]
+flows.reduce(add)  # E: call-overload
 inc | flows.map(inc)  # E: operator
 
 

@@ -1,19 +1,26 @@
 """Each run of `reduce` starts afresh."""
 
+import asyncio
+import enum
 import functools
+import hashlib
 import io
 import operator
+import pickle
 import threading
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
+from pathlib import Path
 from types import MappingProxyType
 
+import pandas as pd
 import pytest
 from pydantic import BaseModel
 from sqlalchemy import column, select
 from yarl import URL
 
-from holon_actors import ConfigError, flows
+from holon_actors import ConfigError, flow, flows
+from holon_actors.flows.composition_codec import composition_of
 
 
 @dataclass
@@ -28,10 +35,6 @@ class Basket(BaseModel):
 class Account:
     def __init__(self):
         self.items = []
-
-    @functools.cached_property
-    def fee(self):
-        return 2
 
 
 def changing(change):
@@ -71,47 +74,94 @@ async def test_an_async_run_starts_afresh_too():
     assert [await reduced([1]), await reduced([2])] == [[1], [2]]
 
 
-def test_hashable_parts_stay_themselves():
-    lock = threading.Lock()
-    house = Account()
-    result = flows.reduce(lambda total, _: total, {"locks": [lock], house: 1})([1])
-    assert result == {"locks": [lock], house: 1}
-    assert flows.reduce(lambda total, item: house.fee + item, house)([1]) == 3
+class Colour(enum.Enum):
+    RED = 1
+
+
+SHARED = {
+    "lock": threading.Lock(),
+    "sentinel": object(),
+    "class": Account,
+    "function": changing,
+    "member": Colour.RED,
+    "path": Path("prices"),
+    "None": None,
+}
+
+
+@pytest.mark.parametrize("part", SHARED.values(), ids=SHARED)
+def test_parts_that_hold_no_items_stay_themselves(part):
+    assert flows.reduce(lambda total, _: total, {"parts": [part]})([1])["parts"][0] is part
+
+
+@dataclass(frozen=True)
+class Frozen:
+    account: Account
+
+
+class Slotted:
+    __slots__ = ("items",)
+
+
+NEEDS_FACTORY = {
+    "object": Account,
+    "slots": Slotted,
+    "in a dict": lambda: {"all": Account()},
+    "in a tuple": lambda: (0, (Account(),)),
+    "in a dataclass": lambda: Cart([Account()]),
+    "in a frozen dataclass": lambda: Frozen(Account()),
+    "buffer": io.StringIO,
+    "digest": hashlib.sha256,
+    "query": lambda: select(column("id")),
+}
+
+
+@pytest.mark.parametrize("make", NEEDS_FACTORY.values(), ids=NEEDS_FACTORY)
+def test_an_object_that_runs_would_share_is_refused_and_needs_a_factory(make):
+    with pytest.raises(ConfigError, match=r"all runs would share the .*factory="):
+        flows.reduce(lambda total, _: total, make())
+    reduced = flows.reduce(lambda total, _: total, factory=make)
+    assert reduced([1]) is not reduced([1])
+
+
+async def test_a_factory_makes_the_accumulator_of_each_run():
+    async def add(account, item):
+        account.items.append(item)
+        return account
+
+    reduced = flow(add).reduce(factory=Account)
+    assert [(await reduced(items)).items for items in ([1, 2], [3], [])] == [[1, 2], [3], []]
+
+
+def test_a_callable_initial_is_no_factory():
+    assert flows.reduce(lambda total, _: total, list)([1]) is list
 
 
 @pytest.mark.parametrize(
-    "change",
-    [lambda total, item: total.items.append(item), lambda total, _: setattr(total, "a", 1)],
+    "arguments", [{}, {"initial": 0, "factory": int}, {"factory": 0}, {"factory": asyncio.sleep}]
 )
-def test_a_change_of_a_hashable_accumulator_is_refused(change):
-    with pytest.raises(ConfigError, match="has changed its initial Account"):
-        flows.reduce(changing(change), Account())([1])
+def test_a_reduce_needs_either_an_initial_or_a_sync_factory(arguments):
+    with pytest.raises(ConfigError, match="factory"):
+        flows.reduce(operator.add, **arguments)
 
 
-def test_a_change_of_a_private_list_is_refused_although_the_hash_stays():
-    class Basket:
-        def __init__(self):
-            self._items = []
-
-        def __hash__(self):
-            return 1
-
-    with pytest.raises(ConfigError, match="has changed its initial Basket"):
-        flows.reduce(changing(lambda total, item: total._items.append(item)), Basket())([1])
+def test_a_factory_is_pickled_but_never_sent_as_data():
+    reduced = flows.reduce(flow(operator.iadd, name="extend"), factory=list)
+    assert pickle.loads(pickle.dumps(reduced))([[1], [2]]) == [1, 2]
+    with pytest.raises(ConfigError, match=r"reduce\(factory=...\) cannot be sent"):
+        composition_of(reduced)
 
 
-def test_a_write_to_a_shared_buffer_is_refused():
-    with pytest.raises(ConfigError, match="has changed its initial StringIO"):
-        flows.reduce(changing(io.StringIO.write), io.StringIO())(["tea"])
+def test_a_table_is_copied_whatever_it_holds_within():
+    def append(table, item):
+        table.loc[len(table)] = item
+        return table
+
+    reduced = flows.reduce(append, pd.DataFrame({"price": [1]}))
+    assert [list(reduced([item])["price"]) for item in (2, 3)] == [[1, 2], [1, 3]]
 
 
 IMMUTABLE = {
-    "expression": (lambda: column("price"), operator.add),
-    "condition": (lambda: column("id") == 0, lambda total, item: total | (column("id") == item)),
-    "query": (
-        lambda: select(column("id")),
-        lambda total, item: total.where(total.selected_columns.id > item),
-    ),
     "URL": (lambda: URL("http://shop"), lambda total, item: total / f"{total.host}{item}"),
     "view": (lambda: MappingProxyType({0: 0}), lambda total, item: {**total, item: 0}),
     "view in a list": (lambda: [MappingProxyType({})], lambda total, item: [*total, item]),
@@ -122,17 +172,3 @@ IMMUTABLE = {
 @pytest.mark.parametrize(("make", "step"), IMMUTABLE.values(), ids=IMMUTABLE)
 def test_a_read_only_accumulator_gives_what_plain_python_gives(make, step):
     assert str(flows.reduce(step, make())([1, 2])) == str(functools.reduce(step, [1, 2], make()))
-
-
-def test_a_value_that_has_only_filled_its_cache_may_be_the_result():
-    def add_missing(url, name):
-        return url if name in url.query else url.update_query({name: "1"})
-
-    assert flows.reduce(add_missing, URL("http://shop/?page=2"))(["page"]).query_string == "page=2"
-
-
-def test_a_query_that_has_only_filled_its_cache_may_be_the_result():
-    def add_missing(query, name):
-        return query if name in query.selected_columns else query.add_columns(column(name))
-
-    assert str(flows.reduce(add_missing, select(column("id")))(["id"])) == "SELECT id"
