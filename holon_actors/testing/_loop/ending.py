@@ -8,6 +8,7 @@ import asyncio
 import inspect
 import warnings
 from collections.abc import Coroutine
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.testing import errors
@@ -21,6 +22,9 @@ if TYPE_CHECKING:
 
 
 _LAST_CANCELS = 3
+# No actor runs after a failure, so a cleanup that waits for one would never end. It is cancelled
+# again after so many virtual seconds.
+_CLEANUP_AFTER_FAILURE_S = 10.0
 
 
 def finish(loop: SimLoop, error: BaseException | None) -> None:
@@ -34,7 +38,7 @@ def finish(loop: SimLoop, error: BaseException | None) -> None:
         warnings.filterwarnings("ignore", "coroutine .* was never awaited", RuntimeWarning)
         try:
             if error is None:
-                _wind_down(loop)
+                _wind_down(loop, None)
             else:
                 _wind_down_after(loop, error)
         finally:
@@ -52,7 +56,7 @@ def is_dead(task: asyncio.Task[Any]) -> bool:
 def _wind_down_after(loop: SimLoop, error: BaseException) -> None:
     """Call `_wind_down` for a failed run, and add its errors to `error` as notes."""
     try:
-        _wind_down(loop)
+        _wind_down(loop, _CLEANUP_AFTER_FAILURE_S)
     except errors.UnhandledErrors as more:
         for context in more.contexts:
             if context.get("exception") is not error:
@@ -61,15 +65,16 @@ def _wind_down_after(loop: SimLoop, error: BaseException) -> None:
         add_note(error, f"while cancelling the remaining tasks: {more}")
 
 
-def _wind_down(loop: SimLoop) -> None:
+def _wind_down(loop: SimLoop, timeout_s: float | None) -> None:
     """Cancel the tasks and close the async generators. Raises `UnhandledErrors`."""
     for _ in range(_LAST_CANCELS):  # cancelled tasks may start new ones
-        _cancel(loop, loop.living_tasks())
+        _cancel(loop, loop.living_tasks(), timeout_s)
     loop.stop_tracing()  # async generators end in an order that the program does not determine
     generators = asyncio_private.async_generators_of(loop)
     # A generator that still runs belongs to a crashed node, and cannot be closed.
     generators -= {generator for generator in generators if generator.ag_running}
-    loop.run_until_complete(loop.shutdown_asyncgens())
+    with suppress(TimeoutError):
+        loop.run_until_complete(asyncio.wait_for(loop.shutdown_asyncgens(), timeout_s))
     failures = loop.take_failures()
     for task in loop.tasks:
         if task.done() and asyncio_private.has_unretrieved_error(task):
@@ -79,13 +84,13 @@ def _wind_down(loop: SimLoop) -> None:
         raise errors.UnhandledErrors(failures)
 
 
-def _cancel(loop: SimLoop, tasks: list[asyncio.Task[Any]]) -> None:
+def _cancel(loop: SimLoop, tasks: list[asyncio.Task[Any]], timeout_s: float | None) -> None:
     if not tasks:
         return
     for task in tasks:
         _close_arguments(task.get_coro())
         task.cancel()
-    loop.run_until_complete(asyncio.wait(tasks))
+    loop.run_until_complete(asyncio.wait(tasks, timeout=timeout_s))
 
 
 def _close_unfinished(tasks: list[asyncio.Task[Any]]) -> None:
