@@ -36,10 +36,6 @@ class Totals(NamedTuple):
 class CopyQueries(Protocol):
     """The queries of a copy, on a blocking connection."""
 
-    def identity(self) -> str:
-        """Return a string that is the same for all addresses of this store, and for no other."""
-        ...
-
     def totals(self) -> Totals:
         """Return the summary of all rows."""
         ...

@@ -501,11 +501,6 @@ class _Connection:
 
     # --- copying ---
 
-    def identity(self) -> str:
-        with self._translated():
-            state = self._path.stat()
-        return f"file {state.st_dev} {state.st_ino}"
-
     def totals(self) -> Totals:
         with self._translated():
             return Totals(*self._db.execute(_TOTALS, (STAMP_MODULUS,)).fetchall()[0])

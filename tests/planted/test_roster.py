@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 
+from holon_actors import NodeUnreachable
 from holon_actors.actors.keyed.core import suspicion
 from holon_actors.actors.keyed.core.arbitration import Arbitration
 from holon_actors.actors.keyed.core.entries import Listed
@@ -25,6 +26,7 @@ scenario = partial(no_reply_is_stale, faults=["kill"])
 detect_removal = Roster.detect_removal
 grant = StoreLease.grant
 take_read = Roster.take_read
+update_position = Ownership._update_position
 write = KeyRows.write
 
 
@@ -115,3 +117,21 @@ def test_an_example_finds_a_host_that_keeps_its_tasks_while_it_is_cut_off(monkey
     monkeypatch.setattr(Arbitration, "_is_cut_off", lambda _: False)
     with pytest.raises(AssertionError):
         test_takeovers.test_a_host_that_is_cut_off_ends_its_tasks_before_their_successors_start()
+
+
+def test_an_example_finds_a_host_that_offers_shards_to_a_node_that_it_does_not_await(monkeypatch):
+    def offers_to_all(ownership):
+        update_position(ownership)
+        ownership._position_without_offer = ownership._position
+
+    monkeypatch.setattr(Ownership, "_update_position", offers_to_all)
+    with pytest.raises(NodeUnreachable, match="no longer hosts"):
+        test_takeovers.test_a_host_that_stops_while_another_starts_loses_none_of_its_messages({})
+
+
+def test_an_example_finds_a_host_that_takes_messages_until_its_removal(monkeypatch):
+    monkeypatch.setattr(Arbitration, "_lacks_store_alone", lambda *_: False)
+    with pytest.raises(AssertionError, match="lost"):
+        test_takeovers.test_a_host_that_alone_lacks_the_store_leaves_later_messages_at_their_callers(
+            caller="client", cut_s=25
+        )

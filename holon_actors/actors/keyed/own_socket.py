@@ -23,8 +23,11 @@ from urllib.parse import urlsplit
 from holon_transports import TransportError
 
 from holon_actors.actors.keyed.core.entries import Entry
+from holon_actors.actors.keyed.options import Hosting
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.runtime_folder import RuntimeFolderRefused
+from holon_actors.errors import ConfigError
+from holon_actors.util.forks import register_at_fork
 from holon_actors.util.loops.loop_clock import is_simulated
 from holon_actors.util.posix import IS_POSIX
 
@@ -41,6 +44,7 @@ _LOOKUP_BEATS = 5  # A new pod's name may take a while to resolve, so the lookup
 # The systems of this process that host stored actors, by their address and incarnation.
 _local_hosts: weakref.WeakValueDictionary[tuple[str, int], ActorSystem]
 _local_hosts = weakref.WeakValueDictionary()
+register_at_fork(after_in_child=_local_hosts.clear)
 
 
 class OwnSocket:
@@ -147,6 +151,30 @@ def has_stopped_loop(entry: Entry) -> bool:
     """Return whether a host is a system of this process whose event loop does not run."""
     system = _local_hosts.get((entry.address, entry.process))
     return system is not None and not system.loop.is_running()
+
+
+def check_no_other_class(system: ActorSystem, hosting: Hosting) -> None:
+    """Raise `ConfigError` if another system of this process would run its own class for the keys.
+
+    A host without `bind` leaves all keys to an older one, such as that of a notebook's last cell.
+    """
+    if is_simulated(system.loop):
+        return  # Each node stands for a process.
+    for other in _local_hosts.copy().values():
+        keyed = other._keyed_actors
+        if other is system or keyed.is_leaving or not other.loop.is_running():
+            continue
+        entry = keyed.names.get(hosting.name)
+        if entry is None or entry.host is None:
+            continue
+        states = entry.host.states
+        has_same_store = states is not None and states.roster_rows.is_at(hosting.store)
+        if has_same_store and entry.host.hosting.cls is not hosting.cls:
+            raise ConfigError(
+                f"cluster.host({hosting.cls.__name__}): the open system {other.name!r} of this"
+                f" process hosts {hosting.name!r} on this store with another class, such as an"
+                " earlier definition, and would keep the keys; shut that system down first"
+            )
 
 
 @lru_cache(maxsize=1_024)

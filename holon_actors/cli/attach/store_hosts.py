@@ -16,7 +16,7 @@ import click
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.admin import GetIdentity
-from holon_actors.actors.keyed.core.entries import Entry, choose_contacts
+from holon_actors.actors.keyed.core.entries import Entry, StoreIdentity, choose_contacts
 from holon_actors.actors.keyed.own_socket import has_ended
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cli.attach.connection import Attached, attach_to_process, client_system
@@ -139,7 +139,9 @@ async def _attach_to_first(dials: Sequence[_Dial], problem: str, advice: str) ->
     raise NoSystem(f"{problem}: {'; '.join(failures[:_FAILURES_MAX]) or advice}")
 
 
-def _list_candidates(entries: Sequence[Entry], name: str | None, identity: bytes) -> list[Entry]:
+def _list_candidates(
+    entries: Sequence[Entry], name: str | None, identity: StoreIdentity
+) -> list[Entry]:
     """Return the hosts to dial, the oldest first: a script is likely to end before a server."""
     hosts = [entry for entry in entries if name is None or name in entry.names]
     running = [entry for entry in hosts if not has_ended(entry)]

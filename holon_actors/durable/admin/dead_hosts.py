@@ -33,7 +33,7 @@ async def prune_dead_hosts(connection: StoreConnection, name: str) -> int:
 
 async def _prune_host(connection: StoreConnection, entry: Entry) -> bool:
     # The host of a copied entry may well run, but on another store.
-    is_copied = entry.store_identity != identify_copy(connection.store)
+    is_copied = not entry.is_of_store(identify_copy(connection.store))
     if not is_copied and await _accepts_connections(entry):
         return False
     now = asyncio.get_running_loop().time

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Literal, TypeVar
 
+from holon_actors.actors.keyed.core.entries import StoreIdentity
 from holon_actors.actors.keyed.own_socket import has_ended
 from holon_actors.durable.claiming import is_gone
 from holon_actors.durable.connection import POLL_S, StoreConnection
@@ -91,7 +92,7 @@ class _Side:
         await self._retried(partial(self._store.commit, writes))
 
     @property
-    def identity_of_copy(self) -> bytes:
+    def identity(self) -> StoreIdentity:
         return identify_copy(self._store)
 
     async def totals(self) -> Totals:
@@ -187,15 +188,15 @@ class StoreCopy:
         """
         source = self._source
         target = self._target
-        identity = await source.query(lambda queries: queries.identity())
+        source_format = await source.query(lambda queries: queries.read_format())
         await self._check_no_engine()
         await self._check_no_host()
-        if await target.query(lambda queries: queries.identity()) == identity:
+        target_format = await target.query(lambda queries: queries.read_format())
+        if target.identity == source.identity:
             raise ConfigError(f"the source and the target are the same store, {source.name}")
 
-        source_format = await source.query(lambda queries: queries.read_format())
         totals = await source.totals_without_roster()
-        await self._reserve_target()
+        await self._reserve_target(target_format)
         copied_bytes = await self._copy(totals.rows)
         is_equal = await self._verify(totals.rows)
 
@@ -233,7 +234,7 @@ class StoreCopy:
         (rows,) = (await source.read(keys.under(keys.HOST_ENTRIES))).rows
         for entry, _ in decode_entries(rows).values():
             # A backup lists the hosts of the store from which it was taken.
-            is_of_source = entry.store_identity == source.identity_of_copy
+            is_of_source = entry.is_of_store(source.identity)
             if entry.names and is_of_source and not has_ended(entry):
                 raise ConfigError(
                     f"the source {source.name} has the running host {entry.system_name!r} of"
@@ -242,10 +243,9 @@ class StoreCopy:
                     f" `holon entities prune {entry.names[0]}` on the source, which may take 30 s"
                 )
 
-    async def _reserve_target(self) -> None:
+    async def _reserve_target(self, target_format: Format) -> None:
         """Mark the target as an incomplete copy, and leave it without rows."""
         target = self._target
-        target_format = await target.query(lambda queries: queries.read_format())
         is_copy = target_format.number == INCOMPLETE
         if is_copy and not self._restart:
             raise ConfigError(

@@ -14,7 +14,13 @@ from contextlib import suppress
 from dataclasses import astuple, fields
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.keyed.core.entries import Change, Entry, Listed, choose_contacts
+from holon_actors.actors.keyed.core.entries import (
+    Change,
+    Entry,
+    Listed,
+    StoreIdentity,
+    choose_contacts,
+)
 from holon_actors.durable.connection import Cancellable, Idle, idling
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import keys, pack, unpack
@@ -36,9 +42,10 @@ class StoredRoster:
 
     def __init__(self, store: SharedStore, *, is_shared: bool) -> None:
         self.is_shared = is_shared
-        self.identity = b""
+        self.identity = StoreIdentity()
         self.on_use: Callable[[], None] = lambda: None
         self.takeover_at = -math.inf  # By the store's clock.
+        self.is_at = store.is_at
         self._store = store
         self._connection = store.connection
         self._entries: Mapping[int, Listed] = {}
@@ -116,14 +123,17 @@ async def read_entries(store: Store) -> list[Entry]:
     return [listed.entry for listed in decode_entries(rows).values()]
 
 
-def identify_copy(store: Store) -> bytes:
-    """Return what tells a store that has been read from its copies, which have the same rows."""
+def identify_copy(store: Store) -> StoreIdentity:
+    """Return what tells a store that has been read from its copies, whatever its address."""
     if is_shared(store):
         table = store.known_table
-        return b"" if table is None else table.database
+        if table is None:
+            return StoreIdentity()
+        return StoreIdentity(table.database, table.name.encode())
     with suppress(OSError):
-        return str(os.stat(store.name).st_ino).encode()  # noqa: PTH116  # It may be no path.
-    return store.name.encode()
+        file = os.stat(store.name)  # noqa: PTH116  # It may be no path.
+        return StoreIdentity(str(file.st_ino).encode(), str(file.st_dev).encode())
+    return StoreIdentity(store.name.encode())
 
 
 def name_permit(registration: int) -> bytes:

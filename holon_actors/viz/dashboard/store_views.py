@@ -212,7 +212,7 @@ class _Views:
         return summary | {
             "causes": causes,
             "overdue": list(map(asdict, overdue)),
-            "identity": identify_copy(self._store).hex(),
+            "identity": identify_copy(self._store).place.hex(),
         }
 
     async def errors(self, _: Request) -> Data:

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import multiprocessing
 import sqlite3
 import subprocess
 import sys
@@ -10,14 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from holon_actors import ActorSystem, AskTimeout, ClusterClient, blocking, handler
+from holon_actors import ActorSystem, AskTimeout, ClusterClient, ConfigError, blocking, handler
 from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.keyed.core.entries import Entry
 from holon_actors.durable.stored.roster_rows import read_entries
 from holon_actors.storage.addresses import store_at
 from tests.durable.stored import meter_host
 from tests.durable.stored.kit import Account, Meter
 from tests.support.last_release import THIS_VERSION
 from tests.support.short_paths import socket_directory
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.system,
@@ -53,10 +56,10 @@ def runtime(monkeypatch):
 def start(runtime):
     with ExitStack() as stack:
 
-        def start(name, store, bind=""):
-            command = THIS_VERSION.command(meter_host.__name__, name, str(store), bind)
+        def start(name, store, bind="", release=THIS_VERSION):
+            command = release.command(meter_host.__name__, name, str(store), bind)
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-            process = subprocess.Popen(command, env=THIS_VERSION.environment, **pipes)
+            process = subprocess.Popen(command, env=release.environment, **pipes)
             stack.enter_context(process)
             stack.callback(process.kill)
             return HostProcess(process)
@@ -103,12 +106,17 @@ def test_a_lost_socket_file_costs_a_host_no_change(start, tmp_path, runtime):
     assert start("script", tmp_path / "bank.db").add("ada", 1) == ("server", 6)
 
 
+def copy_file(store):
+    copy = store.with_name("copy.db")
+    with closing(sqlite3.connect(store)) as source:
+        source.execute("VACUUM INTO ?", (str(copy),))
+    return copy
+
+
 async def test_a_copy_of_a_store_does_not_lead_to_the_hosts_of_the_original(start, tmp_path):
     original = start("original", tmp_path / "bank.db", LOOPBACK)
     await asyncio.to_thread(original.add, "ada", 0)
-    copy = tmp_path / "copy.db"
-    with closing(sqlite3.connect(tmp_path / "bank.db")) as source:
-        source.execute("VACUUM INTO ?", (str(copy),))
+    copy = copy_file(tmp_path / "bank.db")
     async with ClusterClient(store=copy) as client:
         with pytest.raises(AskTimeout):
             await client.ref(Meter, "ada").ask(Meter.add(100), timeout=0.5)
@@ -116,6 +124,104 @@ async def test_a_copy_of_a_store_does_not_lead_to_the_hosts_of_the_original(star
         assert await asyncio.to_thread(tester.add, "ada", 7) == ("tester", 7)
         assert await client.ref(Meter, "ada").ask(Meter.add(1), timeout=60) == 8
     assert await asyncio.to_thread(original.add, "ada", 0) == ("original", 0)
+
+
+@pytest.mark.services("postgres")
+async def test_a_copy_in_another_schema_does_not_lead_to_the_hosts_of_the_original(
+    start, postgres_url
+):
+    psycopg = pytest.importorskip("psycopg")
+    live, staging = (f"{postgres_url}?schema={schema}" for schema in ("live", "staging"))
+    with psycopg.connect(postgres_url, autocommit=True) as database:
+        database.execute("CREATE SCHEMA live; CREATE SCHEMA staging")
+        original = start("original", live, LOOPBACK)
+        await asyncio.to_thread(original.add, "ada", 0)
+        with closing(store_at(staging)) as empty:
+            await read_entries(empty)
+        database.execute("INSERT INTO staging.holon_rows SELECT * FROM live.holon_rows")
+    async with ClusterClient(store=staging) as client:
+        with pytest.raises(AskTimeout):
+            await client.ref(Meter, "ada").ask(Meter.add(100), timeout=0.5)
+    assert await asyncio.to_thread(start("tester", staging).add, "ada", 7) == ("tester", 7)
+    assert await asyncio.to_thread(original.add, "ada", 0) == ("original", 0)
+
+
+async def test_a_host_takes_over_a_copy_that_it_has_mistaken_for_the_original(
+    start, tmp_path, monkeypatch
+):
+    await asyncio.to_thread(start("original", tmp_path / "bank.db", LOOPBACK).add, "ada", 0)
+    monkeypatch.setattr(Entry, "is_of_store", lambda *_: True)
+    async with ActorSystem("tester") as tester, asyncio.timeout(60):
+        copy = copy_file(tmp_path / "bank.db")
+        # The lock holds up the registration, so that the host first calls the original.
+        with closing(sqlite3.connect(copy)) as database:
+            database.execute("PRAGMA journal_mode = WAL")
+            database.execute("BEGIN IMMEDIATE")
+            tester.cluster.host(Meter, store=copy)
+            meter = tester.cluster.ref(Meter, "ada")
+            assert await meter.ask(Meter.locate(), 60) == "original"
+        await until(lambda: count_takeovers(tester) == {"copied": 1}, 50)
+        assert await meter.ask(Meter.locate(), 60) == "tester"
+
+
+@pytest.mark.parametrize("older", ["host", "client"])
+async def test_a_client_and_a_host_of_two_releases_meet_in_their_store(
+    start, store, previous_release, older
+):
+    releases = dict.fromkeys(("host", "client"), THIS_VERSION) | {older: previous_release}
+    host = start("host", store, release=releases["host"])
+    assert await asyncio.to_thread(host.add, "ada", 5) == ("host", 5)
+    client = start("client", store, release=releases["client"])
+    assert await asyncio.to_thread(client.add, "ada", 1) == ("host", 6)
+
+
+def add_as_host(store, key):
+    with blocking.ActorSystem(key) as system:
+        system.cluster.host(Account, store=store)
+        return system.cluster.ref(Account, key).ask(Account.add(5), timeout=60)
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+@pytest.mark.usefixtures("runtime")
+def test_the_fork_of_a_host_can_host_too(tmp_path):
+    with blocking.ActorSystem("parent") as system:
+        system.cluster.host(Account, store=tmp_path / "bank.db")
+        system.cluster.ref(Account, "ada").ask(Account.add(1), timeout=60)
+        with multiprocessing.get_context("fork").Pool(1) as pool:
+            assert pool.apply(add_as_host, (tmp_path / "bank.db", "ada")) == 6
+
+
+class EditedAccount(Account, name="Account"):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("first_bind", "second_bind", "cls", "file", "is_refused"),
+    [
+        (None, None, EditedAccount, "bank.db", True),
+        (LOOPBACK, None, EditedAccount, "bank.db", True),
+        (None, LOOPBACK, EditedAccount, "bank.db", False),
+        (LOOPBACK, LOOPBACK, EditedAccount, "bank.db", False),
+        (None, None, Account, "bank.db", False),
+        (None, None, Meter, "bank.db", False),
+        (None, None, EditedAccount, "other.db", False),
+    ],
+)
+@pytest.mark.usefixtures("runtime")
+async def test_a_host_refuses_to_leave_its_keys_to_another_class_of_its_process(
+    tmp_path, first_bind, second_bind, cls, file, is_refused
+):
+    async with (
+        ActorSystem("first", bind=first_bind) as first,
+        ActorSystem("second", bind=second_bind) as second,
+    ):
+        first.cluster.host(Account, store=tmp_path / "bank.db")
+        if is_refused:
+            with pytest.raises(ConfigError, match=r"system 'first' .* shut that system down"):
+                second.cluster.host(cls, store=str(tmp_path / file))
+            await first.shutdown()
+        second.cluster.host(cls, store=str(tmp_path / file))
+        assert await second.cluster.ref(cls, "ada").ask(cls.add(1), timeout=60) == 1
 
 
 def test_a_blocking_client_needs_only_the_store(start, tmp_path):

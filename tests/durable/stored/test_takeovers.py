@@ -2,10 +2,13 @@
 
 import asyncio
 from collections import Counter
+from functools import partial
+from unittest import mock
 
 import pytest
 
 from holon_actors import AskTimeout, ClusterClient, handler
+from holon_actors.actors.keyed.lanes.server import LaneServer
 from holon_actors.actors.remote.settings import LinkSettings
 from holon_actors.durable import StoreUnavailable
 from holon_actors.durable.rows import keys
@@ -143,6 +146,16 @@ async def test_a_host_without_bind_takes_only_keys_that_no_other_host_wants(bank
 
 
 @simulated
+async def test_a_host_logs_to_whom_it_leaves_its_keys(bank, stored_log):
+    stored_log.set_level("INFO")
+    for name in ("server", "script"):
+        host(bank.sim, name, bind=None)
+        await asyncio.sleep(3)
+    (line,) = (line for line in stored_log.messages if "leaves the keys" in line)
+    assert line.startswith("script leaves the keys of Account to the host server@")
+
+
+@simulated
 async def test_a_link_from_before_a_host_has_listened_keeps_working(bank):
     system = bank.sim.node("script", bind=None)
     own, remote = bank.sim.probe(node="script"), bank.sim.probe(node="caller")
@@ -190,6 +203,70 @@ async def test_a_host_that_alone_lacks_the_store_passes_its_own_messages_on(bank
     for key in KEYS:
         lonely.cluster.ref(Account, key).tell(Account.add(1))
     assert await ask_all(lonely.cluster, Account.add(1), timeout=25) == [2] * len(KEYS)
+
+
+@pytest.mark.parametrize("caller", ["client", "host", "member"])
+@pytest.mark.parametrize("cut_s", [8, 25], ids=["it returns", "it is removed"])
+@simulated
+async def test_a_host_that_alone_lacks_the_store_leaves_later_messages_at_their_callers(
+    bank, caller, cut_s
+):
+    sim = bank.sim
+    _, other = host(sim, "a"), host(sim, "b")
+    await other.cluster.join("sim://caller", voter=False)
+    callers = {"client": make_client(sim), "host": other.cluster, "member": bank.caller.cluster}
+    await asyncio.sleep(2)
+    ref = callers[caller].ref(Account, await find_key_of("a", callers[caller]))
+    sim.network.cut("a", "store")
+    await asyncio.sleep(4)
+    with pytest.raises(AskTimeout, match="store is unavailable"):
+        await ref.ask(Account.locate(), timeout=2)
+    notes = [str(second) for second in range(6, cut_s)]
+    for note in notes:
+        ref.tell(Account.note(note))
+        await asyncio.sleep(1)
+    sim.network.heal()
+    assert await ref.ask(Account.note(None), timeout=60) == notes, "tells are lost"
+
+
+@simulated
+async def test_a_client_does_not_flood_hosts_that_disagree_on_who_the_hosts_are(bank):
+    sim = bank.sim
+    host(sim, "a"), host(sim, "b"), host(sim, "c")
+    client = make_client(sim)
+    await asyncio.sleep(2)
+    await locate_all(client)
+    sim.network.cut("a", "store")
+    await asyncio.sleep(1)
+    sim.crash("b")
+    host(sim, "d")
+    await asyncio.sleep(3)
+    spy = mock.patch.object(LaneServer, "locate", autospec=True, side_effect=LaneServer.locate)
+    with spy as locate:
+        waited_s = await measure(sim, ask_all(client, Account.add(1), timeout=60))
+    assert waited_s > 5
+    assert locate.call_count < 30 * waited_s
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bind", [{}, {"bind": None}], ids=["bind", "no bind"])
+def test_a_host_that_stops_while_another_starts_loses_none_of_its_messages(bind):
+    async def overlap(sim, stop_after_s):
+        old = host(sim, "old", **bind)
+        await asyncio.sleep(1)
+        host(sim, "other", **bind)
+        await asyncio.sleep(1)
+        sim.network.slow("old", "new", 1, 0.02)
+        new = host(sim, "new", **bind)
+        for key in KEYS:
+            new.cluster.ref(Account, key).tell(Account.add(1))
+        asks = asyncio.create_task(ask_all(new.cluster, Account.add(1), timeout=60))
+        await asyncio.sleep(stop_after_s)
+        await old.shutdown()
+        assert await asks == [2] * len(KEYS)
+
+    for stop_after_ms in range(0, 200, 15):
+        Simulation(seed=1).run(partial(overlap, stop_after_s=stop_after_ms / 1000))
 
 
 async def find_key_of(node, caller):

@@ -13,6 +13,16 @@ from typing import NamedTuple
 from holon_actors.actors.keyed.core.environment import Contact, NodeId
 
 
+class StoreIdentity(NamedTuple):
+    """What tells a store from its copies, which have the same rows.
+
+    It has two parts because the previous release writes and compares only the first.
+    """
+
+    place: bytes = b""  # The server and its database, or the inode of a file.
+    detail: bytes = b""  # The table with its schema, or the device of the file.
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
     """What the store has of one registration."""
@@ -25,7 +35,7 @@ class Entry:
     endpoint: str  # Where to dial it. This is empty if it cannot listen.
     # Its local interface, if `endpoint` is its own socket. Behind a proxy, this is empty.
     interface: str = ""
-    store_identity: bytes = b""  # This differs between a store and its copy.
+    store_place: bytes = b""  # See `store`.
     rank: int = 0  # It exceeds the rank of each host that was listed before this one.
     heartbeat_s: float
     lease_s: float
@@ -33,6 +43,12 @@ class Entry:
     missed: tuple[int, ...] = ()  # The registrations that are alive, and that it cannot reach.
     has_shards: bool = False  # This is kept up to date only while it misses a host.
     is_marked: bool = False
+    store_detail: bytes = b""  # See `store`. An entry that Holon 0.15.0 has written has none.
+
+    @property
+    def store(self) -> StoreIdentity:
+        """The store in which the host has registered."""
+        return StoreIdentity(self.store_place, self.store_detail)
 
     @property
     def node(self) -> NodeId:
@@ -43,6 +59,10 @@ class Entry:
     def contact(self) -> Contact:
         """How to dial the host."""
         return Contact(self.endpoint, self.system_name)
+
+    def is_of_store(self, store: StoreIdentity) -> bool:
+        """Return False if this entry was copied into a store, and so leads to another's host."""
+        return self.store_place == store.place and self.store_detail in (b"", store.detail)
 
     def is_older_than(self, other: Entry) -> bool:
         """Return whether this host has registered first. The numbers break a tie."""
@@ -59,14 +79,9 @@ class Entry:
         return other.is_older_than(self)
 
 
-def choose_contacts(entries: Iterable[Entry], store_identity: bytes) -> list[Entry]:
-    """Return the hosts that a caller dials, of those that its store lists for a name.
-
-    An entry with another identity was copied, and would lead to the host of another store.
-    """
-    usable = [
-        entry for entry in entries if entry.endpoint and entry.store_identity == store_identity
-    ]
+def choose_contacts(entries: Iterable[Entry], store: StoreIdentity) -> list[Entry]:
+    """Return the hosts that a caller dials, of those that its store lists for a name."""
+    usable = [entry for entry in entries if entry.endpoint and entry.is_of_store(store)]
     # The others have no keys then, and may be on another machine.
     return [entry for entry in usable if entry.has_bind] or usable
 
