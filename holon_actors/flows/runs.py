@@ -33,11 +33,6 @@ _NO_INPUT: Any = object()
 # The key of a run that cannot be told from an earlier one, and of all runs within it.
 _AMBIGUOUS = ""
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")
-_SECOND_REQUEST = (
-    "flows.idempotency_key() was called twice in one run of a function that may be retried, and a"
-    " run has only one key: keep it in a variable, and add the id of each request to it, as in"
-    ' f"{key}-{event.id}"'
-)
 _SAME_INPUTS = (
     "flows.idempotency_key() cannot tell this input from an earlier one, so a retry could mix up"
     " their keys: pass an id in place of the object, or give its class a __repr__ with the id"
@@ -54,7 +49,6 @@ class Run:
     _key: str | None = None
     _first_attempt: Run | None = None
     _counts: dict[str, int] | None = None  # How many inner runs of each name have got a key.
-    _is_key_taken = False
     _is_function = False
     # A task or an actor that a function starts keeps the run in its context after this.
     has_ended = False
@@ -85,7 +79,7 @@ class Run:
         return run
 
     def next_attempt(self) -> Run:
-        """Return this run for another attempt: it has the same key, which nobody has taken."""
+        """Return this run for another attempt: it has the same key, but no inner runs yet."""
         attempt = Run()
         attempt._first_attempt = self._first_attempt or self
         return attempt
@@ -93,9 +87,8 @@ class Run:
     def take_key(self) -> str:
         """Return the key for the user's code. Raises `ConfigError`, which nothing retries."""
         key = self.find_key()
-        if key == _AMBIGUOUS or self._is_key_taken:
-            raise final_error(_SECOND_REQUEST if self._is_key_taken else _SAME_INPUTS)
-        self._is_key_taken = True
+        if key == _AMBIGUOUS:
+            raise final_error(_SAME_INPUTS)
         return key
 
     def find_key(self) -> str:

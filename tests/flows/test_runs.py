@@ -109,16 +109,17 @@ def test_an_event_keeps_its_key_when_a_retry_loads_fewer_events(sends_by):
     assert paid[1] != shipped[1]
 
 
-def test_a_second_request_in_one_attempt_is_refused_and_not_retried():
+def test_a_run_has_one_key_however_often_it_asks():
     keys = []
 
-    @flow(retries=3)
+    @flow(retries=1)
     def send_all(events):
         keys.extend(flows.idempotency_key() for _ in events)
+        if len(keys) == len(events):
+            raise ConnectionError
 
-    with pytest.raises(ConfigError, match="keep it in a variable"):
-        send_all(["paid", "shipped"])
-    assert len(keys) == 1
+    send_all(["paid", "shipped"])
+    assert keys == [keys[0]] * 4
 
 
 def test_items_that_cannot_be_told_apart_are_refused():

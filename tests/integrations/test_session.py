@@ -554,11 +554,11 @@ async def test_a_record_has_one_idempotency_key_in_each_attempt_and_member(optio
 
 @pytest.mark.parametrize("letters", ["dead", None])
 @virtual
-async def test_a_second_request_for_the_key_is_never_retried(letters):
+async def test_inputs_without_keys_of_their_own_are_never_retried(letters):
     keys = []
 
     async def send_all(count: int) -> None:
-        keys.extend(flows.idempotency_key() for _ in range(count))
+        flows.map(lambda _: keys.append(flows.idempotency_key()))([object() for _ in range(count)])
 
     broker = Broker(b"2")
     async with ScriptedConsumer(broker, send_all, letters=letters, max_attempts=3) as consumer:
