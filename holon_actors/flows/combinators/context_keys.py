@@ -61,13 +61,18 @@ def _key_of_value(value: Any) -> object:
 
 
 class _Unhashable:
-    """The key of a value such as a dataclass, which is equal only to that of the same object."""
+    """The key of a value such as a dataclass, which is compared with `==`."""
 
     def __init__(self, value: Any) -> None:
         self._value = value
 
     def __hash__(self) -> int:
-        return id(self._value)
+        return hash(type(self._value))
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Unhashable) and other._value is self._value
+        if not isinstance(other, _Unhashable) or type(other._value) is not type(self._value):
+            return False
+        try:
+            return other._value is self._value or (other._value == self._value) is True
+        except (TypeError, ValueError, RuntimeError):  # An array within it has no truth value.
+            return False

@@ -2,8 +2,11 @@
 
 import asyncio
 from dataclasses import dataclass
+from types import SimpleNamespace
 
+import numpy as np
 import pytest
+from pydantic import BaseModel
 
 from holon_actors import Engine, flow, flows
 
@@ -60,6 +63,38 @@ def test_a_flow_that_reads_the_whole_context_depends_on_all_of_it(tenants):
     for tenant in tenants:
         with flows.context(tenant=tenant).active():
             assert cached(1) == {"tenant": tenant}
+
+
+class Customer(BaseModel):
+    name: str
+
+
+def list_runs(tenants):
+    runs = []
+    cached = flows.memoize(lambda _: runs.append(by_name(_)))
+    for tenant in tenants:
+        with flows.context(tenant=tenant).active():
+            cached(1)
+    return runs
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        Tenant,
+        lambda name: Customer(name=name),
+        lambda name: SimpleNamespace(name=name),
+        lambda name: {"tenants": [Tenant(name)]},
+    ],
+)
+def test_equal_values_without_a_hash_share_their_results(make):
+    assert list_runs(map(make, "abab")) == [make("a"), make("b")]
+
+
+@pytest.mark.parametrize("make", [lambda: np.zeros(2), lambda: Tenant(np.zeros(2))])
+def test_values_that_cannot_be_compared_share_results_only_with_themselves(make):
+    first = make()
+    assert len(list_runs([first, make(), first])) == 2
 
 
 @pytest.mark.parametrize("first", ["north", "unknown"])
