@@ -1,4 +1,4 @@
-"""A stream that was cut does not look whole behind a real nginx."""
+"""Streams and forms behind a real nginx, with the configuration of the manual."""
 
 import asyncio
 
@@ -40,3 +40,18 @@ async def test_a_client_of_nginx_notices_a_cut_stream(version, tmp_path):
                     has_first_row.set()
                     with pytest.raises(httpx.RemoteProtocolError):
                         await anext(rows)
+
+
+async def test_only_the_own_page_may_send_a_form_through_nginx(tmp_path):
+    @flow
+    async def comment(text: str) -> str:
+        return text
+
+    async with HttpServer(flows=[comment]) as server:
+        (front_port,) = free_ports(1)
+        ports = {8000: front_port, 8001: server.port, 8002: server.port}
+        with running_balancer("nginx", tmp_path, ports, {}) as url:
+            async with httpx.AsyncClient(base_url=url, timeout=60) as http:
+                for origin, status in ((url, 200), ("http://other.example", 403)):
+                    form = {"data": {"text": "hello"}, "headers": {"Origin": origin}}
+                    assert (await http.post("/comment", **form)).status_code == status

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from holon_actors.integrations.http.messages import Request
+from holon_actors.serving.same_origin import is_same_origin
 
 OTHER_PAGE = "a page of another origin may not call this server: allow it with cors= or --cors"
 
@@ -26,12 +27,7 @@ def is_from_other_page(request: Request, allowed: Collection[str]) -> bool:
     origin = headers["origin"]
     if origin in allowed or "*" in allowed or not _needs_no_preflight(request):
         return False
-    if "sec-fetch-site" in headers:
-        return headers["sec-fetch-site"] not in ("same-origin", "none")
-    # Browsers send that header only over TLS and to loopback. A proxy may have replaced `Host`, and
-    # no page can set `X-Forwarded-Host` without a preflight.
-    _, _, host = origin.partition("://")
-    return not host or host not in (headers.get("host"), headers.get("x-forwarded-host"))
+    return not is_same_origin(headers)
 
 
 def _needs_no_preflight(request: Request) -> bool:

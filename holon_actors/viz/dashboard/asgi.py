@@ -15,10 +15,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, quote
 
+from holon_actors.serving.same_origin import is_same_origin
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store
 from holon_actors.typed_values.setting_checks import require
-from holon_actors.viz.dashboard.guards import HEADERS, is_same_origin
+from holon_actors.viz.dashboard.guards import HEADERS
 from holon_actors.viz.dashboard.page_files import page_files
 from holon_actors.viz.dashboard.routes import BODY_MAX, ApiRoute, Facts, Shown, apis_of
 
@@ -98,6 +99,7 @@ class _Application:
             name.decode("latin-1").lower(): value.decode("latin-1")
             for name, value in scope["headers"]
         }
+        # A browser adds the user's cookies also to the requests of a foreign page.
         may_control = rights == "control" and is_same_origin(headers)
         path = _path_within_mount(scope)
         route = self._routes().get(path)

@@ -14,7 +14,7 @@ foreign page has.
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable
 from ipaddress import ip_address
 
 from holon_actors.serving.bearer_tokens import BearerTokens
@@ -97,16 +97,3 @@ def _hexadecimal(address: tuple[str, int]) -> str:
 def may_control(tokens: BearerTokens, authorization: str) -> bool:
     """Return whether a request may change the system. Without any token, none may."""
     return bool(tokens) and tokens.accept(authorization)
-
-
-def is_same_origin(headers: Mapping[str, str]) -> bool:
-    """Return False if a browser has sent a request for a page of another origin. That matters for
-    `dashboard_app`, because the browser adds the user's cookies. Names are in lower case.
-    """
-    if "sec-fetch-site" in headers:
-        return headers["sec-fetch-site"] == "same-origin"
-    # Over plain HTTP, browsers send only `Origin`. Other clients send neither header.
-    if "origin" not in headers:
-        return True
-    _, _, host = headers["origin"].partition("://")
-    return bool(host) and host.lower() == headers.get("host", "").lower()
