@@ -19,6 +19,7 @@ from typing import Any
 
 from holon_actors.typed_values.responses import Response, with_value
 from holon_actors.util.values.core_schemas import schemas_in
+from holon_actors.util.values.deprecated_fields import get_field
 
 # The search looks for cycles only from this depth on, which most results do not reach.
 _UNCHECKED_DEPTH = 3
@@ -163,7 +164,7 @@ def with_copied_rows(value: Any) -> Any:
         build = getattr(value, "_make", tuple)
         return build(map(with_copied_rows, value))
 
-    parts = {name: getattr(value, name) for name in _field_names(type(value))}
+    parts = {name: get_field(value, name) for name in _field_names(type(value))}
     if not parts:
         return value
     copied = copy(value)
@@ -178,8 +179,9 @@ def with_copied_rows(value: Any) -> Any:
 
 def set_field(struct: Any, name: str, value: Any) -> None:
     """Set a field of a copy, even if its class is frozen."""
-    if is_mapped(type(struct)):
-        # SQLAlchemy would take an assignment for a change of the original row.
+    if is_mapped(type(struct)) or hasattr(type(struct), "model_fields"):
+        # SQLAlchemy would take an assignment for a change of the original row, and a deprecated
+        # field of a model would refuse it.
         vars(struct)[name] = value
     else:
         object.__setattr__(struct, name, value)

@@ -25,6 +25,7 @@ from holon_actors.typed_values.json_structs import ANY
 from holon_actors.typed_values.orm_rows import fetched, is_query, set_field
 from holon_actors.typed_values.to_json import in_order
 from holon_actors.util.values.core_schemas import choices_of, is_required, item_schemas
+from holon_actors.util.values.deprecated_fields import get_field
 
 Schema = Mapping[str, Any]
 
@@ -322,7 +323,7 @@ def _found(fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
 def _entry(value: Any, keys: Collection[Any] | None, key: str) -> Any:
     """Return the entry of a value that has `keys`, or else its attribute, or `_ABSENT`."""
     if keys is None:
-        return getattr(value, key, _ABSENT)
+        return get_field(value, key, _ABSENT)
     return value[key] if key in keys else _ABSENT
 
 

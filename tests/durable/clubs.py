@@ -25,7 +25,14 @@ class Player(Table, table=True):
     name: str
     club_id: int | None = Field(default=None, foreign_key="club.id")
     club: Club | None = Relationship(back_populates="players")
+    shirts: list["Shirt"] = Relationship()
     _goals: int = PrivateAttr(default=0)
+
+
+class Shirt(Table, table=True):
+    id: int | None = Field(default=None, primary_key=True)
+    size: str
+    player_id: int | None = Field(default=None, foreign_key="player.id")
 
 
 values.allow_type(Club | Player)

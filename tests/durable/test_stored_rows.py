@@ -1,10 +1,12 @@
 """A stored row of SQLModel behaves like one whose session has closed."""
 
 import pickle
+from collections import Counter
 from collections.abc import Iterator
 
 import pytest
 from holon_transports import CodecError
+from holon_transports.codec._objects import sqlmodel
 from sqlalchemy import StaticPool
 from sqlalchemy.orm.exc import DetachedInstanceError
 from sqlmodel import Session, create_engine, select
@@ -12,7 +14,7 @@ from sqlmodel import Session, create_engine, select
 from holon_actors import flow, flows, needs, resource, testing
 from holon_actors.durable.codec import values
 from holon_actors.util.values.item_copies import snapshot
-from tests.durable.clubs import Club, Player, Table
+from tests.durable.clubs import Club, Player, Shirt, Table
 from tests.support.last_release import THIS_VERSION
 
 
@@ -196,3 +198,49 @@ def test_the_copy_of_a_reply_has_the_fields_that_a_commit_has_expired(db):
     db.add(club)
     db.commit()
     assert snapshot(club, is_reply=True).model_dump() == {"id": 2, "name": "United", "city": "Bonn"}
+
+
+def load_team(db):
+    """Return three players of one club. The club, its players and their shirts are loaded."""
+    db.get(Club, 1).players += [Player(name=name, shirts=[Shirt(size="M")]) for name in "BC"]
+    db.commit()
+    club = db.get(Club, 1)
+    players = list(club.players)
+    assert all(player.club.name and len(player.shirts) < 2 for player in players)
+    assert [shirt.size for player in players for shirt in player.shirts] == ["M", "M"]
+    db.close()
+    return players
+
+
+DISTANT_CHANGES = {
+    "a column": lambda player: setattr(player.shirts[0], "size", "L"),
+    "an added row": lambda player: player.shirts.append(Shirt(size="L")),
+    "a removed row": lambda player: player.shirts.clear(),
+}
+
+
+@pytest.mark.parametrize("change", DISTANT_CHANGES.values(), ids=DISTANT_CHANGES)
+def test_a_change_several_relationships_away_is_refused(db, change):
+    first, second, _ = load_team(db)
+    change(second)
+    for row in (first, first.club):
+        with pytest.raises(CodecError, match=r"lead to a (Shirt|Player) with unsaved changes"):
+            stored(row)
+
+
+def test_rows_that_lead_to_each_other_may_be_stored_together_with_their_changes(db):
+    players = load_team(db)
+    for player in players:
+        player.name = "Pat"
+    players.append(Player(name="Pat", club=players[0].club, club_id=1))
+    db.add_all(stored(players))
+    db.commit()
+    assert db.exec(select(Player.name).where(Player.club_id == 1)).all() == ["Pat"] * 4
+
+
+def test_each_related_row_is_checked_once_for_a_list(db, monkeypatch):
+    players = load_team(db)
+    checked = []
+    monkeypatch.setattr(sqlmodel, "_is_changed", lambda state, _: checked.append(state.class_))
+    stored(players)
+    assert Counter(checked) == {Club: 1, Shirt: 2}

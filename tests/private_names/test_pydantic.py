@@ -12,10 +12,6 @@ from pydantic_core import SchemaValidator, core_schema
 
 from holon_actors.typed_values.pydantic_private import build_serializer, build_validator
 
-pytestmark = pytest.mark.skipif(
-    tuple(map(int, VERSION.split(".")[:2])) < (2, 13), reason="it lacks the parameter"
-)
-
 
 class Order(BaseModel):
     amount: int

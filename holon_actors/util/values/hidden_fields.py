@@ -24,6 +24,7 @@ from functools import lru_cache
 from typing import Any, Literal, NamedTuple, Optional
 
 from holon_actors.util.values.core_schemas import schemas_in
+from holon_actors.util.values.deprecated_fields import get_field
 from holon_actors.util.values.secret_types import MASK, SecretType, secret_type
 
 Audience = Literal["caller", "operator"]
@@ -31,6 +32,7 @@ Audience = Literal["caller", "operator"]
 _STRUCT_SCHEMA_TYPES = ("model", "dataclass")
 
 # The most characters of serializer output, as JSON, that are stored with one value.
+_ABSENT = object()
 _STORED_OUTPUT_MAX = 64 * 1024
 
 
@@ -147,11 +149,11 @@ class HiddenFields:
     def _may_reveal(self, value: Any, name: str) -> bool:
         """Return whether the serializer output under `name` may contain a `repr=False` field."""
         if not self._is_serialized_whole:
-            source = getattr(value, name)
+            source = get_field(value, name)
         elif self.not_in_repr and name in _declared_fields(type(value)):
             # Assume that this output comes from the field of the same name. Otherwise one field
             # with `repr=False` would hide the whole struct.
-            source = getattr(value, name)
+            source = get_field(value, name)
         else:
             source = value
         for cls in _struct_classes_in_value(source, set(), is_deep=True):
@@ -168,7 +170,7 @@ class HiddenFields:
         """
         outputs = {}
         for name, hinted in self.hinted.items():
-            field = getattr(model, name, None)
+            field = get_field(model, name, None)
             if type(field) is list and set(hinted).issuperset(map(type, field)):
                 continue  # This is the usual case, and needs no walk in Python.
             classes = _struct_classes_in_value(field, set(), is_deep=False)
@@ -210,7 +212,7 @@ def _struct_classes_in_value(value: Any, visited_ids: set[int], *, is_deep: bool
         children = value
     elif _is_struct_class(cls):
         yield cls
-        children = [getattr(value, name, None) for name in _declared_fields(cls) if is_deep]
+        children = [get_field(value, name, None) for name in _declared_fields(cls) if is_deep]
     for child in children:
         yield from _struct_classes_in_value(child, visited_ids, is_deep=is_deep)
 
@@ -313,7 +315,8 @@ def shown_fields(value: Any, audience: Audience = "caller") -> dict[str, Any]:
     If a serializer raises, a caller gets its error, and an operator gets masks.
     """
     cls: type = type(value)
-    fields = {name: getattr(value, name) for name in _declared_fields(cls) if hasattr(value, name)}
+    fields = {name: get_field(value, name, _ABSENT) for name in _declared_fields(cls)}
+    fields = {name: field for name, field in fields.items() if field is not _ABSENT}
     fields |= getattr(value, "__pydantic_extra__", None) or {}
     hidden = hidden_fields(cls)
     if hidden is None:

@@ -17,6 +17,7 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from holon_actors.util.values.core_schemas import schemas_in
+from holon_actors.util.values.deprecated_fields import get_field, set_field
 
 _ITEMS_MAX = 1_000_000  # how many items are read from a generator, which may be endless
 _LAZY = ("ValidatorIterator", "SerializationIterator", "LazyReader", "ValidatedCollection")
@@ -121,10 +122,10 @@ class _Replacer:
         self.has_other_iterators |= isinstance(value, Iterator)
         self.replaced(getattr(value, "__pydantic_extra__", None))
         for name in _field_names(value):
-            item = getattr(value, name, None)
+            item = get_field(value, name, None)
             new = self.replaced(item, is_field=True)
             if new is not item:
-                object.__setattr__(value, name, new)  # this also works for a frozen class
+                set_field(value, name, new)  # this also works for a frozen class
         return value
 
 

@@ -326,3 +326,25 @@ def test_an_untouched_field_is_converted_for_its_new_hint(hint, old, new):
     after = state(x=(make_dataclass("Named", [("name", str), ("value", hint)]), None))
     loaded = EntityType(entity(after, upgrade, version=2)).load(Name("Cart", "c"), data, 1)
     assert loaded.state.x.value == new
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_a_new_field_is_no_rename_of_one_that_the_last_writer_has_lacked(is_nested):
+    def deploy(*names):
+        profile = make_dataclass("Profile", [(name, str, "") for name in ("name", *names)])
+        outer = make_dataclass("Outer", [("profile", profile, field(default_factory=profile))])
+        return EntityType(entity(outer if is_nested else profile))
+
+    def rewrite(codec, data):
+        return codec.dump(*codec.load(Name("Cart", "c"), data, 1))
+
+    first = deploy("fax")
+    loaded = first.new_state()
+    getattr(loaded.state, "profile", loaded.state).fax = "555"
+    data = first.dump(*loaded)
+    with pytest.raises(StateUnreadable, match="renamed"):
+        rewrite(deploy("email"), data)
+    data = rewrite(deploy(), data)
+    data = rewrite(deploy("email"), data)
+    found = deploy("email", "fax").load(Name("Cart", "c"), data, 1).state
+    assert getattr(found, "profile", found).fax == "555"

@@ -12,15 +12,19 @@ from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
 from functools import lru_cache
+from itertools import repeat
 from pathlib import PurePath
 from types import UnionType
 from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get_origin
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
+from holon_transports.codec.classes.models import is_missing, is_missing_class
+
 from holon_actors.actors.kernel.ref import ActorRef, WrappedRef
 from holon_actors.durable.codec import hints_by_field
 from holon_actors.durable.entities.state.shared_objects import other_names
+from holon_actors.util.values.deprecated_fields import getter_of
 from holon_actors.util.values.item_copies import IMMUTABLE, has_computed_field
 
 CURE = (
@@ -42,6 +46,8 @@ _PYDANTIC_LEAVES = frozenset(
 def is_leaf(cls: type) -> bool:
     """Return whether the objects of a class cannot change, and have no parts that could."""
     if cls in _LEAVES or issubclass(cls, Enum | PurePath | ActorRef | WrappedRef):
+        return True
+    if is_missing_class(cls):
         return True
     names = {base.__name__ for base in cls.__mro__ if base.__module__.startswith("pydantic.")}
     return cls.__module__ == "ipaddress" or not names.isdisjoint(_PYDANTIC_LEAVES)
@@ -86,7 +92,7 @@ def list_parts(values: Iterable[Any]) -> list[Any]:
         if names is not None:
             if getattr(part, "__dict__", {}).keys() - names:
                 names = (*names, *other_names([part]))  # These are stored too.
-            parts += [getattr(part, name, None) for name in names]
+            parts += map(getter_of(cls), repeat(part), names, repeat(None))
         elif is_fixed_collection(cls):
             parts += part
         else:
@@ -97,7 +103,7 @@ def list_parts(values: Iterable[Any]) -> list[Any]:
 def find_mutable_hint(hint: Any, place: str, seen: tuple[Any, ...] = ()) -> str | None:
     """Return the first part of a hint that allows a mutable value, with its place."""
     cls = get_origin(hint) or hint
-    if cls in (Literal, None, ..., *seen) or isinstance(cls, TypeVar):
+    if cls in (Literal, None, ..., *seen) or isinstance(cls, TypeVar) or is_missing(cls):
         return None
     arguments = get_args(hint)[:1] if cls is Annotated else get_args(hint)
     parts = [(argument, place) for argument in arguments]

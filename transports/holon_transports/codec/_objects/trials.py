@@ -24,6 +24,7 @@ from hashlib import blake2b
 from itertools import repeat
 from typing import Any, TypeVar
 
+from holon_actors.util.values.deprecated_fields import get_field
 from holon_transports.codec._objects.attributes import DATA_DEPTH_MAX, attributes_of, is_data
 
 T = TypeVar("T")
@@ -141,7 +142,7 @@ class Trials:
         return self._construct(fields)
 
     def _fields_of(self, value: Any) -> dict[str, Any]:
-        return {name: getattr(value, name) for name in self._fields}
+        return {name: get_field(value, name) for name in self._fields}
 
     def _remembered(
         self, trial: Callable[[Any, dict[str, Any]], T], value: Any, attributes: dict[str, Any]

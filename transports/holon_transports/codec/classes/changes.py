@@ -4,7 +4,8 @@
 2. A field that the class lacks is ignored in a reply, and kept in a state. In a command it is
    ignored only if it has the writer's default.
 3. If the value has such a field and lacks another, that may be a rename, and it is refused.
-4. A field that a class declares as removed counts for neither 2 nor 3.
+4. A field that a class declares as removed counts for neither 2 nor 3. One that the writer of a
+   state has only kept does not count for 3, and its remarks list it as removed.
 5. A value that is read more than once gets no generated default.
 
 A writer tells its defaults and its removed fields in *remarks*. They follow the definition of the
@@ -126,16 +127,18 @@ class Change:
 
     def check_names(self, reading: Reading) -> None:
         """Raise `ClassChanged` if a field may have been renamed."""
-        if not (self.unknown and self._gained) or (reading.is_old and reading.is_repeated):
+        if not self._gained or (reading.is_old and reading.is_repeated):
             return
-        reason = _RENAMED.format(
-            lost=_quote(self.unknown),
-            gained=_quote(self._gained),
-            old=self.unknown[0],
-            new=self._gained[0],
-            dropped=self.unknown,
-        )
-        raise ClassChanged(reason, message=self._name, field=self.unknown[0])
+        lost = [field for field in self.unknown if field not in self.remarks.removed]
+        if lost:
+            reason = _RENAMED.format(
+                lost=_quote(lost),
+                gained=_quote(self._gained),
+                old=lost[0],
+                new=self._gained[0],
+                dropped=lost,
+            )
+            raise ClassChanged(reason, message=self._name, field=lost[0])
 
     def check_required(self, required: Collection[str]) -> None:
         """Raise `CodecError` if the value lacks one of these fields."""
