@@ -84,11 +84,20 @@ def details_text(entity: admin.EntityDetails, jobs: Sequence[JobInfo], width: in
             f"attempt {failure.attempts} of a {failure.kind}, retried at"
             f" {time_text(failure.retry_at)}: {failure.error}"
         )
+    unerased_text = None
+    no_state_text = "(none is stored)"
+    if entity.unerased_events or entity.unerased_entries:
+        no_state_text = "(deleted)"
+        unerased_text = (
+            f"{entity.unerased_events:,} events and {entity.unerased_entries:,} entries, which a"
+            " running host removes"
+        )
     values = {
         "type": entity.type,
         "key": entity.key,
         "version": entity.version or None,
-        "state": json_line(entity.state) if entity.version else "(none is stored)",
+        "state": json_line(entity.state) if entity.version else no_state_text,
+        "unerased": unerased_text,
         "owner": None if entity.owner is None else _host_text(entity.owner),
         "events": f"up to number {entity.events}" if entity.events else 0,
         "waiting": entity.waiting or None,

@@ -3,8 +3,8 @@
 A *load* restores a stored object. It calls the constructor with the stored fields, and code such as
 `__post_init__` then *derives* the other attributes again. That gives a wrong value if an attribute
 came from an `InitVar`, or if a field has changed since. A *trial* detects this: it constructs a
-copy from the fields, and compares it with the original. The stored bytes depend on the outcome, so
-these rules must not change.
+copy from the fields, and compares it with the original. That is a guess, as a constructor may have
+effects. It is frozen, because the stored bytes depend on the outcome.
 
 A trial runs the user's code, so it is kept rare. An object needs none if its constructor only sets
 its fields and it has no other attribute. For the rest, the outcome is remembered by a hash of the
