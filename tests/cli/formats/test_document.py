@@ -3,7 +3,10 @@
 import bz2
 import codecs
 import gzip
+import io
 import json
+import lzma
+import zipfile
 
 import pytest
 
@@ -53,14 +56,43 @@ def test_unicode_is_read_with_and_without_a_byte_order_mark(encoding):
         (codecs.BOM_UTF8 + '[1,\n"ö"]'.encode("cp1252"), "not UTF-8 at line 2"),
         ('["\u010a",\n"Köln"]'.encode("utf-16")[:-1], "at line 2: save it as UTF-8"),
         (b'[1,\n"\0"]', "NUL character at line 2: save it as UTF-8"),
-        (b"PK\x03\x04\x14\0\0\0", "workbook as CSV"),
-        (bz2.compress(b"[1]"), "save it as UTF-8"),
     ],
 )
 def test_other_encodings_are_refused_with_place_and_remedy(content, says):
     with pytest.raises(InputRejected) as caught:
         read(content)
     assert says in str(caught.value)
+
+
+def zip_of(*names):
+    content = io.BytesIO()
+    with zipfile.ZipFile(content, "w") as archive:
+        for name in names:
+            archive.writestr(name, "[1]")
+    return content.getvalue()
+
+
+BINARY = {
+    "zip": (lambda: zip_of("orders.json"), "a ZIP archive: unpack it"),
+    "empty zip": (zip_of, "a ZIP archive: unpack it"),
+    "zip in gzip": (lambda: gzip.compress(zip_of("orders.json")), "a ZIP archive"),
+    "xlsx": (lambda: zip_of("[Content_Types].xml", "xl/workbook.xml"), ".xlsx or .ods as CSV"),
+    "xls": (lambda: bytes.fromhex("d0cf11e0a1b11ae1") + bytes(16), "save the workbook as CSV"),
+    "bzip2": (lambda: bz2.compress(b"[1]"), "not with gzip: unpack it"),
+    "xz": (lambda: lzma.compress(b"[1]"), "not with gzip: unpack it"),
+    "SQLite": (lambda: b"SQLite format 3\0\x10\0", "export its data"),
+}
+
+
+@pytest.mark.parametrize(("make", "cure"), BINARY.values(), ids=BINARY)
+def test_a_binary_file_is_not_taken_for_text_in_another_encoding(make, cure):
+    with pytest.raises(InputRejected, match=cure) as caught:
+        read(make())
+    assert "UTF-8" not in str(caught.value)
+
+
+def test_a_text_that_starts_like_a_binary_format_is_read():
+    assert text_of(b"BZh,PAR1\n1,2\n", "--input", 100) == "BZh,PAR1\n1,2\n"
 
 
 def test_compressed_content_is_known_by_its_first_bytes():
