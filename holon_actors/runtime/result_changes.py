@@ -8,6 +8,9 @@ The *parts* of a value are its items or attributes, as they are stored. A field 
 has no such part is *computed*, like a property. Nothing declares what it depends on, so a
 *control* is encoded too: a copy of the result with its earlier parts. A field in which the control
 differs from the first encoding depends on a closed resource, and keeps its first encoding.
+
+This guess is frozen. The exact rule, to encode only once, would send null for an id that the commit
+generates.
 """
 
 from __future__ import annotations

@@ -8,6 +8,8 @@ still open then, so relationships and generated columns can load.
 
 By default a commit *expires* all rows, which then cannot be read. Holon flushes such a session
 itself, but only if a new row of it is returned.
+
+These rules are frozen with the second encoding: see `result_changes` for why it stays.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ before it, such as a check or an approval. But it may be meant as an endpoint to
 left it out would pass its health check and replace a working one. So the file has to say which.
 
 Steps are declared nowhere, so they are found by the names that a durable function uses. That guess
-can only stop a server from starting, and `http=` overrides it.
+is frozen. It can only stop a server from starting, and `http=` overrides it.
 """
 
 from __future__ import annotations

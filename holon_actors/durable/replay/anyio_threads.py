@@ -5,6 +5,8 @@ begins with a yield to the loop. The job's loop notices the call there, before a
 
 A job's code runs again in every replay, on an event loop that allows no threads (see `job_loop`).
 Within `inline_executor`, a function that is meant for a thread runs in place instead.
+
+This module reads anyio's frames, and is frozen. It stays because anyio has no hook for its threads.
 """
 
 from __future__ import annotations

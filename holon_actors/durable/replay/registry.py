@@ -14,6 +14,9 @@ In each case the engine runs a flow only if it has the labels that the flow requ
 An engine's *lease* is the row that shows other engines that it is alive, and its *peers* are all
 engines with a lease. A job's *head* is the row with its state. *Labels* name what an engine has,
 such as "gpu".
+
+One guess is frozen here: steps and children are found by the names that a durable function uses. It
+stays because nothing declares them.
 """
 
 from __future__ import annotations

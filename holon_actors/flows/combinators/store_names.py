@@ -4,6 +4,8 @@ A flow that was given a `name=` goes by that. A function goes by its own name in
 also by its module in a cache, where a namesake would get wrong results. All pipes are called "pipe"
 and all lambdas "<lambda>", so these get a digest of what they are made of. It is the same in each
 process with the same code.
+
+That digest is a frozen guess. It stays because shared stores hold entries under these names.
 """
 
 from __future__ import annotations

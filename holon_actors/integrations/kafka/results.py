@@ -7,6 +7,9 @@ A *dead letter* is a copy of a failed record, with the reason, for the dead-lett
 `Settled` is a message whose processing has ended, and a `Sent` is a record to write for it. The
 `origin` of a message is the pair of its `Partition` and its Kafka record. The session's *outbox* is
 the queue of the messages that wait to be written.
+
+One guess is frozen here: the word "key" in a broker's error is taken to mean that the topic needs a
+key. A wrong guess costs only one more write.
 """
 
 from __future__ import annotations
