@@ -7,6 +7,7 @@ The modules:
   frameworks, and `unresolved_hints` the hints that name nothing.
 - Before a flow runs: `authentication` and `bearer_tokens` identify the caller, and `parameters`
   matches the input. For clients, `request_models` decides which fields to send.
+- `same_origin` recognizes the requests of a server's own pages.
 - Idempotency keys: `idempotency`, and for a store `stored_answers` with `json_encoding`.
 - Other ways to run a call: `each` for a batch, and `jobs` for a durable flow.
 - Results: `delivery`, `large_results`, `returned_errors` and `response_adapters`.

@@ -283,10 +283,10 @@ class CurrentWork(InstanceHolder):
                     result = await later_steps
             if self._task is not task:
                 return  # The cell has abandoned this task: see `lifecycle.stop_limit`.
-            handler[0] = None
             self.answer(envelope, result)
             queue = self._queue
             for _ in range(dispatcher.batch):
+                handler[0] = None  # The tasks of the previous handler lose their message.
                 if self._flags != BUSY or not queue:
                     break
                 self._current = item = queue.popleft()
@@ -299,10 +299,8 @@ class CurrentWork(InstanceHolder):
                 message, sender, future = envelope
                 result = dispatcher.call_queued(cell, message, sender)
                 if result is not None and hasattr(result, "__await__"):
-                    handler = [cell]
-                    running_handler.set(handler)
+                    running_handler.set(handler := [cell])
                     result = await dispatcher.watched(cell, result)
-                    handler[0] = None
                     if self._task is not task:
                         return
                 elif dispatcher.times is not None:
@@ -312,10 +310,9 @@ class CurrentWork(InstanceHolder):
         except BaseException as raised:  # noqa: BLE001  # `failed` deals with any error.
             if self._task is not task:
                 return
-            is_cancelled = isinstance(raised, asyncio.CancelledError)
-            error = (
-                handling.explain_cancellation(cell, envelope, raised) if is_cancelled else raised
-            )
+            error = raised
+            if isinstance(raised, asyncio.CancelledError):
+                error = handling.explain_cancellation(cell, envelope, raised)
         finally:
             handler[0] = None
         self._after_task(envelope, error, special_item)
