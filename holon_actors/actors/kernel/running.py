@@ -162,7 +162,7 @@ def get_task_origin(cell: Cell) -> TaskOrigin | None:
 
 # While an async handler runs, this list holds its cell, and afterwards None. The tasks and threads
 # that the handler starts copy its context, and so see whether it has ended.
-running_handler: ContextVar[list[Cell | None] | None] = ContextVar("holon_handler", default=None)
+running_handler: ContextVar[list[Any] | None] = ContextVar("holon_handler", default=None)
 
 
 def owns_current_message(cell: Cell) -> bool:

@@ -258,7 +258,7 @@ class CurrentWork(InstanceHolder):
         # A marker, an own message or a traced message ends the task, and is left to `deliver`.
         special_item: Any = None
         task = self._task = current_task_of(self.system._loop)
-        handler: list[Cell | None] = [cell]
+        handler: list[Any] = [cell]
         running_handler.set(handler)
         try:
             dispatcher = self._dispatcher
