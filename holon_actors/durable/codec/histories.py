@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from holon_actors.util.values.date_classes import unfreeze
-from holon_actors.util.values.deprecated_fields import get_field, getter_of
+from holon_actors.util.values.deprecated_fields import getter_of
 
 ITEMS_MIN = 16  # A shorter list is reduced in each call.
 # A list is recognized by the item at this index. The first ones, such as a system prompt, may be
@@ -197,7 +197,8 @@ class _Snapshot:
             if names is None:
                 return cls in _IMMUTABLE or issubclass(cls, Enum | PurePath)
             self._note(_classes, value)
-            parts = self._note(_attributes(names, cls), value) if names else []
+            get_field = getter_of(value.__class__)
+            parts = self._note(_attributes(names, get_field), value) if names else []
         if depth_left <= 0:
             return False
         mutable_parts = (part for part in parts if type(part) not in _IMMUTABLE)
@@ -221,8 +222,8 @@ def _classes(objects: Iterable[Any]) -> Iterator[type]:
 
 
 @lru_cache(1024)
-def _attributes(names: tuple[str, ...], cls: type) -> Read:
-    if getter_of(cls) is not getattr:
+def _attributes(names: tuple[str, ...], get_field: Callable[..., Any]) -> Read:
+    if get_field is not getattr:
         return lambda objects: (get_field(owner, name) for owner in objects for name in names)
     get = attrgetter(*names)
     if len(names) == 1:
