@@ -19,7 +19,7 @@ import numpy as np
 import pytest
 from pydantic import AwareDatetime, BaseModel, Field, field_validator, model_validator
 
-from holon_actors import ActorSystem, StoredActor, handler
+from holon_actors import ActorSystem, StoredActor, StoredDict, handler
 from holon_actors.durable.admin import entity_queries
 from holon_actors.durable.connection import connect
 from holon_actors.storage.addresses import store_at
@@ -226,6 +226,7 @@ async def test_a_read_stores_a_random_choice_among_few_values(store, default, is
 CONSTANTS = [
     (list, list),
     (str, str),
+    (StoredDict[str, int], StoredDict[str, int]),
     (str, lambda: "free"),
     (Side, lambda: Side.LEFT),
     (list[list[int]], lambda: [[0, 0], [0, 0]]),
