@@ -102,10 +102,11 @@ class ResultNotJson(HolonError, TypeError):
 
 @wire_named("holon.Rejected")
 class Rejected(HolonError):
-    """Raise it in a flow to refuse a call and tell the caller why: HTTP 422, gRPC
+    """Raise it in a flow or a handler to refuse a call and tell the caller why: HTTP 422, gRPC
     `INVALID_ARGUMENT`. Also the base class of the other rejections.
 
-    The message reaches the caller. A rejection is retried only by a `retry_on` that names it.
+    The message reaches the caller, and an actor continues as if its `raises=` named the error. A
+    rejection is retried only by a `retry_on` that names it.
 
     `status`, from 400 to 499, replaces the HTTP status of the class, and `headers` are added to the
     HTTP response. Both are attributes too. gRPC ignores them. Raises `ValueError` for another

@@ -68,7 +68,7 @@ class WorkerEngine:
 
     def entity_types(self) -> list[str]:
         """Return the names of the entities that the engine hosts."""
-        return sorted(self.engine._entities.types)
+        return sorted(self.engine._stored_classes)
 
     def engine_id(self) -> str | None:
         """Return the id under which the engine has joined the others, or None."""

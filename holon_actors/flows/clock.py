@@ -29,7 +29,7 @@ Clock = Callable[[], float]  # returns the seconds since 1970
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
-# The store's clock. It is set while a step or an entity runs on a durable engine.
+# The store's clock. It is set while a step of a job or a stored actor runs.
 store_clock: ContextVar[Clock | None] = ContextVar("holon_store_clock", default=None)
 # The clock of a durable function, which tells the same times in every replay.
 function_clock: ContextVar[Clock | None] = ContextVar("holon_function_clock", default=None)
@@ -42,8 +42,8 @@ def now() -> datetime:
     follows the clock of a `TestEngine`.
 
     In a durable function it is when the latest step or wait ended, or else when the job first
-    started, and so the same in every replay. In steps and entities it is the time of the store.
-    Elsewhere it is that of the open `TestEngine`, or of the system.
+    started, and so the same in every replay. In steps and stored actors it is the time of the
+    store. Elsewhere it is that of the open `TestEngine`, or of the system.
     """
     step = current_step.get()
     is_in_durable_function = step is not None and step.key is None

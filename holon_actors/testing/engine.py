@@ -13,7 +13,7 @@ from typing import Any
 
 from holon_actors.blocking._loop import Loop
 from holon_actors.blocking.durable import DurableEngine
-from holon_actors.durable import Entity, Schedule
+from holon_actors.durable import Schedule, StoredActor
 from holon_actors.durable.testing import Call, DrivenEngine, WaitingThread, current_attempt
 from holon_actors.flows.durations import Duration
 from holon_actors.serving.catalog import Flows
@@ -66,7 +66,7 @@ class TestEngine(DrivenEngine):
         flows: Flows = (),
         schedules: Schedule | Iterable[Schedule] = (),
         *,
-        entities: Iterable[type[Entity[Any]]] = (),
+        entities: Iterable[type[StoredActor[Any]]] = (),
         start: datetime | None = None,
         **settings: Any,
     ) -> None:

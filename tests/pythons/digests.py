@@ -17,7 +17,7 @@ from holon_actors.distributed.client.input_digests import digests_of
 from holon_actors.durable import Entity
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.digests import value_digest
-from holon_actors.durable.entities.state.codec import EntityType
+from holon_actors.durable.stored import make_codec
 from holon_actors.flows.fingerprints.fingerprint import fingerprint_of
 
 Cents = NewType("Cents", int)
@@ -144,7 +144,7 @@ VALUES = [
 
 def report() -> str:
     """Return one line for each digest."""
-    ledger = EntityType(Ledger)
+    ledger = make_codec(Ledger)
     lines = [f"state {ledger.dump(Books(), {}).hex()}"]
     lines += [f"flow {each.meta.name} {fingerprint_of(each)}" for each in FLOWS]
     lines += [f"function {value_digest(each).hex()}" for each in FUNCTIONS]

@@ -1,10 +1,10 @@
 """Converts exceptions of handlers to values for the wire, and back on the asker's node.
 
-An exception keeps its type if both nodes know it: errors of Holon, built-in ones, and classes
-marked by `register_error`. Any other becomes a `RemoteError` with the name of the type, the text
-and the traceback, except that a `Rejected` becomes its nearest built-in class. That also holds for
-its causes, and for the members of a group. Data from a peer never causes the constructor of an
-exception to run, or a module to be imported.
+An exception keeps its type if both nodes know it: errors of Holon, built-in ones, and classes that
+`register_error` or a `raises=` declares. Any other becomes a `RemoteError` with the name of the
+type, the text and the traceback, except that a `Rejected` becomes its nearest built-in class. That
+also holds for its causes, and for the members of a group. Data from a peer never causes the
+constructor of an exception to run, or a module to be imported.
 
 An exception is sent in two forms at once. The *summary* has its class, its plain arguments, and its
 plain attributes, which are called *facts* here. Releases up to 0.3 read and send only that. The
@@ -26,6 +26,7 @@ from holon_transports.codec import dumps, loads
 
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.handlers import is_in_any_raises
 from holon_actors.actors.remote.error_classes import STAND_IN, has_lineage, identity_of
 from holon_actors.actors.remote.error_details import DETAILS, ErrorDetails, Reader, Writer
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
@@ -124,8 +125,7 @@ class _Writer(Writer):
 
     def _is_kept(self, error: BaseException, name: str) -> bool:
         """Leave out what Holon has noted on an exception for this process."""
-        is_registered = "__holon_error__" in vars(_sent_class(error))
-        if is_registered:
+        if _is_declared(_sent_class(error)):
             return not name.startswith(("_holon", "__"))
         return not name.startswith("_")
 
@@ -261,8 +261,11 @@ def _wire_name(cls: type[BaseException]) -> str | None:
     """Return the name by which other nodes find a class, or None if it does not keep its type."""
     if cls.__module__ == "builtins":
         return cls.__name__ if cls.__name__ in _BUILTINS else None
-    keeps_its_type = issubclass(cls, HolonError) or "__holon_error__" in cls.__dict__
-    return stable_name(cls) if keeps_its_type else None
+    return stable_name(cls) if issubclass(cls, HolonError) or _is_declared(cls) else None
+
+
+def _is_declared(cls: type[BaseException]) -> bool:
+    return "__holon_error__" in vars(cls) or is_in_any_raises(cls)
 
 
 def _find(name: str, identity: list[list[Any]] | None = None) -> type[BaseException] | None:

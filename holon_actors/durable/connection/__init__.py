@@ -3,7 +3,6 @@
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.connection import idling
-from holon_actors.durable.connection.current import shared_system
 from holon_actors.durable.connection.idling import (
     Cancellable,
     Idle,
@@ -57,6 +56,5 @@ __all__ = [
     "idling",
     "is_renewal",
     "renewed_lease",
-    "shared_system",
     "wake_times",
 ]

@@ -9,10 +9,10 @@ that an ask without an id was applied, and is needed only while its caller may r
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
-from holon_actors.durable.connection import Idle, StoreConnection
+from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Name, entity_layouts, keys, pack, unpack
 from holon_actors.storage.store import Range, Row, Write
 
@@ -66,14 +66,10 @@ def _plan_deletion_of_entries(connection: StoreConnection, row: Row) -> Write:
     return Write(row.key, row.stamp, connection.new_row_version(), value, clears=[(prefix, end)])
 
 
-async def delete_expired(
-    connection: StoreConnection, retention_s: float, is_first: Callable[[], bool]
-) -> float | Idle:
-    """Delete expired ids and marks, and the histories of deleted entities. Only the entity host for
-    which `is_first` is true does so. Returns the seconds until the next call.
+async def delete_expired(connection: StoreConnection, retention_s: float) -> bool:
+    """Delete some expired ids and marks, and removed events and entries. Return True if more may
+    be left.
     """
-    if not is_first():
-        return Idle(1.0)
     now = connection.now()
     timers = [entity_layouts.MARKS, entity_layouts.ID_EXPIRIES]
     ranges = [keys.until(prefix, now, _EXPIRED_PAGE) for prefix in timers]
@@ -87,8 +83,7 @@ async def delete_expired(
         writes.append(await deletion_of_events(connection, row))
     writes += [_plan_deletion_of_entries(connection, row) for row in tables]
     await asyncio.gather(*(connection.write(write) for write in writes))
-    has_more = histories or tables or _EXPIRED_PAGE in (len(marks), len(ids))
-    return 0.0 if has_more else Idle(1.0, timers=timers)
+    return bool(histories or tables) or _EXPIRED_PAGE in (len(marks), len(ids))
 
 
 async def _expiry_of_marks(connection: StoreConnection, first: Row, end: bytes) -> Write:

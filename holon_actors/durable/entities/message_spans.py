@@ -1,4 +1,4 @@
-"""The span of a message of an entity, or of a reminder of a stored actor.
+"""The span of a stored message, or of a reminder.
 
 Nothing here is called while no traces are recorded.
 """
@@ -14,7 +14,7 @@ from holon_actors.telemetry.application_spans import restore_span, show_span
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace
 
-Delivery = Literal["ask", "message", "reminder"]
+Delivery = Literal["message", "reminder"]
 
 
 class MessageSpan:

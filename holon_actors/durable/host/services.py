@@ -193,20 +193,22 @@ class Report:
             with reported_to_sentry(paused, head.flow, head.id):
                 text = "job %r is paused (%s): %s" + see_manual(JobPaused)
                 _log.warning(text, head.id, head.pause_reason, head.error)
-        elif head.stopped_at is not None:
+        elif head.stopped_at is not None and head.status != "failed":  # See `job_failed`.
             self.finished[head.flow, head.status] += 1
 
     def job_failed(self, head: Head, outcome: Outcome, raised: Mapping[str, BaseException]) -> None:
-        """Log the error of a job. Unless it is among those that were `raised` in this process, its
-        traceback is only text, in a note.
+        """Count a job and log its error. Unless that is among those that were `raised` in this
+        process, its traceback is only text, in a note.
         """
         error = raised.get(error_text(outcome.data))
         if error is None:
             error = load_error(outcome.data)
         message = "job %r of flow %r has failed: %r", head.id, head.flow, short_text(head.error)
         if isinstance(error, Rejected):
+            self.finished[head.flow, "rejected"] += 1
             _log.info(*message)
             return
+        self.finished[head.flow, "failed"] += 1
         with reported_to_sentry(error, head.flow, head.id) as exc_info:
             if is_logged(error, head.id):
                 _log.info(*message)

@@ -67,6 +67,7 @@ from holon_actors.durable.rows.key_queues import (
 )
 from holon_actors.durable.rows.layouts import (
     HOLON_VERSION,
+    TRUE_VERSION,
     EngineProcess,
     Event,
     Head,
@@ -124,6 +125,7 @@ __all__ = [
     "SCHEDULING",
     "SECOND",
     "SEED_BYTES",
+    "TRUE_VERSION",
     "DeadLetter",
     "EngineProcess",
     "EntityHead",

@@ -8,7 +8,7 @@ has to do.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Collection, Container, Iterable, Sequence
 from typing import Any
 
 from holon_actors.durable.rows import keys
@@ -32,6 +32,8 @@ class Peers:
     GROUPS = "groups"  # The consumer groups whose records become jobs here, by the flow's name.
     FULL = "full"  # The engine had no free slot at its last renewal.
     DRAINING = "draining"  # The engine is shutting down, and takes no further job.
+    STORED = "stored"  # The version of each class of stored actors that the engine hosts, by name.
+    OLD_ENTITIES = "entities"  # An engine up to 0.15.0 has this for the entities that it hosts.
     CONSUMER = "consumer"  # The lease is that of a `JobConsumer`, and not of an engine.
 
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
@@ -65,6 +67,17 @@ class Peers:
                     f"engine {lease.engine} runs Holon {lease.holon_version} on this store, and"
                     f" this release works only beside {oldest} or later: stop or upgrade that"
                     f" engine first. If it has crashed, its lease ends within {lease.lease_s:g} s"
+                )
+
+    def check_no_old_host(self, names: Collection[str]) -> None:
+        """Raise `ConfigError` if an engine up to 0.15.0 hosts one of some names as an entity."""
+        for lease in self.leases:
+            hosted = lease.capabilities.get(self.OLD_ENTITIES, {}).get("versions", ())
+            if shared_names := ", ".join(name for name in hosted if name in names):
+                raise ConfigError(
+                    f"engine {lease.engine} hosts {shared_names} with Holon {lease.holon_version},"
+                    " and both would run the same keys: stop all old hosts of entities first. If it"
+                    f" has crashed, its lease ends within {lease.lease_s:g} s"
                 )
 
     def has(self, flow: str) -> bool:

@@ -1,7 +1,7 @@
 """Decides whom a commit has to wake, and how often a writer may notify.
 
 Engines and callers find changes by polling. A notification only makes them poll sooner. It says
-which *topics* a commit has touched: jobs, results, output or entities. In format 1 of the store it
+which *topics* a commit has touched: jobs, results, output or sends. In format 1 of the store it
 has eight bits, the *signals*: the low four are the topics, and the high four mark them as *busy*.
 
 A writer that has used up its rate announces that it is busy, and then sends nothing for `BUSY_S`.
@@ -19,11 +19,11 @@ from holon_actors.storage.store import ABSENT, Write
 JOBS = 1  # an engine may have something to claim, to wake, or to wait for
 RESULTS = 2  # a job has finished or paused
 OUTPUT = 4  # a job has new output, or a mailbox has a new message
-ENTITIES = 8
+SENDS = 8  # a caller has stored a message for a key
 
 BUSY_S = 0.2
 
-_TOPICS = (JOBS, RESULTS, OUTPUT, ENTITIES)
+_TOPICS = (JOBS, RESULTS, OUTPUT, SENDS)
 _BUSY_SHIFT = 4
 _GAP_S = 0.02  # The average time between two notifications of one writer for one topic.
 _BURST_S = 10 * _GAP_S  # A burst of about ten events does not count as too frequent.
@@ -42,8 +42,8 @@ _FOR_ENGINES = (
 _BY_FIRST_BYTE = {
     **{prefix[0]: JOBS for prefix in _FOR_ENGINES},
     keys.EXPIRIES[0]: RESULTS,
-    entity_layouts.timers("")[0]: ENTITIES,
 }
+_MARKERS = entity_layouts.timers("")[:1]
 _PAUSED = keys.listed("paused")
 _OUTPUT_STATE = b"\x00hs"  # the end of every `output_rows.state_key`
 # Engines are woken when a row under one of these prefixes is created or deleted.
@@ -64,6 +64,9 @@ def topics_of(applied: Iterable[Write]) -> int:
         for key, _ in write.puts:
             if key[0] in _BY_FIRST_BYTE:
                 topics |= _BY_FIRST_BYTE[key[0]]
+            elif key.startswith(_MARKERS):
+                # A key sets the alarms of its reminders, and nudges its recipients, by itself.
+                topics |= 0 if write.key.startswith(entity_layouts.HEADS) else SENDS
             elif key.endswith(_OUTPUT_STATE):
                 topics |= OUTPUT
             elif key.startswith(_PAUSED):

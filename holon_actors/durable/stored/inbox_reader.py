@@ -176,6 +176,8 @@ class InboxReader:
         if instance is None or instance.stashed is not None or key.error is not None:
             return
         host = key.states.host
+        if not key.states.allows_work:
+            return
         if key.writes.rows.find_runnable() is None or not host.ownership.accepts(key.name.key):
             return
         if instance.cell.stop_reason is None:

@@ -20,6 +20,7 @@ from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.keyed.stored_messages import RAISED_BY_HANDLER
+from holon_actors.durable.codec import dump_error
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.stored.core.transactions import Transactions
 from holon_actors.durable.stored.core.writes import Release
@@ -64,10 +65,13 @@ class HeldReply(DeferredReply):
 class HeldError:
     """Stands for the future of an ask whose handler has raised, and passes the error on later."""
 
-    __slots__ = ("_has_error", "_has_id", "_reply", "_transactions")
+    __slots__ = ("_has_error", "_has_id", "_is_encoded", "_reply", "_transactions")
 
-    def __init__(self, reply: Any, transactions: Transactions, *, has_id: bool) -> None:
+    def __init__(
+        self, reply: Any, transactions: Transactions, *, has_id: bool, is_encoded: bool
+    ) -> None:
         self._has_id = has_id
+        self._is_encoded = is_encoded  # See `EncodedAsk`.
         self._reply = reply
         self._transactions = transactions
         self._has_error = False
@@ -84,6 +88,9 @@ class HeldError:
         hold(error, partial(self._release, error))
 
     def _release(self, error: BaseException, refusal: BaseException | None) -> None:
+        if self._is_encoded and refusal is None and not self._reply.done():
+            self._reply.set_result([dump_error(error)])
+            return
         if self._has_id and refusal is None and isinstance(error, _LIKE_REFUSALS):
             setattr(error, RAISED_BY_HANDLER, True)
         reject(self._reply, refusal or error)

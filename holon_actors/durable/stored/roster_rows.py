@@ -12,6 +12,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import astuple, fields
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.keyed.core.entries import (
@@ -21,7 +22,7 @@ from holon_actors.actors.keyed.core.entries import (
     StoreIdentity,
     choose_contacts,
 )
-from holon_actors.durable.connection import Cancellable, Idle, idling
+from holon_actors.durable.connection import Cancellable, Idle, StoreConnection, connect, idling
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import keys, pack, unpack
 from holon_actors.storage.addresses import store_at
@@ -46,10 +47,12 @@ class StoredRoster:
         self.on_use: Callable[[], None] = lambda: None
         self.takeover_at = -math.inf  # By the store's clock.
         self.is_at = store.is_at
+        self.close = store.close
         self._store = store
         self._connection = store.connection
         self._entries: Mapping[int, Listed] = {}
         self._changed_version: int | None = None
+        self._own_numbers: set[int] = set()  # A private store shows no other entries.
 
     async def read(self) -> Mapping[int, Listed]:
         """See `RosterRows`."""
@@ -62,7 +65,11 @@ class StoredRoster:
                 return self._entries
         changed, entries = (await connection.read([_CHANGED, _ENTRIES])).rows
         self.identity = identify_copy(connection.store)
-        self._entries = decode_entries(entries)
+        self._entries = {
+            number: listed
+            for number, listed in decode_entries(entries).items()
+            if self.is_shared or number in self._own_numbers
+        }
         self._changed_version = _get_version(changed)
         return self._entries
 
@@ -80,7 +87,10 @@ class StoredRoster:
 
     def draw_number(self) -> int:
         """See `RosterRows`."""
-        return 1 << _NUMBER_BITS | self._connection.rng.getrandbits(_NUMBER_BITS)
+        number = 1 << _NUMBER_BITS | self._connection.rng.getrandbits(_NUMBER_BITS)
+        if not self.is_shared:
+            self._own_numbers.add(number)
+        return number
 
     def park(self, since_s: float, wake: Callable[[], None]) -> Cancellable | None:
         """See `RosterRows`."""
@@ -102,6 +112,11 @@ class StoredHostListing:
     def __init__(self, address: Any) -> None:
         self._store = store_at(address, create=False)
         self._is_own = self._store is not address
+
+    @cached_property
+    def connection(self) -> StoreConnection:
+        """The connection for the client's sends, on its event loop."""
+        return connect(self._store)
 
     async def list_hosts(self, name: str) -> dict[str, str]:
         """See `HostListing`."""

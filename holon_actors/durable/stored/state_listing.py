@@ -14,7 +14,6 @@ from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.actors.keyed.stored_messages import ListStates, StatePage
 from holon_actors.durable.codec import values
 from holon_actors.durable.entities import allow_classes_of
-from holon_actors.durable.stored.actor import StoredActor
 from holon_actors.durable.stored.history_reading import ask_any_host
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import require
@@ -32,7 +31,7 @@ class StateListing:
         if not ref._is_storable:
             raise ConfigError(f"list({cls.__name__}): only the keys of a StoredActor are stored")
         if not isinstance(cls, str):
-            allow_classes_of(cls, StoredActor)
+            allow_classes_of(cls)
         self._ref = ref
         # A member of a `StrEnum` would be sent with its class.
         self._prefix = str.__str__(prefix)

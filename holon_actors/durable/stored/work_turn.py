@@ -203,8 +203,7 @@ class WorkTurn:
     def _supervise(self, error: Exception) -> None:
         """Restart the actor as for any message, unless the error is one that it expects."""
         is_expected = is_declared_error(type(self._instance.actor), self.message, error)
-        is_refusal = isinstance(error, Rejected) and self.work.reminder is None
-        if not (is_expected or is_refusal or isinstance(error, MessageUnhandled)):
+        if not (is_expected or isinstance(error, MessageUnhandled)):
             self._instance.restart(self.message, error)
 
     def _note_unreadable(self, error: Exception) -> None:

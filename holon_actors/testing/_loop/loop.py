@@ -76,7 +76,7 @@ class SimLoop(VirtualTimeLoop):
     holon_platform: Any  # the platform of actor systems on this loop
     # Durable engines find their `Idlers` by this. See `holon_actors.durable.connection.idling`.
     holon_idlers_of: Callable[[object], Idlers | None]
-    # Entity hosts report to these. See `holon_actors.durable.entities.owner.turn_services`.
+    # The stored actors of engines report to these.
     holon_on_entity_message: Callable[[object, object], None]
     holon_on_entity_failure: Callable[[object, str, Exception], None]
 

@@ -29,9 +29,10 @@ from holon_actors import (
     register_message,
 )
 from holon_actors.actors.kernel.handler_messages import converted
+from holon_actors.durable import stored
 from holon_actors.durable.admin import check_jobs
 from holon_actors.durable.codec import request_digest, value_digest, values, wire_digest
-from holon_actors.durable.entities import EntityType
+from holon_actors.durable.entities import StateCodec
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
 from tests.durable.kit import durable, simulated
@@ -115,11 +116,11 @@ def make_class(name: str, kind: str, version: Version) -> type:
     return register_message(cls, removed=version.removed)
 
 
-def make_codec(state_class: type) -> EntityType:
-    return EntityType(types.new_class("Shop", (Entity[state_class],)))
+def make_codec(state_class: type) -> StateCodec:
+    return stored.make_codec(types.new_class("Shop", (Entity[state_class],)))
 
 
-def make_outer_codec(cls: type) -> tuple[EntityType, type]:
+def make_outer_codec(cls: type) -> tuple[StateCodec, type]:
     outer = dataclasses.make_dataclass("Outer", [("items", list[cls] | None, None)])
     return make_codec(outer), outer
 

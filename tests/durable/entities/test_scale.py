@@ -9,8 +9,8 @@ import weakref
 import pytest
 
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.entities.state.codec import EntityType
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name
+from holon_actors.durable.stored import make_codec
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.bank import Account, Balance, Deposit, Read, action, log_of
 from tests.durable.kit import simulated
@@ -20,7 +20,7 @@ from tests.support.waiting import until
 
 async def fill(store, first, last):
     """Store accounts that have 1 each, and whose keys are numbers."""
-    state = EntityType(Account).dump(Balance(1), {})
+    state = make_codec(Account).dump(Balance(1), {})
     for start in range(first, last, 10_000):
         names = [Name("Account", str(key)) for key in range(start, min(start + 10_000, last))]
         (key, value), *rows = (

@@ -15,8 +15,9 @@ from pydantic import BaseModel, Field
 from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX, EntityType
+from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX
 from holon_actors.durable.rows import Name
+from holon_actors.durable.stored import make_codec
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
 
@@ -260,8 +261,8 @@ def upgraded(hint, change, **fields):
         return stored
 
     made = state(x=(hint, None), y=(hint, None))
-    data = EntityType(entity(made)).dump(made(**fields), {})
-    return EntityType(entity(made, upgrade, version=2)).load(Name("Cart", "c"), data, 1).state
+    data = make_codec(entity(made)).dump(made(**fields), {})
+    return make_codec(entity(made, upgrade, version=2)).load(Name("Cart", "c"), data, 1).state
 
 
 @pytest.mark.parametrize(
@@ -303,9 +304,9 @@ def test_an_item_that_an_upgrade_leaves_alone_is_validated_for_a_new_hint_of_its
         return stored
 
     line, old = with_lines(int)
-    data = EntityType(entity(old)).dump(old([line(2)]), {})
+    data = make_codec(entity(old)).dump(old([line(2)]), {})
     line, new = with_lines(Decimal)
-    found = EntityType(entity(new, upgrade, version=2)).load(Name("Cart", "c"), data, 1).state
+    found = make_codec(entity(new, upgrade, version=2)).load(Name("Cart", "c"), data, 1).state
     assert [(type(each), type(each.price)) for each in found.lines] == [(line, Decimal)] * 2
 
 
@@ -322,9 +323,9 @@ def test_an_untouched_field_is_converted_for_its_new_hint(hint, old, new):
         return {"x": stored["x"] | {"name": "new"}}
 
     before = state(x=(dict[str, Any], None))
-    data = EntityType(entity(before)).dump(before({"name": "old", "value": old}), {})
+    data = make_codec(entity(before)).dump(before({"name": "old", "value": old}), {})
     after = state(x=(make_dataclass("Named", [("name", str), ("value", hint)]), None))
-    loaded = EntityType(entity(after, upgrade, version=2)).load(Name("Cart", "c"), data, 1)
+    loaded = make_codec(entity(after, upgrade, version=2)).load(Name("Cart", "c"), data, 1)
     assert loaded.state.x.value == new
 
 
@@ -333,7 +334,7 @@ def test_a_new_field_is_no_rename_of_one_that_the_last_writer_has_lacked(is_nest
     def deploy(*names):
         profile = make_dataclass("Profile", [(name, str, "") for name in ("name", *names)])
         outer = make_dataclass("Outer", [("profile", profile, field(default_factory=profile))])
-        return EntityType(entity(outer if is_nested else profile))
+        return make_codec(entity(outer if is_nested else profile))
 
     def rewrite(codec, data):
         return codec.dump(*codec.load(Name("Cart", "c"), data, 1))

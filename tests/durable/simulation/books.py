@@ -116,7 +116,7 @@ class Book(Entity[Pages]):
 
     def note(self, tag, *_):
         """Notes each run, committed or not. In `Slow` it takes `number` seconds."""
-        self.library.runs[tag].append(self._entity_version)
+        self.library.runs[tag].append(self._state_version)
         return self.add(tag)
 
     def poison(self, tag, *_):

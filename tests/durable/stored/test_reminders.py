@@ -5,7 +5,7 @@ import itertools
 
 import pytest
 
-from holon_actors import ConfigError, Priority, Rejected, handler
+from holon_actors import ConfigError, Priority, Rejected, flows, handler
 from holon_actors.durable.admin import drop_messages, replay_dead_letters
 from holon_actors.durable.stored import work_turn
 from tests.durable.stored.kit import Account, Meter, find_outcome, simulated
@@ -314,3 +314,24 @@ async def test_a_reminder_without_a_message_is_an_error_that_changes_nothing(ban
     error = await find_outcome(bank.ref(Hasty).ask(Hasty.plan_closing()))
     assert "call the handler on its class" in str(error)
     assert await bank.ref(Hasty).ask(Account.add(0)) == 3
+
+
+class Clock(Account):
+    def started(self):
+        self.started_at = flows.now().timestamp()
+
+    @handler
+    async def tell_times(self, fails: bool) -> list[float]:
+        if fails:
+            raise RuntimeError
+        return [self.started_at, flows.now().timestamp()]
+
+
+@simulated
+async def test_now_is_the_time_of_the_store_also_after_a_restart(bank):
+    await bank.host_all(Clock)
+    bank.sim.skew("a", offset=-3600)
+    await asyncio.sleep(60)
+    await find_outcome(bank.ref(Clock).ask(Clock.tell_times(True)))
+    times = await bank.ref(Clock).ask(Clock.tell_times(False))
+    assert times == pytest.approx([(await bank.connect().read([])).now] * 2, abs=5)

@@ -22,7 +22,6 @@ from holon_actors import (
     handler,
 )
 from holon_actors.durable import ValueTooLarge
-from holon_actors.durable.entities import EntityType
 from holon_actors.durable.stored import make_codec, state_dicts, state_pages
 from holon_actors.durable.stored.core import tables
 from tests.durable.stored.kit import find_outcome, simulated
@@ -364,7 +363,7 @@ def test_a_final_field_of_an_entry_is_judged_by_its_type():
 
 def test_an_entity_cannot_have_one():
     with pytest.raises(ConfigError, match="stored actor's state"):
-        EntityType(define_holder(StoredDict[str, int], base=Entity))
+        make_codec(define_holder(StoredDict[str, int], base=Entity))
 
 
 def test_outside_a_state_it_is_an_ordered_mapping_of_immutable_values():

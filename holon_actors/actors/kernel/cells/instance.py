@@ -123,7 +123,8 @@ class InstanceHolder(CellParts):
             generation = self._life.generation
             # The constructor runs in a copy of the context, so that it cannot change the caller's.
             kwargs = self._kwargs or {}
-            copy_context().run(call_as, cell, actor.__init__, *self._args, **kwargs)  # type: ignore[misc]
+            args = () if cls._holon_is_entity else self._args
+            copy_context().run(call_as, cell, actor.__init__, *args, **kwargs)  # type: ignore[misc]
             if self._life.generation != generation:
                 # The constructor blocked its thread for so long that another instance replaced it.
                 self.detach(actor)
@@ -245,7 +246,10 @@ class InstanceHolder(CellParts):
         context that is already in use, and the previous one may still be: by the code that is
         starting a task, or by a thread that the cell has given up waiting for.
         """
-        previous = self.system._context if self._context is None else self._context
+        previous = self._context
+        if previous is None:
+            shared = None if self._parent is None else self._parent.context_of_children
+            previous = self.system._context if shared is None else shared
         context = self._context = previous.copy()
         return context
 

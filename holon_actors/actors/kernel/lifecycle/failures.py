@@ -102,6 +102,8 @@ class Failures:
             return
         decision = self._decide(error)
         directive = self._make_feasible(decision.directive)
+        if was_starting and self._parent._reject_asks_of_start(cell, error):
+            directive = Directive.STOP
         self.report(error, message, directive)
         match directive:
             case Directive.RESUME:

@@ -55,7 +55,7 @@ class PathRef(ActorRef[Any]):
         return await self.now().ask(message, timeout, sender=sender)
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
-        await self.now().send(message, sender)
+        await self.now()._send_to_mailbox(message, sender)
 
     def stop(self, *, drain: bool = False) -> None:
         self.now().stop(drain=drain)
