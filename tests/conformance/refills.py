@@ -244,7 +244,7 @@ async def cluster_slices(refill, isolation, *, is_submitted=False):
 # --- engines ---
 
 
-async def calls(refill, isolation):
+async def engine_calls(refill, isolation):
     produce = function_flow(refill, isolation, max_concurrency=1)
     async with Engine() as engine:
         return await asyncio.gather(*(engine.submit(produce, number) for number in NUMBERS))

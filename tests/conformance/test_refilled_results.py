@@ -67,7 +67,7 @@ WAYS = {
     "cluster slices": Way(refills.cluster_slices, HOLDS),
     "submitted slices": Way(partial(refills.cluster_slices, is_submitted=True), HOLDS),
     "submitted jobs": Way(refills.cluster_jobs, HOLDS),
-    "engine calls": Way(refills.calls, LOCAL),
+    "engine calls": Way(refills.engine_calls, LOCAL),
     "engine stream": Way(refills.engine_stream, dict.fromkeys(STREAMED, Exemption.SAME_PROCESS)),
     "Redis": Way(refills.redis, CONSUMED, pytest.mark.services("redis"), ("redis_url",)),
     "Kafka": Way(refills.kafka, CONSUMED, pytest.mark.services("kafka"), ("bootstrap",)),

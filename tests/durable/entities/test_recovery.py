@@ -9,7 +9,6 @@ from holon_actors import ActorNotFound, blocking
 from holon_actors.durable import DurableEngine, Entity, PoisonMessage
 from holon_actors.durable.admin.dead_letters import list_dead_letters, replay_dead_letters
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities.owner import asks, inbox
 from holon_actors.durable.rows import Name, Stored, entity_layouts, keys, pack
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.bank import Account, Balance, Deposit, Read, action

@@ -7,7 +7,6 @@ import pytest
 
 from holon_actors import MailboxFull, flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.entities import router
 from tests.durable.bank import Account, Deposit
 from tests.durable.kit import simulated
 
