@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, cast
@@ -199,12 +199,12 @@ class Calls:
 
     # --- histories ---
 
-    def read_history(
+    def open_history(
         self, ref: UnboundRef, after: int, last: int | None, timeout: Duration | None
-    ) -> AsyncGenerator[tuple[int, Any], None]:
+    ) -> HistoryReading:
         """See `StoredRef.history`. This reads the store, and needs no host."""
         read_store = partial(self._read_page, Name(ref._type_name, ref.key))
-        return HistoryReading(ref, after, last, False, timeout, read_store).read_all()
+        return HistoryReading(ref, after, last, False, timeout, read_store)
 
     async def read_entity_history(
         self, ref: EntityRef, after: int

@@ -4,14 +4,13 @@ A job that is submitted in an `atomic()` block must exist only if the block comm
 in that database, the submit joins the transaction. Otherwise it is put off until all open
 transactions have committed.
 
-The *store* is the database in which Holon keeps jobs, which are runs of durable flows, and
-*entities*, which are actors with stored state. Events for jobs and messages to entities follow
-transactions in the same way as submits.
+The *store* is the database in which Holon keeps jobs, which are runs of durable flows, and stored
+actors. Events for jobs and sends to stored actors follow transactions in the same way as submits.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from functools import cache, partial
 from typing import Any, TypeVar
 
@@ -137,20 +136,18 @@ class _ProjectClient(_DirectClient):
     one.
     """
 
+    def _call_with(self, connection: Any, call: Callable[..., Coroutine[Any, Any, T]]) -> T:
+        return super()._call_with(_or_current(connection), call)
+
     def submit(self, *args: Any, connection: Any = None, **options: Any) -> Any:
+        # Without a connection, a submit would take a shortcut past `_call_with`.
         return super().submit(*args, connection=_or_current(connection), **options)
-
-    def submit_many(self, *args: Any, connection: Any = None, **options: Any) -> Any:
-        return super().submit_many(*args, connection=_or_current(connection), **options)
-
-    def send_event(self, *args: Any, connection: Any = None, **options: Any) -> bool:
-        return super().send_event(*args, connection=_or_current(connection), **options)
 
     def execute(self, flow_or_name: Any, data: Any = NO_INPUT, **options: Any) -> Any:
         return _DirectClient().execute(flow_or_name, data, **options)
 
-    def ref(self, entity: type[durable.Entity[Any]] | str, key: str) -> blocking.EntityRef:
-        return _ProjectRef.of(self._engine.ref(entity, key))
+    def _wrap_entity_ref(self, async_ref: durable.EntityRef) -> blocking.EntityRef:
+        return _ProjectRef.of(async_ref)
 
     def __repr__(self) -> str:
         return "<client of the project's store>"
