@@ -66,13 +66,17 @@ def load_file_name(target: str) -> str | None:
         return getattr(_load(_source_of(target)), "__file__", None)
 
 
-def public_values(target: str | None, packages: Iterable[str] = ()) -> list[Any]:
-    """Return the values of `load_public` for a file, and for all modules of packages."""
-    public = [] if target is None else [*load_public(target).values()]
+def load_namespaces(target: str | None, packages: Iterable[str] = ()) -> list[dict[str, Any]]:
+    """Return `load_public` for a file, and for each module of packages."""
+    namespaces = [] if target is None else [load_public(target)]
     for package in packages:
-        for name in modules_in(package):
-            public += load_public(name).values()
-    return public
+        namespaces += map(load_public, modules_in(package))
+    return namespaces
+
+
+def public_values(target: str | None, packages: Iterable[str] = ()) -> list[Any]:
+    """Return the values of `load_namespaces`."""
+    return [value for public in load_namespaces(target, packages) for value in public.values()]
 
 
 def modules_in(name: str) -> Iterator[str]:

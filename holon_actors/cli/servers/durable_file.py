@@ -19,7 +19,7 @@ from holon_actors.cli.servers.served_flows import (
     loaded_entities,
     loaded_schedules,
 )
-from holon_actors.durable import DurableEngine, Entity, Schedule
+from holon_actors.durable import DurableEngine, Schedule, StoredActor
 from holon_actors.durable.admin import is_same_flow, job_name_of
 from holon_actors.durable.client import check_can_be_job
 from holon_actors.durable.worker_engine import WorkerEngine
@@ -36,7 +36,7 @@ class DurableFile:
 
     flows: list[Flow[Any, Any]]
     schedules: list[Schedule]
-    entities: list[type[Entity[Any]]]
+    entities: list[type[StoredActor[Any]]]
     resources: tuple[Resource[Any], ...] = ()  # the resources that have `autouse`
     concurrency: int | None = None  # in place of the engine's default
     imported: Sequence[Flow[Any, Any]] = ()  # the flows that the file only imports

@@ -1,7 +1,8 @@
 """Finds the flows, tasks, schedules and entities that the workers of a Django project run.
 
-They are in the `tasks.py` of the installed apps. A worker serves some *queues*. A `@task` or a
-schedule may name its queue, and everything else belongs to the queue "default".
+They are in the `tasks.py` of the installed apps, which lists its stored actors in `holon_entities`.
+A worker serves some *queues*. A `@task` or a schedule may name its queue, and everything else
+belongs to the queue "default".
 
 The result is a `DurableFile`: all that `holon worker` would otherwise find in the one Python file
 that it is given.

@@ -34,8 +34,8 @@ def holon_durable_file(packages: Sequence[str]) -> DurableFile:
     has_work = project.flows or project.imported or project.schedules or project.entities
     if not has_work and not os.environ.get("HOLON_DJANGO_CELERY"):
         raise ConfigError(
-            "nothing to run: no installed app has a tasks.py with a flow, an entity, or a @task and"
-            " Holon's backend in the setting TASKS"
+            "nothing to run: no installed app has a tasks.py with a flow, an entity,"
+            " holon_entities, or a @task and Holon's backend in the setting TASKS"
         )
     connections.close_all()  # An import may have run queries.
     return project
