@@ -10,7 +10,6 @@ import pytest
 
 from holon_actors import AskDeadlock, AskTimeout, ConfigError, NotInHandler, flow
 from holon_actors.durable import DurableEngine, Entity, EntityRef
-from holon_actors.durable.entities.messages import MOVED
 from holon_actors.storage.store import StoreFailure
 from tests.durable.bank import Account, Balance, Deposit, action, log_of
 from tests.durable.kit import simulated
