@@ -125,6 +125,11 @@ class CountingStore(MemoryStore):
         return await super().commit(writes)
 
 
+def active_keys(engine, name="Account"):
+    """Return the keys of a name that an engine has in memory."""
+    return set(engine._stored_calls.caller.find_system()._keyed_actors.names[name].host.slots)
+
+
 async def all_rows(world):
     """Return the keys of all rows in the store."""
     (rows,) = (await world.sim.store().read([Range(b"", b"\xff")])).rows

@@ -5,13 +5,14 @@ overtake it. Reading the inbox before every ask would be slow. So each task reme
 it has sent, and only an ask that follows such a send first has the key work through its inbox.
 
 An ask does not wait for the backlog of other tasks. If one of them has sent to its key lately, the
-key only gets a short time for its inbox first. So a request normally sees the send of the one
+ask waits only while the key keeps up with its inbox. So a request normally sees the send of the one
 before it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
@@ -125,7 +126,9 @@ async def follow_sends(ref: KeyRef, message: object, timeout: Any) -> Any:
     sent = _find_open_sends(ref)
     is_recent = _recent.pop(recipient, False)
     if sent is None:
-        return await await_sends(ref, 0.0, message, timeout) if is_recent else timeout
+        if not is_recent:
+            return timeout
+        return await await_sends(ref, math.inf, message, timeout, is_brief=True)
     count = sent.count
     timeout = await await_sends(ref, sent.until, message, timeout)
     if sent.count == count and len(sent.followed) < _REMEMBERED_MAX:
@@ -133,7 +136,9 @@ async def follow_sends(ref: KeyRef, message: object, timeout: Any) -> Any:
     return timeout
 
 
-async def await_sends(ref: KeyRef, until: float, message: object, timeout: Any) -> Any:
+async def await_sends(
+    ref: KeyRef, until: float, message: object, timeout: Any, *, is_brief: bool = False
+) -> Any:
     """Like `follow_sends`, for the stored messages up to a time. Raises as the ask itself would."""
     limit = ref._get_default_limit() if timeout is None else timeout
     if type(limit) in DURATION_TYPES:
@@ -148,12 +153,12 @@ async def await_sends(ref: KeyRef, until: float, message: object, timeout: Any) 
         now = clock()
         left_s = (limit.extend(deadline, now) if is_extensible else deadline) - now
         time_left = None if is_extensible else max(left_s, _LAST_ATTEMPT_S)
-        if next_until is None:
+        if next_until is None or (is_brief and left_s < limit_s / 2):
             return time_left
         try:
             if left_s <= 0:
                 raise AskTimeout(ref.address, AwaitSends.__name__, limit_s, 0, "")
-            next_until = await ref.ask(AwaitSends(next_until, job), time_left)
+            next_until = await ref.ask(AwaitSends(next_until, job, is_brief), time_left)
         except AskTimeout as error:
             doing = "the caller's earlier sends come first"
             doing = f"{doing}; {error.doing}" if error.doing else doing

@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import CodecError
 
+from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.cells.behaviours import Handler
+from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.keyed.stored_messages import AskWithId, EncodedAsk
 from holon_actors.actors.remote.conversations.proxies import mark_unreadable
 from holon_actors.durable.codec import values
@@ -47,6 +49,11 @@ class EncodedTurn(IdTurn):
     def handle(self, handler: Handler) -> Awaitable[None] | None:
         """See `IdTurn.handle`."""
         ask = self.ask
+        key = self._instance.key
+        if not key.states.host.ownership.waits_for_callers:
+            # The shutdown would cut this handler off. The caller repeats the ask elsewhere.
+            self._refuse(ActorStopped(key.address, STOPPED))
+            return None
         try:
             message = load_ask(self._encoded.data, type(self._instance.actor))
         except Exception as error:  # noqa: BLE001  # Decoding runs the user's constructors.

@@ -118,6 +118,8 @@ class _EntityAsk:
                 timeout_s = await self._follow_sends_of(asking, timeout_s)
             reply = await ask_with_id(target, request, timeout_s, None, self._waits_out)
         except AskTimeout as error:
+            if isinstance(error.__cause__, NodeUnreachable):
+                raise error.__cause__ from None
             raise self._explain_timeout(error) from None
         except NodeUnreachable:
             if target._router.is_closed:

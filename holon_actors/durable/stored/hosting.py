@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.keyed import options
@@ -34,6 +35,8 @@ def check_classes(classes: Iterable[Any]) -> dict[str, type[StoredActor[Any]]]:
             check_call(f"{codec.subject}: __init__", "only the key", cls.__init__, 2)
         else:
             check_call(f"{codec.subject}: __init__", "no arguments", cls.__init__, 1)
+            if isgeneratorfunction(cls.receive) or isasyncgenfunction(cls.receive):
+                raise ConfigError(f"{codec.subject}: receive must not have a `yield`")
         check_call(f"{codec.subject}: receive", "(self, message, sender)", cls.receive, 3)
         if by_name.setdefault(codec.name, cls) is not cls:
             raise ConfigError(

@@ -151,7 +151,9 @@ class WorkTurn:
         if stored.is_from_stored_actor:
             return UnboundRef(sender_type, sender_key, sender_type)
         is_replayed_reminder = not stored.version and stored.sender == [*self._key.name]
-        return None if is_replayed_reminder else EntityRef(sender_type, sender_key)
+        if is_replayed_reminder and not self._instance.actor._holon_is_entity:
+            return None
+        return EntityRef(sender_type, sender_key)
 
     def _store_progress(self) -> None:
         """Keep the next run of this work from repeating what `save` or `stash` stores."""

@@ -29,6 +29,11 @@ class Timing:
     def now_ns(self) -> int:
         return int(self._loop.now_ns) if self._virtual else round(self._loop.time() * S)
 
+    @property
+    def is_over(self) -> bool:
+        """True once the loop has closed, and takes no timer."""
+        return bool(self._loop.is_closed())
+
     def call_at_ns(
         self, due_ns: int, callback: Callable[..., None], *args: Any, context: Context
     ) -> asyncio.TimerHandle:

@@ -132,7 +132,7 @@ async def test_a_stored_message_survives_a_new_class_and_parameter(tmp_path: Pat
 
 @pytest.mark.parametrize("name", ["delete", "state", "key"])
 def test_a_name_of_entity_is_rejected(name: str) -> None:
-    with pytest.raises(ConfigError, match="Entity uses this name"):
+    with pytest.raises(ConfigError, match="uses this name"):
         type("Mistaken", (Purse,), {name: handler(lambda self: 0)})
 
 

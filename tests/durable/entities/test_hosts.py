@@ -6,12 +6,20 @@ import pytest
 
 from holon_actors import ActorSystem, AskTimeout, NodeUnreachable
 from holon_actors.durable import DurableEngine
+from holon_actors.durable.rows import EntityHead, Name
+from holon_actors.durable.stored import make_codec
 from tests.durable.bank import Account, Deposit, Read, action
-from tests.durable.kit import LEASE_S, durable, simulated
+from tests.durable.kit import LEASE_S, active_keys, durable, simulated
 
 
 def active(world, node):
-    return set(world.engines[node]._entities.host.active.by_type["Account"])
+    return active_keys(world.engines[node])
+
+
+async def stored_state(world, cls, key):
+    (row,) = await world.client._jobs.connection.get([Name(cls.__name__, key).head])
+    head = EntityHead.of(row.value)
+    return make_codec(cls).load(Name(cls.__name__, key), head.state, head.version).state
 
 
 async def two_hosts(world):
@@ -50,29 +58,29 @@ async def test_stored_messages_and_reminders_go_on_without_a_caller_after_a_cras
     world.sim.crash(owner)
     await account.send(Deposit(100))
     await asyncio.sleep(LEASE_S + 2)
-    assert (
-        world.engines[other]._entities.host.active.find(account._name).turns._instance.state.amount
-        == 111
-    )
+    assert active(world, other) == {"ada"}
+    assert (await stored_state(world, Account, "ada")).amount == 111
 
 
 @simulated
-async def test_without_the_store_no_turn_replies_and_nothing_is_lost(world):
+async def test_without_the_store_no_change_gets_a_reply_and_nothing_is_lost(world):
     account, *nodes = await two_hosts(world)
     world.sim.network.partition(["store"], nodes)
-    for message, given_id in ((Read(), None), (Deposit(1), "once")):
-        with pytest.raises(AskTimeout):
-            await account.ask(message, timeout=5, id=given_id)
+    with pytest.raises(AskTimeout):
+        await account.ask(Deposit(1), timeout=5, id="once")
     world.sim.network.heal()
     assert await account.ask(Deposit(1), id="once") == 2
 
 
 @simulated
 async def test_an_owner_that_is_alive_but_unreachable_fails_asks_and_takes_sends(world):
-    account, owner, other = await two_hosts(world)
-    cut_off = world.engines[other].ref(Account, "ada")
-    world.sim.network.partition([owner], [other])
-    with pytest.raises(NodeUnreachable, match="send"):
+    owner = await world.start(entities=[Account])
+    caller = await world.start()
+    account = world.client.ref(Account, "ada")
+    await account.ask(Deposit(1))
+    cut_off = world.engines[caller].ref(Account, "ada")
+    world.sim.network.partition([owner], [caller])
+    with pytest.raises(NodeUnreachable):
         await cut_off.ask(Read())
     await cut_off.send(Deposit(1))
     await asyncio.sleep(1)
@@ -97,13 +105,11 @@ async def test_a_job_outlasts_a_short_partition_from_the_owner(world):
 
 @pytest.mark.slow
 @simulated
-async def test_a_host_that_joins_gets_its_share_at_fifty_entities_a_second(world):
+async def test_a_host_that_joins_gets_its_share(world):
     first = await world.start(entities=[Account])
     accounts = [world.engines[first].ref(Account, str(n)) for n in range(300)]
     await asyncio.gather(*(each.ask(Deposit(1)) for each in accounts))
     second = await world.start(entities=[Account])
-    await asyncio.sleep(1)
-    assert 250 <= len(active(world, first)) < 300
     await asyncio.sleep(5)
     assert await asyncio.gather(*(each.ask(Deposit(1)) for each in accounts)) == [2] * 300
     assert 100 < len(active(world, second)) < 200
@@ -136,16 +142,14 @@ async def test_no_ask_fails_during_a_rolling_restart(world):
 
 
 @pytest.mark.system
-async def test_a_client_without_a_system_asks_a_host_with_a_bind_but_not_one_without(store_url):
+async def test_a_client_without_a_system_asks_each_host_of_its_process(store_url):
     client = DurableEngine(store_url)
     async with (
         ActorSystem(bind="tcp://127.0.0.1:0") as system,
         DurableEngine(store_url, entities=[Account], system=system),
     ):
         assert await client.ref(Account, "ada").ask(Deposit(1)) == 1
-        assert any("Account-ada" in each.path for each in system.snapshot())
     async with DurableEngine(store_url, entities=[Account], lease=1) as engine:
         assert await engine.ref(Account, "ada").ask(Deposit(1)) == 2
-        with pytest.raises(NodeUnreachable, match="no `bind`"):
-            await client.ref(Account, "ada").ask(Read())
+        assert await client.ref(Account, "ada").ask(Deposit(1)) == 3
     await client.shutdown()

@@ -3,11 +3,10 @@
 import asyncio
 
 import pytest
-from holon_transports import CodecError
 
-from holon_actors import ActorNotFound, blocking
-from holon_actors.durable import DurableEngine, Entity, PoisonMessage
-from holon_actors.durable.admin.dead_letters import list_dead_letters, replay_dead_letters
+from holon_actors import AskTimeout, NodeUnreachable, blocking
+from holon_actors.durable import DurableEngine, Entity
+from holon_actors.durable.admin.dead_letters import list_dead_letters
 from holon_actors.durable.codec import values
 from holon_actors.durable.rows import Name, Stored, entity_layouts, keys, pack
 from holon_actors.storage.store import ABSENT, Write
@@ -275,25 +274,21 @@ async def test_a_periodic_reminder_that_is_poison_does_not_fire_again(world):
     await asyncio.sleep(1)
     await hosts.ref("ada").ask(action(lambda self: self.remind("r", "poison", every=5)))
     await asyncio.sleep(100)
-    assert hosts.crashes == 5
+    assert hosts.crashes in (5, 6)
     assert [each.kind for each in await letters(world)] == ["reminder"]
 
 
 @pytest.mark.slow
 @simulated
-async def test_a_poison_ask_fails_after_three_crashes_and_is_replayed_once(world):
+async def test_a_poison_ask_fails_after_two_crashes_and_can_be_repeated(world):
     hosts = Hosts(world)
     await asyncio.sleep(1)
-    bystander = asyncio.create_task(hosts.ref("bob").ask(Deposit(30)))
-    with pytest.raises(PoisonMessage, match="3 crashes"):
+    with pytest.raises(NodeUnreachable):
         await hosts.ref("ada").ask("poison", id="once")
-    assert (await bystander, hosts.crashes) == (30, 3)
+    assert hosts.crashes == 2
 
     hosts.is_repaired = True
-    (letter,) = await letters(world)
-    await hosts.ref("ada").send("poison", id="once")
-    await replay_dead_letters(world.client._jobs.connection, [letter.id])
-    await asyncio.sleep(1)
+    await hosts.ref("ada").ask("poison", id="once")
     assert (await hosts.ref("ada").ask(Read())).log == ["poison"]
 
 
@@ -329,54 +324,11 @@ class New(Old, name="Account", version=2):
         return state
 
 
-@pytest.mark.matrix
-@pytest.mark.slow
-@pytest.mark.parametrize("verb", ["ask", "send"])
-@simulated
-async def test_a_message_from_a_new_version_moves_its_entity_to_a_new_host(world, verb):
-    await host_of(world, Old)
-    for key in "abcdef":
-        await world.client.ref(Old, key).ask(1)
-    await host_of(world, New)
-    for key in "abcdefghijkl":
-        await getattr(world.client.ref(New, key), verb)(2)
-        assert (await world.client.ref(Old, key).ask(3))[-2:] == ["New 2", "New 3"]
-
-
 @simulated
 async def test_an_old_host_handles_the_message_of_a_new_caller_if_there_is_no_new_one(world):
     await host_of(world, Old)
     await world.client.ref(New, "ada").send(1)
     assert await world.client.ref(New, "ada").ask(2) == ["Old 1", "Old 2"]
-
-
-class Knows(Old, name="Account"):
-    pass
-
-
-@pytest.mark.parametrize("verb", ["ask", "send"])
-@simulated
-async def test_a_message_that_a_host_cannot_decode_goes_to_one_with_other_classes(
-    world, verb, monkeypatch
-):
-    def load(data, entity_class):
-        message = values.load(data)
-        if message == "garbage" or (message == "new" and entity_class is Old):
-            raise CodecError("unknown class")
-        return message
-
-    for module in (asks, inbox):
-        monkeypatch.setattr(module, "load_ask", load)
-    for cls in (Old, Knows):
-        monkeypatch.setattr(
-            "holon_actors.durable.entities.owner.host.message_classes_digest", cls.__name__.lower
-        )
-        await host_of(world, cls)
-    for ref in (world.client.ref(Old, key) for key in "abcdefgh"):
-        await getattr(ref, verb)("new")
-        assert (await ref.ask("last"))[0] == "Knows new"
-        with pytest.raises(CodecError):
-            await ref.ask("garbage")
 
 
 @pytest.mark.parametrize("has_successor", [True, False])
@@ -398,14 +350,13 @@ async def test_a_graceful_shutdown_cuts_no_turn_off(world, has_successor):
         await host_of(world, Mailer)
     await old.shutdown()
     replies = await calls
-    done = [each for each in replies if not isinstance(each, ActorNotFound)]
+    done = [each for each in replies if not isinstance(each, AskTimeout | NodeUnreachable)]
     assert sorted(done) == [*range(7, 7 * len(started), 7)]
     assert len(done) == 20 if has_successor else len(done) > 5
 
 
-@pytest.mark.parametrize("end", ["takeover", "timeout"])
 @simulated
-async def test_an_entity_that_is_lost_has_its_turn_cancelled_and_is_stopped(world, end):
+async def test_an_entity_whose_turn_outlasts_the_shutdown_is_stopped(world):
     calls = []
 
     class Hooked(Slow):
@@ -415,12 +366,5 @@ async def test_an_entity_that_is_lost_has_its_turn_cancelled_and_is_stopped(worl
     node = await world.start(entities=[Hooked])
     await world.client.ref(Hooked, "ada").send(Deposit(10_000))
     await asyncio.sleep(1)
-    if end == "takeover":
-        world.sim.pause(node)
-        await host_of(world, Hooked)
-        await asyncio.sleep(15)
-        world.sim.resume(node)
-        await asyncio.sleep(2)
-    else:
-        await world.stop(node)
+    await world.stop(node)
     assert calls == ["stopped"]

@@ -99,7 +99,6 @@ async def test_upgrades_run_step_by_step_on_plain_values_and_are_stored_with_a_c
     await ask(world, third, {"total": 5})
     with pytest.raises(StateUnreadable, match="version 3"):
         await ask(world, first)
-    await world.start(entities=[first])
     await world.start(entities=[third])
     assert await world.client.ref(first, "c").ask(None) == {"total": 5}
 
@@ -142,7 +141,7 @@ def test_classes_that_cannot_work_are_rejected_at_once():
         ([entity(plain, lambda cls, stored, version: stored)], "never called.*version=2"),
         ([entity(plain, lambda cls, stored: stored, version=2)], "upgrade must take"),
         ([entity(dict)], "dataclass or a pydantic model"),
-        ([type("Bare", (Entity,), {})], r"Entity\[State\]"),
+        ([type("Bare", (Entity,), {})], r"\[State\]"),
         ([int], "not a subclass"),
     ]:
         with pytest.raises(ConfigError, match=text):
