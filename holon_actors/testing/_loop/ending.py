@@ -8,7 +8,6 @@ import asyncio
 import inspect
 import warnings
 from collections.abc import Coroutine
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.testing import errors
@@ -73,8 +72,7 @@ def _wind_down(loop: SimLoop, timeout_s: float | None) -> None:
     generators = asyncio_private.async_generators_of(loop)
     # A generator that still runs belongs to a crashed node, and cannot be closed.
     generators -= {generator for generator in generators if generator.ag_running}
-    with suppress(TimeoutError):
-        loop.run_until_complete(asyncio.wait_for(loop.shutdown_asyncgens(), timeout_s))
+    loop.run_until_complete(loop.shutdown_asyncgens())
     failures = loop.take_failures()
     for task in loop.tasks:
         if task.done() and asyncio_private.has_unretrieved_error(task):

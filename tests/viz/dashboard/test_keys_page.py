@@ -133,7 +133,13 @@ async def test_a_host_shows_its_followers(tmp_path):
 
 
 def describe(name="Room", waits=(), stored=None, **host):
-    healthy = {"unsaved": 0, "slow_writes": [], "conflict_age_s": None, "reminder_delay_s": 0}
+    healthy = {
+        "rivals": [],
+        "unsaved": 0,
+        "slow_writes": [],
+        "conflict_age_s": None,
+        "reminder_delay_s": 0,
+    }
     row = {"node": "east", "has_lease": True, "fence": None, "stored": healthy | (stored or {})}
     waiting = [{"node": "east", "messages": 2, "reason": "", "age_s": age_s} for age_s in waits]
     return {"name": name, "hosts": [row | host], "waiting": waiting}
@@ -143,11 +149,11 @@ async def test_each_problem_of_a_name_has_its_alert_and_a_good_day_has_none(dash
     def write(age_s):
         return {"unsaved": 7, "slow_writes": [{"key": "ada", "age_s": age_s}]}
 
-    old_node = {"node": "east", "actors": 1, "messages": 1}
+    silent_host = {"node": "east", "actors": None}
     table = [
         (describe(waits=[1], stored=write(2) | {"reminder_delay_s": 9}), None),
         (describe(fence={"age_s": 400}, stored={"conflict_age_s": 400}), None),
-        ({"name": "Room", "hosts": [old_node], "waiting": [old_node]}, None),
+        ({"name": "Room", "hosts": [silent_host], "waiting": []}, None),
         (describe(fence={"age_s": 9, "keys": 3}), "warn Room: 1 host was fenced recently"),
         (describe() | {"takeovers": [{"age_s": 400}]}, None),
         (describe() | {"takeovers": [{"age_s": 9}]}, "warn Room: 1 host was taken over recently"),
