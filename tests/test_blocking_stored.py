@@ -1,10 +1,13 @@
 """The references to stored actors that blocking engines, systems and clients return."""
 
 import copy
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
 
+import psycopg
 import pytest
 
 from holon_actors import ConfigError, StoredActor, StoredRef, blocking, flow, handler
@@ -151,3 +154,58 @@ def test_a_step_may_block_and_a_durable_function_may_not(store):
         assert engine.execute(write, "b") == 2
         with pytest.raises(ConfigError, match="would not be a step"):
             engine.execute(careless, "c")
+
+
+@pytest.mark.services("postgres")
+def test_a_host_without_an_engine_applies_the_sends_of_committed_transactions(postgres_url):
+    with (
+        blocking.ActorSystem("host") as system,
+        blocking.DurableEngine(postgres_url) as client,
+        psycopg.connect(postgres_url) as database,
+    ):
+        ada = client.ref(Notebook, "ada")
+        ada.send(Notebook.write("before the host"), connection=database)
+        database.commit()
+        system.cluster.host(Notebook, store=postgres_url)
+        with closing(ada.history(follow=True, timeout=30)) as follower:
+            assert next(follower) == (1, "before the host")
+            for line, end in (("lost", database.rollback), ("kept", database.commit)):
+                for _ in range(2):
+                    ada.send(Notebook.write(line), id="once", connection=database)
+                end()
+            assert next(follower) == (2, "kept")
+        assert ada.ask(Notebook.read(), 30) == ["before the host", "kept"]
+
+
+FORKS = """
+import multiprocessing, sys
+from holon_actors import blocking
+from tests.test_blocking_stored import Notebook
+
+def write(number):
+    ada.send(Notebook.write(f"sent {number}"))
+    return f"sent {number}" in ada.ask(Notebook.read(), 60)
+
+def tell():
+    ada.tell(Notebook.write("told"))
+
+store, role = sys.argv[1:]
+with blocking.DurableEngine(store, entities=[Notebook]) as host:
+    ada = (host if role == "host" else blocking.DurableEngine(store)).ref(Notebook, "ada")
+    assert write("before")
+    context = multiprocessing.get_context("fork")
+    with context.Pool(2) as pool:
+        assert all(pool.map(write, range(10)))
+    assert write("after")
+    teller = context.Process(target=tell)
+    teller.start()
+    teller.join()
+    assert next(ada.history(after=12, follow=True, timeout=30)) == (13, "told")
+"""
+
+
+@pytest.mark.parametrize("role", ["host", "client"])
+def test_a_forked_process_calls_keys_with_the_reference_of_its_parent(store_url, role):
+    command = [sys.executable, "-c", FORKS, store_url, role]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert ended.returncode == 0, ended.stderr

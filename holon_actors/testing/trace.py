@@ -39,8 +39,6 @@ _ENGINE_ACTOR = re.compile(
     r"""
     (durable|engine)supervisor~\d+[/@]  # in an actor system of the application
     | (durable|engine)(/[^@]*)?@(durable|engine)\b  # in the engine's own system
-    | entities-[0-9a-f]{8,}[/@]  # an entity host
-    | /user@entity-client  # the system from which a client asks entities
     """,
     re.VERBOSE,
 )

@@ -10,6 +10,7 @@ from holon_transports.keys import write_key_pair
 from holon_actors import DurableEngine, Entity, blocking
 from tests.deploy.probing import running, wait_for_readiness
 from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
 
@@ -99,6 +100,60 @@ class Apart(Tally):
 def setup(system):
     system.cluster.host(Tally)
     system.cluster.host(Apart, store=Path(__file__).with_name("apart.db"))
+"""
+CLOSING = """
+from dataclasses import dataclass
+from pathlib import Path
+from holon_actors import Actor, StoredActor, flow, needs, resource
+import asyncio
+
+def note(event):
+    with Path(__file__).with_name("events").open("a") as file:
+        file.write(f"{event}\\n")
+
+@resource
+async def bank():
+    yield "bank"
+    note("resource")
+
+@dataclass
+class Count:
+    total: int = 0
+
+class Till(StoredActor[Count]):
+    def __init__(self, key, bank=needs(bank)):
+        pass
+
+    def receive(self, event, sender):
+        note(event)
+
+    async def stopped(self):
+        note("stored")
+
+class Clerk(Actor):
+    def __init__(self, key):
+        pass
+
+    def receive(self, message, sender):
+        pass
+
+    async def stopped(self):
+        await Till.ref("main").ask("plain")
+
+@flow
+async def close_up(_: None = None) -> None:
+    await Till.ref("main").ask("began")
+    while not Path(__file__).with_name("draining").exists():
+        await asyncio.sleep(0.01)
+    await Till.ref("main").ask("step")
+
+async def setup(system):
+    system.cluster.host(Clerk)
+    system.cluster.ref(Clerk, "ada").tell("start")
+    yield
+    note("setup")
+
+holon_entities = [Till]
 """
 FLOW = """
 from holon_actors import flow
@@ -240,6 +295,31 @@ def test_an_entity_that_stops_with_its_node_still_reaches_a_key(run_node, holon,
         assert asked.code == 0, asked.err
         assert node.end()[0] == 0
     assert (tmp_path / "returned").read_text() == "tea"
+
+
+@pytest.mark.parametrize("has_setup", [True, False])
+def test_a_node_ends_its_steps_then_plain_keys_then_stored_ones_then_resources(
+    write, tmp_path, has_setup
+):
+    file = tmp_path / write("app.py", CLOSING)
+    store, events = tmp_path / "store.db", tmp_path / "events"
+    setup = [f"--setup={file}:setup"] if has_setup else []
+    with (
+        running("node", str(file), "--port=0", f"--store={store}", *setup) as node,
+        blocking.DurableEngine(store) as client,
+    ):
+        assert node.said["entities"] == ["Till"]
+        assert node.said.get("keyed") == (["Clerk"] if has_setup else None)
+        client.submit("close_up", None)
+        asyncio.run(until(events.exists))
+        node.process.terminate()
+        wait_for(node, "drain")
+        (tmp_path / "draining").touch()
+        assert node.process.wait(60) == 0
+    expected = ["began", "step", "plain", "stored", "resource", "setup"]
+    if not has_setup:
+        expected = ["began", "step", "stored", "resource"]
+    assert events.read_text().split() == expected
 
 
 @pytest.mark.full

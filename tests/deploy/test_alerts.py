@@ -37,7 +37,7 @@ DAYS = {
         "10% of the calls of pay fail",
     ),
     "HolonJobsFailing": (
-        {FINISHED % "done": "0x20", FINISHED % "failed": "7x20"},
+        {FINISHED % "done": "0x20", FINISHED % "failed": "7x20", FINISHED % "rejected": "0+9x20"},
         {FINISHED % "done": "0+3x20", FINISHED % "failed": "0+1x20"},
         {"flow": "pay"},
         "25% of the jobs of pay fail",

@@ -2,9 +2,8 @@
 
 A function that ends in `_text` returns what people read, and one in `_data` the form for `--json`.
 
-An *entity* is an actor whose state is kept in a store. A *host* is an engine that runs entities,
-and an entity's *owner* is the host on which it is active. A *reminder* is a stored timer. A
-stored actor has neither in its rows, so no text says that they are missing.
+Here an *entity* is any stored actor, and a *host* is a process that runs those. A *reminder* is a
+stored timer.
 """
 
 from __future__ import annotations
@@ -39,8 +38,11 @@ def types_text(types: Sequence[admin.TypeInfo], width: int | None) -> str:
 
 
 def _host_text(host: admin.HostSummary) -> str:
-    status = "" if host.status == "running" else f", {host.status}"
-    return f"{host.engine} at {host.address or 'no address'} (version {host.version}{status})"
+    notes = [] if host.version is None else [f"version {host.version}"]
+    if host.status in ("draining", "expired"):
+        notes.append(host.status)
+    text = f"{host.engine or host.system} at {host.address or 'no address'}"
+    return f"{text} ({', '.join(notes)})" if notes else text
 
 
 def list_text(entities: Sequence[admin.EntityInfo], width: int | None) -> str:
@@ -50,7 +52,6 @@ def list_text(entities: Sequence[admin.EntityInfo], width: int | None) -> str:
         row = {
             "key": entity.key,
             "version": entity.version or None,
-            "owner": entity.owner,
             "events": entity.events,
             "next due": None if entity.wake_at is None else time_text(entity.wake_at),
         }
@@ -98,7 +99,6 @@ def details_text(entity: admin.EntityDetails, jobs: Sequence[JobInfo], width: in
         "version": entity.version or None,
         "state": json_line(entity.state) if entity.version else no_state_text,
         "unerased": unerased_text,
-        "owner": None if entity.owner is None else _host_text(entity.owner),
         "events": f"up to number {entity.events}" if entity.events else 0,
         "waiting": entity.waiting or None,
         "failure": failure_text,

@@ -30,7 +30,6 @@ from holon_actors.durable.client import (
 )
 from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.entities import Hosts
 from holon_actors.durable.replay import LATE_ATTEMPT
 from holon_actors.durable.rows import (
     SCHEDULING,
@@ -454,13 +453,11 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
     leases = Peers(Lease.of(row.value) for row in snapshot.rows[0]).leases
     owned = [keys.under(keys.owned(lease.engine), COUNT_MAX) for lease in leases]
     counts = (await jobs.connection.read([], owned)).counts
-    hosts = Hosts(leases).by_engine
     entries = []
     for lease, count in zip(leases, counts, strict=True):
-        host = hosts.get(lease.engine)
         if lease.until <= snapshot.now:
             status = "expired"
-        elif host and host.is_draining:
+        elif Peers.DRAINING in lease.capabilities:
             status = "draining"
         else:
             status = "running"
@@ -475,7 +472,7 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
                 "flows": lease.flows,
                 "lacking": lease.missing_labels,
                 "labels": lease.labels,
-                "entities": sorted(host.versions) if host else [],
+                "entities": sorted(lease.capabilities.get(Peers.STORED, ())),
                 "schedules": sorted(lease.capabilities.get(SCHEDULING, ())),
             }
         )

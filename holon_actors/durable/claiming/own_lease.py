@@ -142,11 +142,14 @@ class OwnLease:
         snapshot = await self._connection.foreground.read([keys.under(keys.LEASES)])
         Peers.of(snapshot.rows[0], snapshot.now).check_releases()
 
-    def state_hosted(self, versions: Mapping[str, int], *, has_entities: bool) -> None:
+    def state_hosted(
+        self, versions: Mapping[str, int], incarnation: int, *, has_entities: bool
+    ) -> None:
         """Let the lease list the stored actors of its engine. Call this before the first
         renewal.
         """
         self.capabilities[Peers.STORED] = dict(versions)
+        self.capabilities[Peers.SYSTEM] = incarnation
         if has_entities:
             # An engine of 0.15.0 would run the same keys, so its own check has to refuse this one.
             self.capabilities[TRUE_VERSION] = __version__

@@ -33,6 +33,7 @@ class Peers:
     FULL = "full"  # The engine had no free slot at its last renewal.
     DRAINING = "draining"  # The engine is shutting down, and takes no further job.
     STORED = "stored"  # The version of each class of stored actors that the engine hosts, by name.
+    SYSTEM = "system"  # The incarnation of the actor system on which it hosts those.
     OLD_ENTITIES = "entities"  # An engine up to 0.15.0 has this for the entities that it hosts.
     CONSUMER = "consumer"  # The lease is that of a `JobConsumer`, and not of an engine.
 

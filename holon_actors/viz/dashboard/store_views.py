@@ -76,11 +76,7 @@ _RETENTION_S = 7 * 86_400.0
 async def _types(jobs: JobStore, _query: Query, _: bool) -> Data:
     """Return the entity types."""
     types = await entity_queries.entity_types(jobs.connection, COUNT_MAX)
-    return {
-        "types": list(map(asdict, types)),
-        "count_max": COUNT_MAX,
-        "has_stored_actors": await entity_queries.has_stored_actors(jobs.connection),
-    }
+    return {"types": list(map(asdict, types)), "count_max": COUNT_MAX}
 
 
 async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
@@ -123,11 +119,9 @@ async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
     ]
     return {
         "exists": entity.exists,
-        "has_stored_actors": await entity_queries.has_stored_actors(connection),
         "version": entity.version,
         "state": json_text(entity.state) if with_values and entity.version else None,
-        "owner": _fields_of(entity.owner),
-        "failure": _fields_of(entity.failure),
+        "failure": None if entity.failure is None else asdict(entity.failure),
         "reminders": reminders,
         "waiting": entity.waiting,
         "messages": messages,
@@ -135,10 +129,6 @@ async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
         "history": events,
         "next": first + 1 if first else None,
     }
-
-
-def _fields_of(struct: Any) -> Data | None:
-    return None if struct is None else asdict(struct)
 
 
 async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:

@@ -71,6 +71,19 @@ def test_views_use_jobs_and_the_orm_side_by_side(kind, project, store):
     assert store.count(flow="book") == 4
 
 
+@pytest.mark.parametrize("kind", ["sync", "gevent"])
+def test_preforked_views_send_to_a_stored_actor_and_ask_it(kind, project):
+    with (
+        gunicorn(project, "--worker-class", kind, "--workers=2", "--preload") as (_, client),
+        worker(project),
+        ThreadPoolExecutor(4) as pool,
+    ):
+        responses = list(pool.map(client.get, [f"/sign/{guest}" for guest in range(12)]))
+    books = [response.raise_for_status().text.split(",") for response in responses]
+    assert all(f"{guest} came" in lines for guest, lines in enumerate(books))
+    assert max(map(len, books)) == 24
+
+
 @contextmanager
 def customers(client):
     """Place orders during the block. Yields the amounts of those that were confirmed."""

@@ -47,7 +47,7 @@ async def test_a_server_hosts_entities_and_one_with_only_an_address_asks_them(tm
         ):
             calls = [(server, each.meta.name) for server in (host, other) for each in served]
             assert [await post(*call, 1) for call in calls] == [(200, at) for at in (1, 2, 3, 4)]
-            assert 'holon_entity_turns_total{type="Account",outcome="ok"} 4' in host.metrics()
+            assert 'holon_keyed_actors{name="Account"} 1' in host.metrics()
 
 
 @pytest.mark.system

@@ -9,6 +9,7 @@ import pytest
 from holon_actors import current_call, flow
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.integrations.redis import RedisDeadLetters, RedisStore, RedisStreamConsumer
+from tests.integrations.tallies import TALLIES, make_counter
 from tests.support.waiting import until
 
 
@@ -95,3 +96,13 @@ async def test_a_consumer_warns_once_if_no_engine_hosts_an_entity(client, place,
     async with RedisStreamConsumer(flow=add, store=store, **place) as consumer:
         await until(lambda: consumer.counts["done"] == 2)
     assert caplog.text.count("no running engine hosts the entity type 'Basket'") == 1 - len(hosted)
+
+
+@pytest.mark.parametrize("kind", TALLIES)
+async def test_a_consumer_sends_to_a_key_and_asks_it(client, place, kind):
+    for amount in range(1, 21):
+        await client.xadd(place["stream"], {"data": amount})
+    engine = DurableEngine(":memory:", entities=[kind])
+    async with RedisStreamConsumer(flow=make_counter(kind), store=engine, **place) as consumer:
+        await until(lambda: consumer.counts["done"] == 20)
+        assert await engine.ref(kind, "all").ask(0, 30) == 420

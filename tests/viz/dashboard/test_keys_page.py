@@ -71,18 +71,18 @@ async def test_an_operator_finds_a_hot_key_and_sees_its_state_only_with_a_token(
         assert "nobody" not in shop._keyed.names["Account"].host.slots
 
         await page.get_by_role("link", name="Entities").click()
-        await sees(page, "hosts of stored actors", "#view")
+        await sees(page, "1 host", "#view")
 
 
-async def test_a_store_alone_does_not_call_a_stored_actor_inactive(shop, tmp_path):
+async def test_a_store_alone_shows_the_hosts_of_a_stored_actor(shop, tmp_path):
     store = tmp_path / "bank.db"
     shop.cluster.host(Account, store=store)
     await shop.cluster.ref(Account, "ada").ask(Account.add(1), 60)
     async with Dashboard(store=store) as dashboard, opened() as page:
         await page.goto(f"{dashboard.address}/#/store/entities")
-        await sees(page, "a stored actor needs none", "#view")
+        await sees(page, "1 host", "#view")
         await page.goto(f"{dashboard.address}/#/store/entities/Account/ada")
-        await sees(page, "on no engine", "#view")
+        await sees(page, "Version of the state", "#view")
         await sees(page, "Nothing needs attention")
 
 

@@ -21,12 +21,14 @@ from holon_actors.integrations.django.task_flows import module_of
 from holon_actors.testing import TestEngine
 
 DIARY = jobs.ref(tasks.Diary, "ada")  # before the test environment is set up
+GUESTBOOK = jobs.ref(tasks.Guestbook, "hall")
 
 
 def test_without_an_engine_a_job_waits_for_the_commit(db, django_capture_on_commit_callbacks):
     with django_capture_on_commit_callbacks(execute=True):
         jobs.submit("stored")
         DIARY.send(tasks.Write("stored"))
+        GUESTBOOK.send(tasks.Guestbook.sign("stored"))
         assert jobs.count(flow="stored") == 0
     assert jobs.count(flow="stored") == 1
 
@@ -41,6 +43,8 @@ def test_an_engine_has_all_queues_and_sees_the_data_of_the_test(db, holon_engine
     assert (Order.objects.get().booked_cents, Note.objects.get().text) == (5, "a")
     assert tasks.note.get_result(result.id).return_value == ["a", 1]
     assert DIARY.ask(tasks.Write("b")) == ["b"]
+    GUESTBOOK.send(tasks.Guestbook.sign("c"))
+    assert GUESTBOOK.ask(tasks.Guestbook.sign("d")) == ["c", "d"]
 
 
 def test_a_reference_can_be_the_input_of_a_job(holon_engine):

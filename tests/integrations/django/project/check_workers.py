@@ -67,7 +67,7 @@ def finished(result):
 
 def test_the_worker_has_all_of_the_default_queue(worker):
     assert {"book", "ledger.tasks.note"} <= set(worker["flows"])
-    assert (worker["schedules"], worker["entities"]) == (["yearly"], ["Diary"])
+    assert (worker["schedules"], worker["entities"]) == (["yearly"], ["Diary", "Guestbook"])
     assert "password" not in worker["store"]
 
 
@@ -104,6 +104,19 @@ def test_events_and_sends_follow_the_transaction_but_asks_do_not():
     while "yes" not in (lines := diary.ask(tasks.Write(""))):
         pass
     assert "no" not in lines
+
+
+def test_the_sends_to_a_stored_actor_follow_the_transaction():
+    book = jobs.ref(tasks.Guestbook, "hall")
+    book.send(tasks.Guestbook.sign("first"))
+    for block, text in ((rolled_back, "no"), (transaction.atomic, "yes")):
+        with block():
+            book.send(tasks.Guestbook.sign(text), id=text)
+            assert text not in book.ask(tasks.Guestbook.sign("asked"), 60, id=f"ask {text}")
+    lines = (line for _, line in book.history(follow=True, timeout=60))
+    assert [next(lines) for _ in range(4)] == ["first", "asked", "asked", "yes"]
+    Note.objects.create(text="hall")
+    assert book.ask(tasks.Guestbook.count_notes(), 60) == 1
 
 
 def test_a_lazy_string_has_the_language_of_the_caller():

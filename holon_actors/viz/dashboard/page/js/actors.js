@@ -170,7 +170,7 @@ function hasOnlyInternal(actors) {
 
 // True for the actors of engines, servers and the like, unless the application has one below them.
 export function isInternal(row) {
-  if (!row.parent || !hasHolonClass(row) || row.label === "EntityActor") return false;
+  if (!row.parent || !hasHolonClass(row)) return false;
   if (!row.children.size) return INTERNAL_CLASS.test(row.className);
   for (const child of row.children) {
     if (!isInternal(child)) return false;

@@ -8,7 +8,7 @@ import django
 from django.db import connection, transaction
 from django.db.models import F
 
-from holon_actors import flow, flows, message, resource
+from holon_actors import StoredActor, flow, flows, handler, message, resource
 from holon_actors.durable import Entity, Schedule
 from holon_actors.integrations.django import atomic
 from ledger.models import Note, Order
@@ -74,6 +74,21 @@ class Diary(Entity[Lines]):
     def receive(self, message: Write, sender: object) -> list[str]:
         self.state.lines.append(message.line)
         return self.state.lines
+
+
+class Guestbook(StoredActor[Lines]):
+    @handler
+    def sign(self, line: str) -> list[str]:
+        self.state.lines.append(line)
+        self.emit(line)
+        return self.state.lines
+
+    @handler
+    async def count_notes(self) -> int:
+        return await Note.objects.filter(text=self.key).acount()
+
+
+holon_entities = [Guestbook]
 
 
 class Overdrawn(Exception):

@@ -6,7 +6,9 @@ from django.urls import path
 
 from holon_actors.integrations.django import jobs
 from ledger.models import Order
-from ledger.tasks import book, price
+from ledger.tasks import Guestbook, book, price
+
+guestbook = jobs.ref(Guestbook, "door")
 
 
 @transaction.atomic
@@ -25,4 +27,13 @@ def quote(request, cents):
     return HttpResponse(found)
 
 
-urlpatterns = [path("order/<int:cents>", order), path("quote/<int:cents>", quote)]
+def sign(request, name):
+    guestbook.send(Guestbook.sign(f"{name} came"))
+    return HttpResponse(",".join(guestbook.ask(Guestbook.sign(f"{name} left"), 60)))
+
+
+urlpatterns = [
+    path("order/<int:cents>", order),
+    path("quote/<int:cents>", quote),
+    path("sign/<name>", sign),
+]

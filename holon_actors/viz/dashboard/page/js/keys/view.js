@@ -140,7 +140,7 @@ function renderKey(element, { name, key }, facts) {
     else patch(stored, panel("Stored state", null, note));
   }
   const stop = followSurvey(running, "key", { name, key }, (survey) => {
-    // A plain keyed actor has no stored state, and an entity may have the same name.
+    // A plain keyed actor has no stored state, but a stored one may have had its name.
     const isPlain = survey.names[0]?.hosts.some((host) => host.stored === null);
     const isStored = survey.names[0]?.hosts.some((host) => host.stored);
     const isDue = !hasShownStored && facts.complete;

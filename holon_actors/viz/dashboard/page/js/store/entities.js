@@ -1,10 +1,7 @@
 // The Entities view, which shows the entity types of a store, the keys of a type, or one entity.
 //
-// An *entity* is an actor with stored state, and is identified by its type and key. Its *owner* is
-// the engine on which it is active. The *hosts* of a type are the engines that can run it.
-//
-// A stored actor has the same rows as an entity, and runs on no engine. The store records only
-// whether it has any stored actors, and not which types they are.
+// Here an *entity* is any stored actor, and is identified by its type and key. The *hosts* of a
+// type are the processes that the store lists for it.
 
 import { control } from "../control.js";
 import { h } from "../dom.js";
@@ -35,24 +32,24 @@ function isKnownStoredActor(type, { keyed }) {
   return Boolean(entry?.hosts.some((host) => host.stored));
 }
 
-function hostsOf({ type, hosts }, hasStoredActors, facts) {
-  const engines = hosts.filter((host) => host.status !== "expired").length;
-  if (engines) return link("#/store/engines", plural(engines, "engine"));
-  if (isKnownStoredActor(type, facts)) return link(href(["keys", type]), "hosts of stored actors");
-  if (hasStoredActors && !hosts.length) return "no engine; a stored actor needs none";
-  return badge("no running engine", "warn");
+function hostsOf({ type, hosts }, facts) {
+  const live = hosts.filter((host) => host.status !== "expired");
+  if (!live.length) return badge("no running host", "warn");
+  const text = plural(live.length, "host");
+  if (isKnownStoredActor(type, facts)) return link(href(["keys", type]), text);
+  return live.some((host) => host.engine) ? link("#/store/engines", text) : text;
 }
 
 function renderTypes(element, params, facts) {
   const body = h("div");
   element.append(panel("Entity types", null, body));
   const columns = ["Type", numeric("Entities"), numeric("Waiting messages"), "Hosts"];
-  function content({ types, count_max: countMax, has_stored_actors: hasStoredActors }) {
+  function content({ types, count_max: countMax }) {
     const rows = types.map((summary) => [
       link(entitiesHref([summary.type]), summary.type),
       atLeast(summary.count, countMax),
       atLeast(summary.waiting, countMax),
-      hostsOf(summary, hasStoredActors, facts),
+      hostsOf(summary, facts),
     ]);
     return storeTable("Entity types", columns, rows, "The store has no entities.");
   }
@@ -63,11 +60,10 @@ function renderTypes(element, params, facts) {
 
 function renderKeys(element, { type, prefix, after }) {
   const body = h("div");
-  const columns = ["Key", "Engine", numeric("Events"), "Next reminder or retry", "Error"];
+  const columns = ["Key", numeric("Events"), "Next reminder or retry", "Error"];
   function content({ entities, next }) {
     const rows = entities.map((entity) => [
       entityLink(type, entity.key, entity.key),
-      entity.owner ? h("code", {}, entity.owner) : null,
       count(entity.events),
       relativeTime(entity.wake_at),
       entity.error ? h("span", { class: "bad" }, escapeControlsInLines(entity.error)) : null,
@@ -116,16 +112,9 @@ function renderEntity(element, { type, key, after }, facts) {
   return () => region.stop();
 }
 
-function stateOf({ owner, version, state, failure, has_stored_actors: hasStoredActors }) {
-  let status = hasStoredActors ? "on no engine" : "inactive";
-  if (owner && owner.status !== "expired") status = "active";
+function stateOf({ version, state, failure }) {
   return [
-    properties([
-      ["Status", badge(status)],
-      ["Engine", owner ? link("#/store/engines", h("code", {}, owner.engine)) : null],
-      ["Address", owner?.address],
-      ["Version of the state", version || null],
-    ]),
+    properties([["Version of the state", version || null]]),
     failure ? failureNote(failure) : null,
     h("h3", {}, "State"),
     stateBlock(state, version),
