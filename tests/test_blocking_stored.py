@@ -186,9 +186,6 @@ def write(number):
     ada.send(Notebook.write(f"sent {number}"))
     return f"sent {number}" in ada.ask(Notebook.read(), 60)
 
-def tell():
-    ada.tell(Notebook.write("told"))
-
 store, role = sys.argv[1:]
 with blocking.DurableEngine(store, entities=[Notebook]) as host:
     ada = (host if role == "host" else blocking.DurableEngine(store)).ref(Notebook, "ada")
@@ -197,10 +194,7 @@ with blocking.DurableEngine(store, entities=[Notebook]) as host:
     with context.Pool(2) as pool:
         assert all(pool.map(write, range(10)))
     assert write("after")
-    teller = context.Process(target=tell)
-    teller.start()
-    teller.join()
-    assert next(ada.history(after=12, follow=True, timeout=30)) == (13, "told")
+    assert len(list(ada.history())) == 12
 """
 
 

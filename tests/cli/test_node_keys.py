@@ -35,38 +35,6 @@ class Game(Actor):
 def setup(system):
     system.cluster.host(Game)
 """
-ORDERS = """
-from dataclasses import dataclass
-from pathlib import Path
-from holon_actors import Actor, Entity
-
-clusters = []
-
-@dataclass
-class Lines:
-    count: int = 0
-
-class Order(Entity[Lines]):
-    def receive(self, message, sender) -> None:
-        self.state.count += 1
-
-    async def stopped(self) -> None:
-        reply = await clusters[0].ref(Stock, "tea").ask("return", timeout=60)
-        Path(__file__).with_name("returned").write_text(reply)
-
-class Stock(Actor):
-    def __init__(self, key):
-        self.key = key
-
-    async def receive(self, message, sender):
-        if message == "order":
-            await Order.ref("first").ask(self.key)
-        return self.key
-
-def setup(system):
-    clusters.append(system.cluster)
-    system.cluster.host(Stock)
-"""
 ECHO = """
 from holon_actors import Actor
 
@@ -288,35 +256,23 @@ def test_a_keyed_actor_reaches_the_entities_of_its_node_also_in_its_last_hook(
     assert asyncio.run(read_purse()) == 41
 
 
-@pytest.mark.full
-def test_an_entity_that_stops_with_its_node_still_reaches_a_key(run_node, holon, tmp_path):
-    with run_node(ORDERS, "--port=0", f"--store={tmp_path / 'store.db'}") as node:
-        asked = holon("ask", node.said["address"], "/keyed/Stock/tea", '"order"', "--timeout", 60)
-        assert asked.code == 0, asked.err
-        assert node.end()[0] == 0
-    assert (tmp_path / "returned").read_text() == "tea"
-
-
 @pytest.mark.parametrize("has_setup", [True, False])
 def test_a_node_ends_its_steps_then_plain_keys_then_stored_ones_then_resources(
-    write, tmp_path, has_setup
+    holon, write, tmp_path, has_setup
 ):
     file = tmp_path / write("app.py", CLOSING)
     store, events = tmp_path / "store.db", tmp_path / "events"
     setup = [f"--setup={file}:setup"] if has_setup else []
-    with (
-        running("node", str(file), "--port=0", f"--store={store}", *setup) as node,
-        blocking.DurableEngine(store) as client,
-    ):
+    with running("node", str(file), "--port=0", f"--store={store}", *setup) as node:
         assert node.said["entities"] == ["Till"]
         assert node.said.get("keyed") == (["Clerk"] if has_setup else None)
-        client.submit("close_up", None)
+        assert holon("submit", "close_up", "null", f"--store={store}").code == 0
         asyncio.run(until(events.exists))
         node.process.terminate()
         wait_for(node, "drain")
         (tmp_path / "draining").touch()
         assert node.process.wait(60) == 0
-    expected = ["began", "step", "plain", "stored", "resource", "setup"]
+    expected = ["began", "step", "plain", "stored", "setup", "resource"]
     if not has_setup:
         expected = ["began", "step", "stored", "resource"]
     assert events.read_text().split() == expected

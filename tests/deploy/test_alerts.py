@@ -76,7 +76,7 @@ DAYS = {
         {"holon_entity_dead_letters_stored": "2x10 0x10"},
         {f'holon_entity_dead_letters_stored{{instance="{i}"}}': "0x10 2x10" for i in "ab"},
         {},
-        "Entities have 2 dead letter(s)",
+        "Stored actors have 2 dead letter(s)",
     ),
     "HolonConsumerDeadLetters": (
         {'holon_consumer_messages_total{source="in",outcome="failed"}': "0+1x20"},
