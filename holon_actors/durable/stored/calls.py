@@ -34,11 +34,11 @@ from holon_actors.durable.entities import (
     load_with_refs,
 )
 from holon_actors.durable.errors import StateUnreadable, StoreUnavailable
-from holon_actors.durable.rows import Name, StagedCall
+from holon_actors.durable.rows import Name, StagedCall, keys
 from holon_actors.durable.stored.actor import StoredActor
 from holon_actors.durable.stored.history_pages import read_page
 from holon_actors.durable.stored.history_reading import NUMBER_MAX, HistoryReading
-from holon_actors.durable.stored.roster_rows import StoredHostListing, read_entries
+from holon_actors.durable.stored.roster_rows import StoredHostListing, decode_entries
 from holon_actors.errors import ConfigError
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_step
@@ -99,6 +99,7 @@ class Calls:
         self._lanes: LaneCaller | None = None  # This uses the links of the engine's system.
         self._client: ClusterClient | None = None  # An engine without a system has this instead.
         self._host_checks: dict[str, _HostCheck] = {}
+        self._name_reading: asyncio.Task[set[str] | None] | None = None
 
     # --- finding the host ---
 
@@ -144,11 +145,26 @@ class Calls:
         driver = self.caller.driver
         if driver is not None:
             return driver.hosts.find_system(name) is not None
-        try:
-            entries = await read_entries(self.caller.store)
-        except StoreUnavailable:
-            return True
-        return any(name in entry.names for entry in entries)
+        # Concurrent asks share one read. It may be older than a host, so only a yes counts.
+        shared = self._name_reading
+        if (
+            shared is not None
+            and not shared.done()
+            and shared.get_loop() is asyncio.get_running_loop()
+        ):
+            names = await asyncio.shield(shared)
+            if names is None or name in names:
+                return True
+        self._name_reading = asyncio.create_task(self._read_hosted_names())
+        names = await asyncio.shield(self._name_reading)
+        return names is None or name in names
+
+    async def _read_hosted_names(self) -> set[str] | None:
+        snapshot = await self.caller.connection.try_read([keys.under(keys.HOST_ENTRIES)])
+        if snapshot is None:
+            return None
+        all_listed = decode_entries(snapshot.rows[0]).values()
+        return {name for listed in all_listed for name in listed.entry.names}
 
     async def warn_if_unhosted(self, name: str) -> None:
         """Warn once that sends wait in the store, and again only after the name has had a host."""

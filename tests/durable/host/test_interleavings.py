@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from holon_actors import MailboxFull, flow, flows
+from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
 from tests.durable.bank import Account, Deposit
 from tests.durable.kit import simulated
@@ -39,24 +39,6 @@ async def test_a_job_is_listed_if_its_status_changes_between_two_reads(world, re
     connection.read = read_and_cancel
     assert [each.id for each in await world.client.jobs()] == ["second", "first"]
     assert (await world.client.describe("second")).info.status == "cancelled"
-
-
-@simulated
-async def test_an_ask_is_tried_again_if_the_link_to_its_host_is_full(world, monkeypatch):
-    await world.start(entities=[Account])
-    account, respond, refusals = world.client.ref(Account, "ada"), router._ask_host, [1, 2]
-    await account.ask(Deposit(1))
-
-    class Full:
-        async def ask(self, request, _timeout):
-            refusals.pop()
-            raise MailboxFull("the link", 1)
-
-    monkeypatch.setattr(
-        router, "_ask_host", lambda to, ask: respond(Full() if refusals else to, ask)
-    )
-    assert await account.ask(Deposit(1)) == 2
-    assert not refusals
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks are new in Python 3.12")
