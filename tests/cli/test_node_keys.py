@@ -266,7 +266,7 @@ def test_a_node_ends_its_steps_then_plain_keys_then_stored_ones_then_resources(
     with running("node", str(file), "--port=0", f"--store={store}", *setup) as node:
         assert node.said["entities"] == ["Till"]
         assert node.said.get("keyed") == (["Clerk"] if has_setup else None)
-        assert holon("submit", "close_up", "null", f"--store={store}").code == 0
+        assert holon("submit", "close_up", "--input=null", f"--store={store}").code == 0
         asyncio.run(until(events.exists))
         node.process.terminate()
         wait_for(node, "drain")

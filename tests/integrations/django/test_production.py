@@ -71,10 +71,10 @@ def test_views_use_jobs_and_the_orm_side_by_side(kind, project, store):
     assert store.count(flow="book") == 4
 
 
-@pytest.mark.parametrize("kind", ["sync", "gevent"])
-def test_preforked_views_send_to_a_stored_actor_and_ask_it(kind, project):
+@pytest.mark.parametrize("option", ["--preload", "--worker-class=gevent"])
+def test_preforked_views_send_to_a_stored_actor_and_ask_it(option, project):
     with (
-        gunicorn(project, "--worker-class", kind, "--workers=2", "--preload") as (_, client),
+        gunicorn(project, option, "--workers=2") as (_, client),
         worker(project),
         ThreadPoolExecutor(4) as pool,
     ):
