@@ -28,6 +28,7 @@ from holon_actors.trace_context import current_trace
 from holon_actors.util.exit_steps import CLIENTS, at_exit
 from holon_actors.util.forks import register_at_fork
 from holon_actors.util.loops.asyncio_private import silence_destruction
+from holon_actors.util.loops.loop_clock import is_simulated
 
 CLOSE_S = 10.0  # The default time in which a client that closes has to deliver its tells.
 # The exit also waits for the steps of a shutdown that follow the delivery.
@@ -65,7 +66,9 @@ class ClientRun:
         try:
             yield
         finally:
-            if self in _open_runs:  # A forked process must leave the runs of its parent alone.
+            if is_simulated(self.loop):
+                self._close_sockets()  # The scenario has ended, and this node may have crashed.
+            elif self in _open_runs:  # A forked process must leave the runs of its parent alone.
                 await self.close(CLOSE_S)
 
     def follow_loop(self) -> None:

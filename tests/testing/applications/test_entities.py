@@ -104,6 +104,22 @@ def test_a_crash_test_retries_a_failed_message_and_warns_of_its_dead_letter():
         crash_test_of(["break", "ring"], lambda _: rings == ["ring"])
 
 
+def test_a_simulation_ends_although_a_crashed_node_has_asked_an_entity():
+    async def scenario(sim):
+        has_asked = asyncio.Event()
+
+        async def ask(_system):
+            await DurableEngine(sim.store()).ref(Alarm, "ada").ask("ring")
+            has_asked.set()
+
+        async with DurableEngine(sim.store(), entities=[Alarm], system=sim.node("host")):
+            sim.node("web", start=ask)
+            await has_asked.wait()
+            sim.crash("web")
+
+    Simulation(seed=1).run(scenario)
+
+
 def test_a_timeline_has_failed_turns_failed_hooks_and_dead_letters():
     with TestEngine(entities=[Alarm, Unstartable]) as engine:
         engine.ref(Alarm, "ada").send("break")
