@@ -1,4 +1,4 @@
-"""The span of a stored message, or of a reminder.
+"""The span of a stored message, a reminder, or the ask of an entity.
 
 Nothing here is called while no traces are recorded.
 """
@@ -7,14 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Literal
+from inspect import isawaitable
+from typing import Any, Literal
 
+from holon_actors.actors.kernel.cells.behaviours import Handler
 from holon_actors.durable.rows import Name
 from holon_actors.telemetry.application_spans import restore_span, show_span
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace
 
-Delivery = Literal["message", "reminder"]
+Delivery = Literal["ask", "message", "reminder"]
 
 
 class MessageSpan:
@@ -42,12 +44,15 @@ class MessageSpan:
             self._context.sampled = cause.sampled and tracer.admits(cause)
             self._parent_id = cause.span_id
 
-    def name_message(self, message: object) -> None:
-        """Add the class of the message to the span's name, once the message is decoded."""
+    async def call(self, handler: Handler, message: Any, sender: Any) -> Any:
+        """Call a handler within this span."""
         self._name = f"{self._entity.type} {type(message).__name__}"
+        with self._show_and_record():
+            result = handler(message, sender)
+            return await result if isawaitable(result) else result
 
     @contextmanager
-    def show_and_record(self) -> Iterator[None]:
+    def _show_and_record(self) -> Iterator[None]:
         """Make this the current span during the block, and record it afterwards."""
         outer_span = current_trace.get()
         current_trace.set(self._context)

@@ -20,7 +20,7 @@ from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.keyed.stored_messages import AskWithId, EncodedAsk
 from holon_actors.actors.remote.conversations.proxies import mark_unreadable
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities import EntityRef, load_ask
+from holon_actors.durable.entities import EntityRef, MessageSpan, load_ask
 from holon_actors.durable.rows import UsedId, keys
 from holon_actors.durable.stored.ids import IdTurn
 from holon_actors.durable.stored.inbox_reader import STORE_WAIT_S
@@ -62,6 +62,10 @@ class EncodedTurn(IdTurn):
             self._refuse(error)
             return None
         self.ask = AskWithId(ask.id, message, ask.job, ask.seed)
+        tracer = self._instance.cell.system._tracer
+        if tracer is not None:
+            span = MessageSpan(tracer, key.name, "ask", self._encoded.trace)
+            handler = partial(span.call, handler)
         return super().handle(handler)
 
     def _is_use_known(self) -> bool:

@@ -27,6 +27,7 @@ from holon_actors.durable.stored.instance import Instance
 from holon_actors.durable.stored.observing import find_running_instance
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.probe import Recorder, active_probe
+from holon_actors.telemetry.application_spans import innermost_span
 
 _TOKEN_S = 60.0  # The row of a token outlasts the timeout of its ask by this much,
 _TOKEN_MAX_S = 7 * 86_400.0  # and lasts this long without a timeout.
@@ -82,7 +83,9 @@ class _EntityAsk:
         self._sender = sender
 
     def _prepare(self, calls: Calls) -> None:
-        self._encoded = EncodedAsk(values.dump_command(self._message), self._sender)
+        span = innermost_span()
+        trace = None if span is None else span._parts()
+        self._encoded = EncodedAsk(values.dump_command(self._message), self._sender, trace)
         self._target = calls.bind(encode_name(self._ref.type), self._ref.key)
 
     async def run_in_step(self, _class_name: str) -> Any:
@@ -118,8 +121,6 @@ class _EntityAsk:
                 timeout_s = await self._follow_sends_of(asking, timeout_s)
             reply = await ask_with_id(target, request, timeout_s, None, self._waits_out)
         except AskTimeout as error:
-            if isinstance(error.__cause__, NodeUnreachable):
-                raise error.__cause__ from None
             raise self._explain_timeout(error) from None
         except NodeUnreachable:
             if target._router.is_closed:

@@ -51,10 +51,13 @@ class InboxReader:
 
     def note(self, wake: Wake) -> None:
         """Note a wake, and read if that is of use."""
-        is_noted = self._held_wakes and any(wake is held for held in self._held_wakes)
-        if wake.marker and not is_noted:
+        if wake.marker and not self.was_held(wake):
             self.inbox.note_notice(wake.marker)
         self.advance()
+
+    def was_held(self, wake: Wake) -> bool:
+        """Return whether a wake has been noted while the key had no actor."""
+        return any(wake is held for held in self._held_wakes)
 
     def note_held(self, wakes: Iterable[Wake]) -> None:
         """Note the wakes that wait for an actor. Each counts once, however often it is shown."""

@@ -97,9 +97,7 @@ class WorkTurn:
             else:
                 trace = (self.work.reminder or self.work.stored).trace
                 span = MessageSpan(tracer, self._key.name, self.work.kind, trace)
-                span.name_message(self.message)
-                with span.show_and_record():
-                    await self._call(handler)
+                await span.call(lambda *_: self._call(handler), self.message, None)
         except BaseException as error:
             instance.transactions.fail_strict_turn(self.message, error)
             self._note_failure(error)

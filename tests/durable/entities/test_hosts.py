@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from holon_actors import ActorSystem, AskTimeout, NodeUnreachable
+from holon_actors import ActorSystem, AskTimeout
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.rows import EntityHead, Name
 from holon_actors.durable.stored import make_codec
@@ -80,7 +80,7 @@ async def test_an_owner_that_is_alive_but_unreachable_fails_asks_and_takes_sends
     await account.ask(Deposit(1))
     cut_off = world.engines[caller].ref(Account, "ada")
     world.sim.network.partition([owner], [caller])
-    with pytest.raises(NodeUnreachable):
+    with pytest.raises(AskTimeout, match="cannot be used"):
         await cut_off.ask(Read())
     await cut_off.send(Deposit(1))
     await asyncio.sleep(1)

@@ -13,7 +13,7 @@ from contextlib import suppress
 import pytest
 from holon_transports.keys import write_key_pair
 
-from holon_actors import ActorSystem, NodeUnreachable
+from holon_actors import ActorSystem, AskTimeout
 from holon_actors.durable import DurableEngine
 from holon_actors.testing.linearizability import Operation, check_linearizable
 from tests.durable.entity_process import Wallet, curve
@@ -167,17 +167,19 @@ async def test_a_host_with_keys_answers_only_clients_that_it_knows(hosts, tmp_pa
     hosts.use(tmp_path / "store.db", 1.0)
     await hosts.start(str(known), "host")
 
-    async def ask_as(name, directory):
+    async def ask_as(name, directory, timeout=30):
         async with ActorSystem(name, security=curve(directory, name)) as system:
             client = DurableEngine(hosts.store, system=system)
             try:
-                return await client.ref(Wallet, "ada").ask(("add", "bob"))
+                return await client.ref(Wallet, "ada").ask(("add", "bob"), timeout)
             finally:
                 await client.shutdown()
 
-    without_keys = hosts.client.ref(Wallet, "ada").ask(("add", "bob"))
-    errors = await asyncio.gather(without_keys, ask_as("stranger", other), return_exceptions=True)
+    without_keys = hosts.client.ref(Wallet, "ada").ask(("add", "bob"), 8)
+    errors = await asyncio.gather(
+        without_keys, ask_as("stranger", other, 8), return_exceptions=True
+    )
     for error in errors:
-        assert isinstance(error, NodeUnreachable)
+        assert isinstance(error, AskTimeout)
         assert "key" in str(error)
     assert await ask_as("friend", known) == 1

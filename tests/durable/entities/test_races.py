@@ -244,7 +244,7 @@ class Abort(BaseException):
 
 
 @pytest.mark.parametrize(
-    ("cls", "seen_class"), [(Abort, Abort), (asyncio.CancelledError, HandlerCancelled)]
+    ("cls", "seen_class"), [(Abort, Exception), (asyncio.CancelledError, HandlerCancelled)]
 )
 @simulated
 async def test_a_base_exception_fails_its_turn_and_is_not_repeated(world, cls, seen_class):

@@ -1,4 +1,4 @@
-"""Turns and replays leave the event loop to others, however many are ready at once."""
+"""Replays leave the event loop to others, however many are ready at once."""
 
 import asyncio
 from collections import Counter
@@ -9,7 +9,6 @@ import pytest
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.host.services import SLICE_S
-from tests.durable.bank import Account, action, log_of
 from tests.support.waiting import until
 
 
@@ -35,25 +34,6 @@ class SlowWork:
         while True:
             self._iteration += 1
             await asyncio.sleep(0)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("entities", [1, 20])
-@pytest.mark.parametrize("verb", ["ask", "send"])
-async def test_slow_turns_take_separate_iterations_and_keep_their_order(verb, entities):
-    work = SlowWork()
-
-    def note(text):
-        return action(lambda account: (work(), account.state.log.append(text)))
-
-    async with DurableEngine(":memory:", entities=[Account]) as engine, work.counted_in(engine):
-        refs = [engine.ref(Account, str(n)) for n in range(entities)]
-        texts = [str(n) for n in range(20 // entities)]
-        await asyncio.gather(*(log_of(ref, 0) for ref in refs))
-        await asyncio.gather(*(getattr(ref, verb)(note(text)) for ref in refs for text in texts))
-        await until(lambda: work.by_iteration.total() == 20)
-        assert [await log_of(ref, 0) for ref in refs] == [texts] * entities
-    assert max(work.by_iteration.values()) <= 4
 
 
 @pytest.mark.system

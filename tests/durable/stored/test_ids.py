@@ -19,6 +19,7 @@ from holon_actors import (
     Priority,
     handler,
 )
+from holon_actors.actors.keyed import send_order
 from holon_actors.durable import KeyReused, StoreUnavailable
 from holon_actors.durable.stored import key_state
 from holon_actors.durable.stored.core import ids
@@ -294,10 +295,15 @@ async def test_a_new_host_knows_all_ids(bank, monkeypatch, hashes_max):
 @pytest.mark.parametrize("wait_s", [0, 3], ids=["the ask comes first", "the send comes first"])
 @simulated
 async def test_a_send_and_an_ask_with_one_id_count_once(bank, wait_s):
+    async def send(engine):
+        await engine.ref("Till", "ada").send(Account.add(1), id="1")
+
     await bank.host(Till)
     await bank.ref(Till).ask(Account.add(0), id="the key has read its ids")
     async with DurableEngine(bank.sim.store()) as engine:
-        await engine.ref("Till", "ada").send(Account.add(1), id="1")
+        # The ask must not know of the send, as if another process had made that.
+        await asyncio.create_task(send(engine))
+        send_order._recent.clear()
         await asyncio.sleep(wait_s)
         outcome = await find_outcome(bank.ref(Till).ask(Account.add(1), id="1"))
     assert isinstance(outcome, KeyReused) if wait_s else outcome == 1

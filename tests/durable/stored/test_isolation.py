@@ -104,7 +104,7 @@ async def test_a_local_key_gets_its_own_copy_of_a_list(verb):
             elif verb == "tell from thread":
                 await asyncio.to_thread(ref.tell, Busy.keep(notes))
             elif verb == "send":
-                await ref.send(Busy.keep(notes))
+                await ref.send(Busy.keep(notes), id=str(time.time_ns()))
             else:
                 ask_id = str(time.time_ns()) if verb == "ask with id" else None
                 await ref.ask(Busy.keep(notes), id=ask_id)

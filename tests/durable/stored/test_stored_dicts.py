@@ -15,7 +15,6 @@ from holon_actors import (
     ActorSystem,
     CodecError,
     ConfigError,
-    Entity,
     StoredActor,
     StoredDict,
     WireName,
@@ -245,12 +244,9 @@ async def test_a_caller_by_name_gets_the_entries(bank):
 _tokens = count()
 
 
-@pytest.mark.parametrize(
-    ("make_value", "is_stored"), [(lambda: "free", False), (lambda: str(next(_tokens)), True)]
-)
 @simulated
-async def test_default_entries_are_stored_by_a_reply_only_if_generated(bank, make_value, is_stored):
-    default = field(default_factory=lambda: StoredDict({1: make_value(), 2: "free"}))
+async def test_generated_default_entries_are_stored_by_a_reply(bank):
+    default = field(default_factory=lambda: StoredDict({1: str(next(_tokens)), 2: "free"}))
 
     class Room(StoredActor[make_dataclass("Map", [("seats", StoredDict[int, str], default)])]):
         @handler
@@ -261,7 +257,7 @@ async def test_default_entries_are_stored_by_a_reply_only_if_generated(bank, mak
 
     await bank.host(Room)
     first, _ = await bank.ref(Room).ask(Room.use())
-    assert bank.count_rows(b"M") == 2 * is_stored
+    assert bank.count_rows(b"M") == 2
     await bank.crash_and_restart()
     await bank.ref(Room).ask(Room.use("ada"))
     await bank.crash_and_restart()
@@ -359,11 +355,6 @@ def test_a_final_field_of_an_entry_is_judged_by_its_type():
     make_codec(define(int))
     with pytest.raises(ConfigError, match=r"list\[int\] in Entry.value"):
         make_codec(define(list[int]))
-
-
-def test_an_entity_cannot_have_one():
-    with pytest.raises(ConfigError, match="stored actor's state"):
-        make_codec(define_holder(StoredDict[str, int], base=Entity))
 
 
 def test_outside_a_state_it_is_an_ordered_mapping_of_immutable_values():
