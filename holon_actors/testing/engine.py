@@ -31,7 +31,7 @@ class TestEngine(DrivenEngine):
     `BlockingTestEngine`.
 
     Its store is in memory, and it has all labels and unlimited retention. `submit`, `send_event`,
-    `send` and `cancel` only store. Jobs run during `run_until_idle`, `advance`, an entity's `ask`,
+    `send` and `cancel` only store. Jobs run during `run_until_idle`, `advance`, the `ask` of a key,
     and while you wait for a result or for output, which also skips time. Waiting for a job that
     cannot finish raises `JobStuck`. Steps do real I/O in this process, whatever their isolation.
 

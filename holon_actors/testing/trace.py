@@ -39,9 +39,11 @@ _ENGINE_ACTOR = re.compile(
     r"""
     (durable|engine)supervisor~\d+[/@]  # in an actor system of the application
     | (durable|engine)(/[^@]*)?@(durable|engine)\b  # in the engine's own system
+    | (keyed:|/keyed/)entity-[0-9a-f]+/  # a key of an entity with an unusual name
     """,
     re.VERBOSE,
 )
+_NAME_OF_TURN = re.compile(r"entity (\S+) ")
 
 
 @wire_named("holon_actors.testing.trace.Event")
@@ -113,9 +115,15 @@ class Trace(Sequence[Event]):
 
     def of_program(self) -> Trace:
         """Return the trace without internal messages of the actor systems and engines, and
-        without single losses on the network.
+        without single losses on the network. A key that an engine hosts has only its turns.
         """
-        return Trace([note for note in self._notes if not _is_inner(_event(note))])
+        events = list(self)
+        turns = (_NAME_OF_TURN.match(event.whom) for event in events if event.kind == "turn")
+        names = {turn[1] for turn in turns if turn}
+        # The actor of a key and the reference to that key are written differently.
+        key_prefixes = tuple(f"{root}{name}/" for name in names for root in ("keyed:", "/keyed/"))
+        noted_events = zip(self._notes, events, strict=True)
+        return Trace([note for note, event in noted_events if not _is_inner(event, key_prefixes)])
 
     def fingerprint(self) -> str:
         """Return a hash of the events, 64 hexadecimal digits."""
@@ -139,11 +147,12 @@ class Trace(Sequence[Event]):
         return "\n".join(lines)
 
 
-def _is_inner(event: Event) -> bool:
+def _is_inner(event: Event, key_prefixes: tuple[str, ...]) -> bool:
     if event.kind == "lost" or "/system/" in event.who or "/system/" in event.whom:
         return True
     actor = event.whom if event.kind in _ABOUT_WHOM else event.who
-    return event.kind != "failed" and _ENGINE_ACTOR.match(actor) is not None
+    is_of_engine = actor.startswith(key_prefixes) or _ENGINE_ACTOR.match(actor) is not None
+    return event.kind != "failed" and is_of_engine
 
 
 def _drawn(event: Event, ids: dict[str, str]) -> Iterator[str]:
