@@ -78,14 +78,15 @@ extra:
     job-workers.md: durable.md#which-worker-runs-a-job
     concepts/replay.md: durable.md#steps-and-replay
     how-to/change-code.md: code-changes.md#deploy-changed-code-safely
-    how-to/state-per-key.md: entities.md
+    how-to/state-per-key.md: stored-actors.md
+    entities.md: stored-details.md#entity
     how-to/spread-a-map.md: cluster.md#spread-a-map-over-workers
     how-to/consume-kafka-or-redis.md: kafka.md
     how-to/deploy.md: deploy.md#deploy-a-server
     how-to/back-up.md: store.md#back-up-a-store
     concepts/retries.md: retries.md
     concepts/security.md: security.md
-    concepts/actors.md: concepts/overview.md#actors-and-entities
+    concepts/actors.md: concepts/overview.md#actors
     concepts/clusters.md: concepts/overview.md#clusters
     storage-formats.md: upgrading.md#storage-formats
     how-to/spread-actors.md: remote-children.md#pools
@@ -157,6 +158,8 @@ nav:
       - Actors:
           - how-to/chat-rooms.md
           - how-to/stored-recipes.md
+          - how-to/reminders.md
+          - how-to/test-stored-actors.md
           - how-to/erase-a-customer.md
           - how-to/deploy-keyed-actors.md
           - how-to/save-keyed-state.md
@@ -208,9 +211,6 @@ nav:
           - how-to/fork.md
           - how-to/testing-jobs.md
           - how-to/crash-testing.md
-      - Entities:
-          - Entities: entities.md
-          - how-to/reminders.md
       - The store:
           - Operating the store: store.md
           - how-to/postgres.md
@@ -249,7 +249,7 @@ nav:
           - Service mesh: reference/mesh.md
           - Jobs: reference/jobs.md
           - Coordinators and workers: reference/distributed.md
-          - Durable flows and entities: reference/durable.md
+          - Jobs and stored actors: reference/durable.md
           - Raft: reference/consensus.md
           - State machines: reference/machines.md
           - Testing and simulation: reference/testing.md

@@ -10,7 +10,6 @@ from holon_actors import (
     Backoff,
     Bounded,
     OneForOne,
-    Rejected,
     handler,
     resource,
 )
@@ -24,7 +23,7 @@ class Writer(Actor):
     def is_ready(self) -> bool:
         return True
 
-    @handler(raises=Rejected)
+    @handler
     def write(
         self, messages: list[dict[str, str]], max_tokens: int, temperature: float
     ) -> Iterator[tuple[str, str | None]]:

@@ -29,13 +29,13 @@ TASKS = {
     "Survive crashes": {
         "DurableEngine": ("durable", "Run flows as jobs in a database."),
         "Schedule": ("durable", "Create a job at each time of a cron expression."),
-        "Entity": ("durable", "An actor that is addressed by key, with state in a store."),
+        "Entity": ("durable", "A `StoredActor` with other defaults."),
     },
     "Write actors": {
         "Actor": ("actors", "The base class of your actors."),
         "ActorSystem": ("actors", "Spawn actors, and connect to other nodes."),
         "ActorRef": ("actors", "Send messages to an actor with `tell` and `ask`."),
-        "handler": ("actors", "Make a method of an actor or an entity a message."),
+        "handler": ("actors", "Make a method of an actor a message."),
         "message": ("actors", "Define a message that can be sent to other nodes."),
         "Supervisor": ("actors", "Restart child actors that fail."),
     },
@@ -63,7 +63,7 @@ it.
 | Coordinator | The simulation; killed and stalled processes | A million tasks; [workers][sizes] |
 | Raft | The simulation; planted bugs; killed processes | A million log entries |
 | Durable jobs | The simulation; SQLite and PostgreSQL | A million stored jobs; 32 workers |
-| Entities | The simulation; SQLite and PostgreSQL | A million stored, 10,000 active |
+| Stored actors | The simulation; SQLite and PostgreSQL | A million stored, 10,000 active |
 | HTTP, gRPC | Real clients, compared with a plain engine | One machine |
 | Kafka, Redis | Real brokers; killed consumers | 500 partitions |
 | Celery, Dask, Ray | Their real workers | One machine |

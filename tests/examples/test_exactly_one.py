@@ -52,7 +52,7 @@ def start(tmp_path, monkeypatch):
 
 
 @pytest.mark.full
-async def test_the_rounds_of_the_entity_continue_in_another_process(start):
+async def test_the_rounds_of_the_stored_actor_continue_in_another_process(start):
     owner = start("poller.py")
     await until(owner.numbers)
     standby = start("poller.py")

@@ -137,7 +137,7 @@ def test_a_member_has_to_have_a_name():
 @pytest.mark.parametrize("path", sorted(EXAMPLES.glob("*.py")), ids=lambda path: path.name)
 def test_every_example_is_tested(path):
     run_by_pages = {"shop.py", "stuck_bank.py", "tally.py"}
-    with_own_tests = {"weather.py", "bank_entities.py", "bank_raft.py", "raft_member.py"}
+    with_own_tests = {"weather.py", "bank_stored.py", "bank_raft.py", "raft_member.py"}
     with_own_tests |= {"demo_cluster.py", "fastapi_orders.py", "prime_pool.py"}
     with_own_tests |= {"demo_keyed.py", "accounts.py"}  # `make demo` runs them.
     assert path.name in {"demo.py", *PRINTED, *run_by_pages, *with_own_tests}

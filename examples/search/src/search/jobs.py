@@ -5,8 +5,17 @@ from typing import Annotated
 
 from pydantic import Field
 
-from holon_actors import Rejected, Request, as_caller, current_call, flow, flows, message
-from holon_actors.durable import Entity, JobUpdate, Schedule
+from holon_actors import (
+    Rejected,
+    Request,
+    StoredActor,
+    as_caller,
+    current_call,
+    flow,
+    flows,
+    message,
+)
+from holon_actors.durable import JobUpdate, Schedule
 from holon_actors.integrations.http import Route
 from search import api
 from search.ingest import ingest as add_directory
@@ -53,7 +62,7 @@ class GetActivity(Request[Activity]):
     pass
 
 
-class Session(Entity[Activity]):
+class Session(StoredActor[Activity]):
     """Ingests a user's directories one after another, and remembers how each job has ended."""
 
     def receive(self, message: Enqueue | GetActivity | JobUpdate, sender: object) -> Activity:
@@ -73,6 +82,9 @@ class Session(Entity[Activity]):
                 job = self.submit(ingest, directory, notify=True)
             self.state.ingestions = [Ingestion(job, directory), *ingestions][:LIST_MAX]
         return self.state
+
+
+holon_entities = [Session]
 
 
 @flow(http=Route("POST /session/ingestions", status=202))

@@ -1,4 +1,4 @@
-"""The bank of entities loses no payment when one of its two hosts is killed."""
+"""The bank of stored actors loses no payment when one of its two hosts is killed."""
 
 import os
 import subprocess
@@ -9,14 +9,14 @@ import pytest
 from tests.examples.pages import REPOSITORY, blocks
 from tests.examples.shell import commands
 
-BANK = "python examples/bank_entities.py"
+BANK = "python examples/bank_stored.py"
 COMMANDS = [BANK]
 
 
 @pytest.mark.full
 @pytest.mark.system
 def test_the_bank_prints_the_balances_that_the_manual_shows():
-    (block,) = (each for each in blocks() if each.source.endswith("/test_bank_entities.py"))
+    (block,) = (each for each in blocks() if each.source.endswith("/test_bank_stored.py"))
     ended = subprocess.run(
         [sys.executable, "-W", "error", *BANK.split()[1:]],
         cwd=REPOSITORY,

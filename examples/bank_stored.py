@@ -1,12 +1,11 @@
-"""A bank whose accounts are entities on two hosts. One host is killed during the transfers."""
+"""A bank whose accounts are stored actors on two engines. One is killed during the transfers."""
 
 import asyncio
 import sys
 import tempfile
 from dataclasses import dataclass
 
-from holon_actors import ActorSystem, Rejected, handler
-from holon_actors.durable import DurableEngine, Entity
+from holon_actors import ActorSystem, DurableEngine, Rejected, StoredActor, handler
 
 NAMES = ["ada", "bob", "cyd", "dee", "eve", "fay"]
 
@@ -21,7 +20,7 @@ def check_amount(cents: int) -> None:
         raise Rejected("the amount must be positive")
 
 
-class Account(Entity[Funds]):
+class Account(StoredActor[Funds]):
     @handler
     def deposit(self, cents: int) -> int:
         check_amount(cents)
@@ -67,12 +66,15 @@ async def main(store: str) -> None:
         ada, *others = (client.ref(Account, name) for name in NAMES)
         await ada.ask(Account.deposit(1_000))
         for number in range(20):
-            payments = [asyncio.create_task(ada.ask(Account.pay(payee.key, 5))) for payee in others]
+            payments = [
+                asyncio.create_task(ada.ask(Account.pay(payee.key, 5), id=f"{payee.key}-{number}"))
+                for payee in others
+            ]
             if number == 10:
                 await payments[0]
                 first.kill()
                 print("one host is killed")
-            await asyncio.gather(*payments)  # there is no retry here: an ask follows its entity
+            await asyncio.gather(*payments)  # Holon repeats an ask with an id on the next host
         balances: dict[str, int] = {}
         while sum(balances.values()) < 1_000:  # the last deposits may still be in flight
             balances = {ref.key: await ref.ask(Account.balance()) for ref in (ada, *others)}
