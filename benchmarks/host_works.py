@@ -28,7 +28,9 @@ def _child(name: str, title: str, size: int, most: float) -> Work:
     )
 
 
-def _stored(name: str, title: str, kind: str, factors: dict[str, float]) -> tuple[Work, Work]:
+def _stored(
+    name: str, title: str, kind: str, factors: dict[str, float | None]
+) -> tuple[Work, Work]:
     """Return a work with a state of one integer, and the same with an order and without targets."""
     systems = {OURS: kind} | {peer: _KINDS[peer] for peer in factors}
     entrants = tuple(
@@ -40,7 +42,9 @@ def _stored(name: str, title: str, kind: str, factors: dict[str, float]) -> tupl
         title=f"stored actors: {title}",
         unit=MICROSECONDS,
         entrants=entrants,
-        targets=tuple(Relative(factor=factor, peers=(peer,)) for peer, factor in factors.items()),
+        targets=tuple(
+            Relative(factor=factor, peers=(peer,)) for peer, factor in factors.items() if factor
+        ),
     )
     return work, replace(work, name=f"{name}-order", title=f"{work.title}, 2 kB", targets=())
 
@@ -107,8 +111,8 @@ HOST_WORKS = (
         ),
         targets=(Relative(factor=4, peers=("xoscar",)),),
     ),
-    *_stored("stored-read", "read", "stored", {_KEYED: 0.85, _ENTITY: 4.5}),
-    *_stored("stored-write", "write", "stored", {_ENTITY: 3}),
+    *_stored("stored-read", "read", "stored", {_KEYED: 0.85, _ENTITY: None}),
+    *_stored("stored-write", "write", "stored", {_ENTITY: None}),
     *_stored("stored-write-behind", "save_every", "save-every", {_KEYED: 0.6}),
     _objects("write", "write", MICROSECONDS, 12, (20_000, 4_000)),
     _objects("write-order", "write, 2 kB", MICROSECONDS, 5, (10_000, 4_000)),

@@ -36,8 +36,9 @@ class TestEngine(DrivenEngine):
     cannot finish raises `JobStuck`. Steps do real I/O in this process, whatever their isolation.
 
     While it is open, every other `DurableEngine` of the process that runs no jobs yet is only its
-    client. An exception that leaves its block gets the `timeline` as a note. `pytest.fail`
-    and the like in a job, step or entity end the test, at the latest when the block ends.
+    client, and `cluster.host` and `ClusterClient` use its store in place of theirs. An exception
+    that leaves its block gets the `timeline` as a note. `pytest.fail` and the like in a job, a step
+    or a stored actor end the test, at the latest when the block ends.
 
     Example:
         from holon_actors import flow, flows
