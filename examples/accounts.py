@@ -5,7 +5,7 @@ holon node examples/accounts.py --setup examples/accounts.py:setup
 
 from dataclasses import dataclass
 
-from holon_actors import ActorSystem, StoredActor, handler
+from holon_actors import ActorSystem, Rejected, StoredActor, handler
 
 STORE = "accounts.db"  # Several machines need "postgresql://..." instead.
 OPENING_CENTS = 100_000
@@ -16,11 +16,11 @@ class Balance:
     cents: int = OPENING_CENTS
 
 
-class Account(StoredActor[Balance], raises=ValueError):
+class Account(StoredActor[Balance]):
     @handler
     def pay(self, to: str, cents: int) -> None:
         if not 0 < cents <= self.state.cents:
-            raise ValueError(f"{self.key} cannot pay {cents} cents")
+            raise Rejected(f"{self.key} cannot pay {cents} cents")
         self.state.cents -= cents
         self.send(Account.ref(to), Account.credit(cents))  # This is stored with the debit.
 
