@@ -67,7 +67,7 @@ def test_a_name_links_to_the_entry_that_it_means_on_its_page():
     assert "[`DurableJob`](#durablejob)" in entry("durable", "DurableEngine.submit")
     assert "[`DurableJob`](#durablejob)" in entry("blocking", "DurableEngine.submit")
     assert "[`ActorSystem`](actors.md#actorsystem)" in entry("runtime", "Engine")
-    assert "[`DurableEngine.submit`](#durableenginesubmit)" in entry("durable", "EntityRef.send")
+    assert "[`StoredRef.send`](actors.md#storedrefsend)" in entry("durable", "EntityRef.send")
     assert "[`flows.wait_for_event`](#wait_for_event)" in entry("flows", "FlowTimeout")
 
 
