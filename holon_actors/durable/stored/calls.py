@@ -155,7 +155,7 @@ class Calls:
             names = await asyncio.shield(shared)
             if names is None or name in names:
                 return True
-        self._name_reading = asyncio.create_task(self._read_hosted_names())
+        self._name_reading = self.caller.connection.loop.create_task(self._read_hosted_names())
         names = await asyncio.shield(self._name_reading)
         return names is None or name in names
 

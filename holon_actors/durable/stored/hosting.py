@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.keyed import options
@@ -13,6 +12,7 @@ from holon_actors.durable.entities import check_call
 from holon_actors.durable.stored.actor import StoredActor
 from holon_actors.durable.stored.codec import make_codec
 from holon_actors.errors import ConfigError
+from holon_actors.flows.signatures.callables import generator_kind
 from holon_actors.storage.store import Store
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def check_classes(classes: Iterable[Any]) -> dict[str, type[StoredActor[Any]]]:
             check_call(f"{codec.subject}: __init__", "only the key", cls.__init__, 2)
         else:
             check_call(f"{codec.subject}: __init__", "no arguments", cls.__init__, 1)
-            if isgeneratorfunction(cls.receive) or isasyncgenfunction(cls.receive):
+            if generator_kind(cls.receive):
                 raise ConfigError(f"{codec.subject}: receive must not have a `yield`")
         check_call(f"{codec.subject}: receive", "(self, message, sender)", cls.receive, 3)
         if by_name.setdefault(codec.name, cls) is not cls:
