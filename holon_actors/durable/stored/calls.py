@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, cast
 
 from holon_actors.actors.errors import ActorNotFound, MailboxFull
 from holon_actors.actors.kernel.current_system import find_system_of_actor
-from holon_actors.actors.keyed.addresses import check_key, check_name, make_address
+from holon_actors.actors.keyed.addresses import check_key, check_name, encode_name, make_address
 from holon_actors.actors.keyed.lanes.caller import LaneCaller
 from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id
 from holon_actors.actors.keyed.router import KeyRef
@@ -57,6 +57,7 @@ _WARN_AFTER_BEATS = 15  # A takeover takes fewer heartbeats.
 _CLOSE_S = 2.0
 _HOST_CHECK_S = 10.0
 _HISTORY_PAGE = 200
+_OWN_REFS_MAX = 10_000
 
 _logger = logging.getLogger("holon_actors.durable")
 
@@ -99,6 +100,7 @@ class Calls:
         self._lanes: LaneCaller | None = None  # This uses the links of the engine's system.
         self._client: ClusterClient | None = None  # An engine without a system has this instead.
         self._host_checks: dict[str, _HostCheck] = {}
+        self._own_refs: dict[Name, KeyRef] = {}
         self._name_reading: asyncio.Task[set[str] | None] | None = None
 
     # --- finding the host ---
@@ -127,6 +129,18 @@ class Calls:
         if lanes is None or lanes.system is not system:
             lanes = system._from_loop(self._open_lanes, system, self.caller.store)
         return make_bound_ref(lanes.find_router(name), cls, key)
+
+    def bind_entity(self, name: Name) -> KeyRef:
+        """Like `bind`. It keeps the references to the engine's own host, which saves time."""
+        ref = self._own_refs.get(name)
+        if ref is not None and ref.system is self.caller.find_system() and ref._router.own_host:
+            return ref
+        ref = self.bind(encode_name(name.type), name.key)
+        if len(self._own_refs) >= _OWN_REFS_MAX:
+            self._own_refs.clear()
+        if ref._router.own_host is not None:
+            self._own_refs[name] = ref
+        return ref
 
     def _open_lanes(self, system: ActorSystem, store: object) -> LaneCaller:
         if self._lanes is None or self._lanes.system is not system:

@@ -7,7 +7,6 @@ from functools import partial
 from typing import Any
 
 from holon_actors.actors.errors import AskDeadlock, AskTimeout, NodeUnreachable
-from holon_actors.actors.keyed.addresses import encode_name
 from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id
 from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.actors.keyed.send_order import await_sends
@@ -86,7 +85,7 @@ class _EntityAsk:
         span = innermost_span()
         trace = None if span is None else span._parts()
         self._encoded = EncodedAsk(values.dump_command(self._message), self._sender, trace)
-        self._target = calls.bind(encode_name(self._ref.type), self._ref.key)
+        self._target = calls.bind_entity(self._ref._name)
 
     async def run_in_step(self, _class_name: str) -> Any:
         calls = get_calls()
