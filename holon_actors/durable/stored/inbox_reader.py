@@ -75,9 +75,12 @@ class InboxReader:
         rows = key.writes.rows
         is_held_up = rows.is_held_up
         served_markers = inbox.take_served_markers(is_held_up=is_held_up)
-        if served_markers:
+        surplus_markers = inbox.take_surplus_markers()
+        if surplus_markers:
+            rows.put_inbox_marker()
+        if served_markers or surplus_markers:
             # If a command has left the marker, the store rejects this write, which shows the drop.
-            for marker in served_markers:
+            for marker in (*served_markers, *surplus_markers):
                 rows.put(marker, None)
             key.write()
         failed_key = rows.failed_message_key

@@ -8,7 +8,8 @@ A read starts at the beginning of the inbox, because a slow sender's message may
 early time. It skips the messages that have *ended* here, whose removal may still be on its way.
 
 The marker of a message is deleted with it. Entities and commands also write *loose* markers, which
-stand for any message. Such a marker is deleted when all that it may stand for has ended.
+stand for any message. Such a marker is deleted when all that it may stand for has ended, or in the
+write that puts a new one. In a backlog from 0.2.0, each message has a loose marker.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from holon_actors.storage.store import Range, Row
 _FIRST_PAGE = 16  # The size of the messages is not known yet.
 _PAGE = 256
 _PAGE_BYTES = 8 << 20
+_LOOSE_MARKERS_MAX = 64  # Each poll reads all loose markers, and sends a wake for each.
 _NO_KEYS: frozenset[bytes] = frozenset()
 _SKIPPED_MAX = 8  # With more ended messages, a read waits for their write and skips none.
 
@@ -93,6 +95,14 @@ class Inbox:
             served &= _NO_KEYS if self.page else self._read_markers
         self._loose_markers -= served
         return served
+
+    def take_surplus_markers(self) -> Collection[bytes]:
+        """Return the loose markers to replace by a new one, if there are too many."""
+        if len(self._loose_markers) <= _LOOSE_MARKERS_MAX:
+            return _NO_KEYS
+        surplus = self._loose_markers
+        self._loose_markers = set()
+        return surplus
 
     # --- reads ---
 
