@@ -61,9 +61,14 @@ def list_text(entities: Sequence[admin.EntityInfo], width: int | None) -> str:
     return table_text(rows, of="entities", width=width)
 
 
+def list_data(entities: Sequence[admin.EntityInfo]) -> list[dict[str, Any]]:
+    """Return some entities. Scripts may read `owner`, which no key has."""
+    return [fields_of(entity) | {"owner": None} for entity in entities]
+
+
 def details_data(entity: admin.EntityDetails) -> dict[str, Any]:
     """Return an entity with its messages in the form that `holon entities ask` takes."""
-    data = fields_of(entity)
+    data = fields_of(entity) | {"owner": None}  # See `list_data`.
     data["reminders"] = [
         fields_of(reminder) | {"message": reminder.message.json} for reminder in entity.reminders
     ]
