@@ -25,5 +25,6 @@ class Lines:
 
 class Notebook(Entity[Lines]):
     def receive(self, message, sender):
-        self.state.lines.append(f"{message} on {__version__}")
+        if message is not None:
+            self.state.lines.append(f"{message} on {__version__}")
         return self.state.lines

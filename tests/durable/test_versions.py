@@ -2,12 +2,16 @@
 
 import asyncio
 import sys
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 
 from holon_actors import __version__
 from holon_actors.durable import DurableEngine
+from holon_actors.durable.admin import entity_queries
+from holon_actors.durable.connection import connect
+from holon_actors.durable.rows import entity_layouts, keys
+from holon_actors.errors import ConfigError
 from tests.durable import either_version
 from tests.durable.either_version import Notebook, around_event, version
 
@@ -22,27 +26,30 @@ class OldCommands:
         self._store = store
         self.version = release.version
 
-    async def _start(self, *arguments):
+    async def _start(self, *arguments, stderr=None):
         return await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", "holon_actors", *arguments, "--store", self._store),
             env=self._release.environment,
             stdout=asyncio.subprocess.PIPE,
+            stderr=stderr,
         )
 
     async def run(self, *arguments):
-        process = await self._start(*arguments)
+        process = await self._start(*arguments, stderr=asyncio.subprocess.STDOUT)
         output, _ = await process.communicate()
         return process.returncode, output.decode()
 
     @asynccontextmanager
-    async def worker(self):
-        process = await self._start(
-            "worker", either_version.__file__, "--bind", "tcp://127.0.0.1:0"
-        )
+    async def worker(self, *options):
+        """Run a worker, and yield its process once it has started."""
+        options += ("--bind", "tcp://127.0.0.1:0", "--json")
+        process = await self._start("worker", either_version.__file__, *options)
         try:
-            yield
+            assert await process.stdout.readline()
+            yield process
         finally:
-            process.terminate()
+            if process.returncode is None:
+                process.terminate()
             await process.communicate()
 
 
@@ -92,7 +99,7 @@ async def test_jobs_and_entities_move_between_the_versions(old, client, store_ur
         assert await from_new == await with_key == [__version__, old.version]
         from_old = await client.submit(around_event)
         await until_waiting(client, from_old)
-        await notebook.ask("third", timeout=60)
+        assert (await old.run("entities", "ask", "Notebook", "a", '"third"'))[0] == 0
     await notebook.send("second", id="once")
     await client.send_event(from_old.id, "go")
     async with new_engine(store_url) as engine:
@@ -105,3 +112,53 @@ async def test_jobs_and_entities_move_between_the_versions(old, client, store_ur
         ]
     assert await client.delete_all(flow=around_event) == 3
     assert await client.count() == 0
+
+
+async def test_an_old_worker_does_not_start_beside_an_engine_with_an_entity(old, store_url):
+    async with new_engine(store_url) as engine:
+        code, output = await old.run("worker", either_version.__file__)
+        assert (code != 0, "stop or upgrade that engine" in " ".join(output.split())) == (
+            True,
+            True,
+        )
+        assert await engine.ref(Notebook, "a").ask("first") == [f"first on {__version__}"]
+
+
+async def test_an_engine_does_not_start_beside_an_old_host_of_its_entity(old, store_url):
+    engine = new_engine(store_url)
+    async with old.worker():
+        with pytest.raises(ConfigError, match=r"hosts Notebook .* stop all old hosts"):
+            await engine.start()
+        assert (await old.run("entities", "ask", "Notebook", "a", '"first"'))[0] == 0
+        async with old.worker(), DurableEngine(store_url, [version]):
+            pass  # The refused engine has left no lease, and one without entities may start.
+    async with engine:
+        assert len(await engine.ref(Notebook, "a").ask("second")) == 2
+
+
+async def test_the_empty_rows_of_a_crashed_old_host_are_not_counted_and_are_deleted(old, store_url):
+    async def count_rows():
+        ranges = [keys.under(entity_layouts.HEADS), keys.under(entity_layouts.EMPTY_HEADS)]
+        return list((await connection.read([], ranges)).counts)
+
+    async with DurableEngine(store_url) as client:
+        connection = connect(client._store)
+        async with old.worker("--lease", "2s") as process:
+            for key, message in {"written": '"first"', "only read": "null"}.items():
+                assert (await old.run("entities", "ask", "Notebook", key, message))[0] == 0
+            process.kill()
+            await process.wait()
+        assert await count_rows() == [2, 1]
+        assert [info.count for info in await entity_queries.entity_types(connection)] == [1]
+
+        engine = new_engine(store_url)
+        while engine.state != "running":
+            with suppress(ConfigError):  # The old host's lease has yet to end.
+                await engine.start()
+            await asyncio.sleep(0.1)
+        try:
+            while await count_rows() != [1, 0]:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+            assert await engine.ref(Notebook, "written").ask(None) == [f"first on {old.version}"]
+        finally:
+            await engine.shutdown()

@@ -353,7 +353,7 @@ def main() -> None:
     """Run a shift for each line of stdin, and print its exit code. A fork saves the imports."""
     logging.disable(logging.CRITICAL)
     flows.coerce_input(job, ["", []])  # imports pydantic
-    import_module("holon_actors.durable.entities.router")
+    import_module("holon_actors.durable.host")
     for line in sys.stdin:
         if child := os.fork():
             print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), flush=True)

@@ -6,17 +6,21 @@ concurrent steps is that of real time, so the model holds for every order.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import signal
 import subprocess
 import time
 from collections import Counter, defaultdict
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from random import Random
 
 import pytest
 
+from holon_actors.durable.rows import Lease, keys
+from holon_actors.storage.addresses import store_at
+from holon_actors.storage.store import Write
 from tests.durable.rollback import program
 from tests.durable.rollback.program import EFFECTS, LIMITED, PARTS, effects_in
 from tests.support.last_release import THIS_VERSION
@@ -124,6 +128,16 @@ class Model:
             assert seen == sorted(seen, key=order.index)
 
 
+async def end_leases(path):
+    """Skip the minute in which the other release would refuse to start beside a crashed host."""
+    with closing(store_at(path)) as store:
+        snapshot = await store.read([keys.under(keys.LEASES)])
+        for row in snapshot.rows[0]:
+            lease = Lease.of(row.value)
+            lease.until = snapshot.now
+            await store.commit([Write(row.key, row.stamp, row.stamp + 1, lease.packed())])
+
+
 @pytest.fixture(scope="module")
 def versions(previous_release):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
@@ -160,6 +174,8 @@ def test_jobs_and_entities_survive_upgrades_and_rollbacks_at_any_point(versions,
         calls += model.replacements(number)
         repeated = rng.sample(made, 4)  # their ids make them do nothing
         run_shift(number, calls=calls + repeated, work=rng.randint(1, 40), end=end)
+        if end == "crash":
+            asyncio.run(end_leases(tmp_path / program.STORE))
         if end != "drain":
             interrupted.add(number)
     for number in (SHIFTS, SHIFTS + 1):  # one version finishes the work, and both read it
