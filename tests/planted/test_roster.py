@@ -17,11 +17,12 @@ from holon_actors.actors.keyed.gate import LeaseGate
 from holon_actors.durable.stored.core.rows import KeyRows
 from tests.actors.keyed import test_roster
 from tests.durable.stored import test_takeovers
-from tests.durable.stored.takeovers import no_reply_is_stale
+from tests.durable.stored.scenarios import promises_hold
+from tests.durable.stored.takeovers import Tallies
 from tests.planted.kit import assert_found
 
 # `test_right_programs.py` runs this one without a bug.
-scenario = partial(no_reply_is_stale, faults=["kill"])
+scenario = partial(promises_hold, workload=Tallies, faults=["crash"])
 
 detect_removal = Roster.detect_removal
 grant = StoreLease.grant
@@ -89,7 +90,7 @@ BUGS = {
 def test_the_bug_is_found(bug, monkeypatch):
     owner, name, replacement, faults, symptom = BUGS[bug]
     monkeypatch.setattr(owner, name, replacement)
-    with_bug = partial(no_reply_is_stale, faults=faults)
+    with_bug = partial(promises_hold, workload=Tallies, faults=faults)
     assert_found(with_bug, Exception, symptom, steps_max=10**7, check_determinism=False)
 
 

@@ -17,11 +17,12 @@ from holon_actors.durable.stored.core.transactions import Transactions
 from holon_actors.durable.stored.history_serving import Histories
 from holon_actors.durable.stored.ids import KeyIds
 from holon_actors.durable.stored.waker import Waker
-from tests.durable.stored.payments import each_effect_counts_once
+from tests.durable.stored.payments import Payments
+from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found
 
 # `test_right_programs.py` runs this one without a bug.
-scenario = partial(each_effect_counts_once, faults=["crash"])
+scenario = partial(promises_hold, workload=Payments, faults=["crash"])
 
 apply_effects = KeyRows.apply_effects
 begin_read = Inbox.begin_read
@@ -147,7 +148,9 @@ BUGS = {
 
 
 def assert_found_under(faults, symptom):
-    with_bug = partial(each_effect_counts_once, faults=faults)
+    # A key has to stay loaded until its row is old enough to be pruned.
+    choices = {"idle_timeout": 120, "calm_s": 9} if faults == ["prune"] else {}
+    with_bug = partial(promises_hold, workload=Payments, faults=faults, **choices)
     errors = (AssertionError, StateUnreadable)  # The second shows that an entry is lost.
     assert_found(with_bug, errors, symptom, steps_max=10**7, check_determinism=False)
 

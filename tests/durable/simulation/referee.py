@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 from collections import Counter, defaultdict
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -16,8 +15,6 @@ from holon_actors.durable.rows.layouts import Head, JobRecord, Lease
 from holon_actors.flows.durations import parse_rate
 from holon_actors.jobs import FINISHED
 
-# The handlers of the random entities reject some stored messages.
-_EXPECTED_ERROR = re.compile(r"is now a dead letter: 'Rejected: rejected #")
 _LATE_S = 0.7  # by which a step may start after its rate has allowed it, without faults
 
 
@@ -31,6 +28,24 @@ class Rules:
     most_per_engine: int | None = None
     rate: str | None = None
     undoes: frozenset[str] = frozenset()
+
+
+@contextmanager
+def filtering_the_log(note_record):
+    """Pass each record of Holon's loggers to a filter.
+
+    A simulation drops those records with a filter, so a handler would get none. Filters run in
+    order, and this one comes first.
+    """
+    names = [name for name in logging.root.manager.loggerDict if name.startswith("holon_actors")]
+    loggers = [logging.getLogger(name) for name in names]
+    for logger in loggers:
+        logger.filters.insert(0, note_record)
+    try:
+        yield
+    finally:
+        for logger in loggers:
+            logger.removeFilter(note_record)
 
 
 class _StoreOfEngine:
@@ -82,29 +97,14 @@ class Referee:
     def check(self):
         assert not self.violations, self.violations[0]
 
-    @contextmanager
     def watching_the_log(self):
-        """Take each error that Holon logs as a violation.
-
-        A simulation drops Holon's records with a filter, so a handler would get none. Filters run
-        in order, and this one comes first.
-        """
-        names = [
-            name for name in logging.root.manager.loggerDict if name.startswith("holon_actors")
-        ]
-        loggers = [logging.getLogger(name) for name in names]
-        for logger in loggers:
-            logger.filters.insert(0, self._note_log_record)
-        try:
-            yield
-        finally:
-            for logger in loggers:
-                logger.removeFilter(self._note_log_record)
+        """Take each error that Holon logs as a violation."""
+        return filtering_the_log(self._note_log_record)
 
     def _note_log_record(self, record):
         if record.funcName == "job_failed":  # an outcome, which the scenarios check
             return False
-        if record.levelno >= logging.ERROR and not _EXPECTED_ERROR.search(record.getMessage()):
+        if record.levelno >= logging.ERROR:
             self.require(False, f"an error was logged: {logging.Formatter().format(record)}")
         return True
 

@@ -1,4 +1,4 @@
-"""A stored actor with every kind of handler, and the checks of what its callers have seen.
+"""A workload with every kind of handler, and the checks of what its callers have seen.
 
 The state is a list of unique entries, to which handlers only append. So a history is linearizable
 exactly if each *view* that a caller has got is a prefix of the final list, and is no shorter than
@@ -8,15 +8,22 @@ One kind of journal has a plain list, and is large enough for a watch. The other
 """
 
 import asyncio
-import time
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import count
 from typing import NamedTuple
 
-from holon_actors import StoredActor, StoredDict, handler
+from holon_actors import StoredActor, StoredDict, flows, handler
+from holon_actors.durable import StoreUnavailable
+from holon_actors.durable.admin import entity_queries
+from holon_actors.durable.admin.dead_letters import list_dead_letters
+from holon_actors.durable.rows import Name
+from tests.durable.stored.fleet import EXPECTED_ERRORS, HOST_FAULTS, STORE_FAULTS, pick, read_fields
 
 INTERVAL_S = 2
+_CLOCK_ERROR_S = 0.5  # A host knows the time of the store only so well.
 _REPEAT = " again at "
 
 
@@ -63,12 +70,10 @@ def list_entries(fields):
 class Writing:
     """An entry that starts with "undone" is made only by code that then fails."""
 
-    def __init__(self, key, failed_reminders, hosts_of_entries):
-        self.failed_reminders = failed_reminders
-        self.hosts_of_entries = hosts_of_entries
+    workload = None  # The `Journals` of the run.
 
     def append(self, entry):
-        self.hosts_of_entries[entry] = (self.system.name, asyncio.get_running_loop().time())
+        self.workload.hosts_of_entries[entry] = (self.system.name, self.workload.sim.time())
         self.state.add(entry)
         return self.state.items
 
@@ -150,7 +155,9 @@ class Writing:
     def plan(self, entry: str) -> list[str]:
         number = int(entry.rpartition("-")[2])
         delay_s = 1 + number % 7
-        message = type(self).fire(entry, time.time() + delay_s, fails_once=number % 3 == 0)
+        message = type(self).fire(
+            entry, flows.now().timestamp() + delay_s, fails_once=number % 3 == 0
+        )
         self.remind(entry, message, after=delay_s)
         self.append(f"planned {entry}")
         return self.append(entry)
@@ -166,10 +173,11 @@ class Writing:
 
     @handler
     async def fire(self, entry: str, due: float, *, fails_once: bool) -> None:
-        self.append(f"early {entry}" if time.time() < due - 0.001 else f"fired {entry}")
+        is_early = flows.now().timestamp() < due - _CLOCK_ERROR_S
+        self.append(f"early {entry}" if is_early else f"fired {entry}")
         await asyncio.sleep(0.1)
-        if fails_once and entry not in self.failed_reminders:
-            self.failed_reminders.add(entry)
+        if fails_once and entry not in self.workload.failed_reminders:
+            self.workload.failed_reminders.add(entry)
             raise PermissionError
 
     @handler
@@ -193,6 +201,7 @@ class QuickRowJournal(RowJournal, save_every=INTERVAL_S):
     pass
 
 
+KEYS = [(Journal, "ada"), (RowJournal, "bob"), (QuickJournal, "eve"), (QuickRowJournal, "max")]
 METHODS = [
     *("read", "read", "read_by_error", "read_beside"),
     *("write", "write_pair", "write_early", "write_deferred", "write_and_stop", "write_beside"),
@@ -211,8 +220,122 @@ class View(NamedTuple):
     items: list[str]
 
 
+class Journals:
+    """Calls all kinds of handlers. No confirmed change is lost: see `docs/stored-actors.md`."""
+
+    def __init__(self, fleet):
+        self.fleet = fleet
+        self.sim = fleet.sim
+        self.views = defaultdict(list)
+        self.refused_entries = set()
+        self.erased_keys = []
+        self.failed_reminders = set()
+        self.hosts_of_entries = {}  # Where and when each entry was made.
+        self._numbers = count()
+
+    async def run(self):
+        fleet = self.fleet
+        fleet.patch(Writing, "workload", self)
+        await fleet.start([cls for cls, _ in KEYS])
+        callers = [self.call_until_over() for _ in range(4)]
+        await asyncio.gather(fleet.disturb(), self.erase_new_keys(), *callers)
+        await self.wait_for_reminders()
+        await fleet.stop_all()
+        await self.check()
+
+    # --- callers ---
+
+    async def call_until_over(self):
+        while not self.fleet.is_over:
+            cls, key = pick(self.sim, "key", KEYS)
+            method = pick(self.sim, "method", METHODS)
+            await self.call(cls, self.fleet.ref(cls, key), self.views[key], method)
+            await asyncio.sleep(pick(self.sim, "pause", (0, 0.1, 0.8)))
+
+    async def call(self, cls, ref, views, method):
+        entry = f"call-{next(self._numbers)}"
+        message = getattr(cls, method)(entry)
+        began_at = self.sim.time()
+
+        def note(items):
+            views.append(View(method, entry, began_at, self.sim.time(), items))
+
+        try:
+            if method == "write_by_stream":
+                async for items in ref.stream(message, timeout=3):
+                    note(items)
+            elif method == "write" and self.sim.draw("tell", 2):
+                ref.tell(message)
+            else:
+                note(await ref.ask(message, timeout=3))
+        except PermissionError as error:
+            note(error.args[0])
+        except StoreUnavailable:
+            if method != "save_and_fail":
+                self.refused_entries.add(entry)
+        except (KeyError, *EXPECTED_ERRORS):
+            pass
+
+    async def erase_new_keys(self):
+        """Create keys and delete them, which a late copy of their first write must not undo."""
+        while not self.fleet.is_over:
+            key = f"session-{next(self._numbers)}"
+            cls = pick(self.sim, "kind", (Journal, RowJournal))
+            ref = self.fleet.ref(cls, key)
+            with suppress(*EXPECTED_ERRORS):
+                await ref.ask(cls.write(key), timeout=3)
+                await ref.ask(cls.erase(key), timeout=3)
+                self.erased_keys.append((cls, key))
+            await asyncio.sleep(1)
+
+    # --- the end ---
+
+    async def read_stored(self, cls, key):
+        return await entity_queries.describe_entity(self.fleet.store, cls.__name__, key)
+
+    async def wait_for_reminders(self):
+        """Wait until all retries have had their time, or no reminder is left."""
+        for _ in range(40):
+            await asyncio.sleep(10)
+            if not any([(await self.read_stored(*key)).reminders for key in KEYS]):
+                return
+
+    async def check(self):
+        dead_letters = await list_dead_letters(self.fleet.store, None)
+        for cls, key in KEYS:
+            fields = await read_fields(self.fleet.store, cls, key)
+            final = list_entries(fields)
+            views = self.views[key]
+            check_no_entry_twice(final)
+            check_reminders(final, sum(letter.key == key for letter in dead_letters))
+            if cls in (QuickJournal, QuickRowJournal):
+                self.check_saving_behind(key, views, final)
+                continue
+            check_views_are_kept(views, final)
+            check_transactions_are_whole(final, self.refused_entries)
+            check_views_are_fresh(views)
+        for cls, key in self.erased_keys:
+            assert not (await self.read_stored(cls, key)).exists, f"{key} has come back"
+            entries = Name(cls.__name__, key).under(b"M")
+            assert not any(row.startswith(entries) for row in self.fleet.rows)
+
+    def check_saving_behind(self, key, views, final):
+        """Check that nothing saved is lost, and nothing confirmed apart from a host's interval."""
+        check_views_are_kept([view for view in views if "save" in view.method], final)
+        has_sound_store = set(self.fleet.faults).isdisjoint(STORE_FAULTS)
+        has_sound_hosts = set(self.fleet.faults).isdisjoint(HOST_FAULTS)
+        if not (has_sound_store or has_sound_hosts):
+            return
+        for view in views:
+            if view.entry in view.items and view.entry not in final:
+                host, at = self.hosts_of_entries[view.entry]
+                losses = self.fleet.losses[host]
+                is_excused = any(start - INTERVAL_S - 1 <= at <= end + 8 for start, end in losses)
+                assert is_excused, f"{key} has lost the confirmed {view.entry} of {host}"
+
+
 def check_no_entry_twice(final):
-    repeated = [entry for entry, count in Counter(final).items() if count > 1]
+    repeated = [entry for entry, times in Counter(final).items() if times > 1]
     assert not repeated, f"a change counts twice: {repeated}"
 
 

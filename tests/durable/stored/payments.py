@@ -1,4 +1,4 @@
-"""Messages, jobs, ids and events count once, under seeded faults: see `docs/stored-details.md`.
+"""A workload in which messages, jobs, ids and events count once: see `docs/stored-details.md`.
 
 Each wallet appends unique entries to a list, and emits each of them too. A payment is an entry, a
 message and a job. So the states, the histories, the jobs and the dead letters can check each other.
@@ -8,21 +8,16 @@ import asyncio
 from collections import Counter, defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import zip_longest
-from unittest import mock
+from itertools import count, zip_longest
 
 from holon_actors import HistoryGap, StoredActor, StoredDict, StoredRef, handler
 from holon_actors.durable.admin import drop_messages, entity_queries, pruning
 from holon_actors.durable.admin.dead_letters import list_dead_letters
 from holon_actors.durable.admin.message_drops import MessageNotFound
-from holon_actors.durable.connection import connect
 from holon_actors.durable.rows import entity_layouts, keys
-from holon_actors.testing import Constant, StoreProfile
-from tests.durable.stored import scenarios
-from tests.durable.stored.scenarios import EXPECTED_ERRORS, pick
+from tests.durable.stored.fleet import EXPECTED_ERRORS, pick, read_fields
 
 COMMANDS = ("drop", "prune")
-FAULTS = (*scenarios.HOST_FAULTS, "outage", "unanswered commits", *COMMANDS)
 KEPT_EVENTS = 5
 # A simulated commit arrives some seconds late at most, so a row of this age is safe to prune.
 PRUNED_AGE_S = 12
@@ -46,8 +41,7 @@ class Book:
 class Wallet(StoredActor[Book], raises=PermissionError, shutdown=2):
     """An entry that starts with "undone" is made only by code that then fails."""
 
-    def __init__(self, key, failed_entries):
-        self.failed_entries = failed_entries
+    failed_entries = None  # Each run has its own set.
 
     def append(self, entry):
         self.emit(entry)
@@ -107,24 +101,35 @@ CLASSES = {"ada": Wallet, "bob": Wallet, "eve": QuickWallet, "max": QuickWallet}
 METHODS = ("pay", "pay", "pay_slowly", "pay_and_stop", "pay_and_fail")
 
 
-class Run(scenarios.Run):
-    def __init__(self, sim, faults):
-        super().__init__(sim, faults)
-        self.failed_entries = set()
+class Payments:
+    """Pays and follows, while an operator may run commands."""
+
+    def __init__(self, fleet):
+        self.fleet = fleet
+        self.sim = fleet.sim
+        self.store = fleet.store
         self.replies = defaultdict(set)  # All replies to the id of an entry, by key and entry.
         self.relayed = []  # Each confirmed payment of the relay, as an entry and its recipient.
         self.followed = defaultdict(dict)  # What the follower of each key has seen, by number.
-        self.store = connect(sim.store())
+        self._numbers = count()
 
-    def host_journals(self, system):
-        options = {"store": self.sim.store(), "idle_timeout": self._idle_timeout}
-        for cls in (Wallet, QuickWallet):
-            system.cluster.host(cls, self.failed_entries, **options)
-        system.cluster.host(Relay, **options | {"idle_timeout": 120})
+    async def run(self):
+        fleet = self.fleet
+        fleet.patch(Wallet, "failed_entries", set())
+        fleet.patch(pruning, "_AGE_MIN_S", PRUNED_AGE_S)
+        await fleet.start([Wallet, QuickWallet, Relay])
+        async with asyncio.TaskGroup() as tasks:
+            followers = [tasks.create_task(self.follow(key)) for key in CLASSES]
+            payers = [self.pay_until_over() for _ in range(4)]
+            others = (self.relay_until_over(), self.run_commands_until_over())
+            await asyncio.gather(fleet.disturb(), *payers, *others)
+            await self.check()
+            for follower in followers:
+                follower.cancel()
 
     def pick_wallet(self):
         key = pick(self.sim, "key", list(CLASSES))
-        return self.caller.cluster.ref(CLASSES[key], key)
+        return self.fleet.ref(CLASSES[key], key)
 
     # --- callers ---
 
@@ -135,7 +140,7 @@ class Run(scenarios.Run):
             await asyncio.sleep(0.5)
 
     async def pay_until_over(self):
-        while not self.is_over:
+        while not self.fleet.is_over:
             payer = self.pick_wallet()
             entry = f"payment-{next(self._numbers)}"
             method = pick(self.sim, "method", METHODS)
@@ -156,8 +161,8 @@ class Run(scenarios.Run):
             await asyncio.sleep(pick(self.sim, "pause before the duplicate", (0, 0.6)))
 
     async def relay_until_over(self):
-        relay = self.caller.cluster.ref(Relay, "relay")
-        while not self.is_over:
+        relay = self.fleet.ref(Relay, "relay")
+        while not self.fleet.is_over:
             entry = f"relayed-{next(self._numbers)}"
             to = self.pick_wallet()
             await self.ask_until_answered(relay, Relay.pay(entry, to), entry)
@@ -165,7 +170,7 @@ class Run(scenarios.Run):
             await asyncio.sleep(pick(self.sim, "pause of the relay", (1, PRUNED_AGE_S + 2)))
 
     async def follow(self, key):
-        ref = self.caller.cluster.ref(CLASSES[key], key)
+        ref = self.fleet.ref(CLASSES[key], key)
         seen = self.followed[key]
         position = 0
         while True:
@@ -183,13 +188,13 @@ class Run(scenarios.Run):
     # --- commands ---
 
     async def run_commands_until_over(self):
-        while not self.is_over:
+        while not self.fleet.is_over:
             await asyncio.sleep(pick(self.sim, "pause of the operator", (0.2, 0.7)))
             key = pick(self.sim, "key of a command", list(CLASSES))
             with suppress(MessageNotFound, *EXPECTED_ERRORS):
-                if "drop" in self.faults:
+                if "drop" in self.fleet.faults:
                     await self.drop_any_message(CLASSES[key].__name__, key)
-                if "prune" in self.faults:
+                if "prune" in self.fleet.faults:
                     await pruning.prune_deleted_keys(self.store, "Relay")
 
     async def drop_any_message(self, name, key):
@@ -215,13 +220,13 @@ class Run(scenarios.Run):
         await asyncio.sleep(12)  # A host looks this often for events that others have written.
         books = {}
         for key, cls in CLASSES.items():
-            fields = await scenarios.read_fields(self.sim, cls, key)
+            fields = await read_fields(self.store, cls, key)
             pairs = zip_longest(fields["even"], fields["odd"].values())
             books[key] = [entry for pair in pairs for entry in pair if entry is not None]
             await self.check_history(key, books[key])
         check_payments(books, self.replies)
         dead_letters = await list_dead_letters(self.store, None)
-        assert "drop" in self.faults or not dead_letters, "a message has become a dead letter"
+        assert "drop" in self.fleet.faults or not dead_letters, "a message has become a dead letter"
         dropped = [letter.message.value["entry"] for letter in dead_letters]
         check_messages(books, self.relayed, dropped)
         await self.check_jobs(books)
@@ -229,7 +234,7 @@ class Run(scenarios.Run):
     async def check_history(self, key, entries):
         numbered = list(enumerate(entries, 1))
         keeps_all = CLASSES[key] is Wallet
-        history = [event async for event in self.caller.cluster.ref(CLASSES[key], key).history()]
+        history = [event async for event in self.fleet.ref(CLASSES[key], key).history()]
         kept = numbered if keeps_all else numbered[-KEPT_EVENTS:]
         assert history == kept, f"the history of {key} differs from its state"
         seen = list(self.followed[key].items())
@@ -249,9 +254,9 @@ class Run(scenarios.Run):
 def check_payments(books, replies):
     for key, entries in books.items():
         counts = Counter(tuple(entry.split()[:2]) for entry in entries)
-        for (verb, entry), count in counts.items():
+        for (verb, entry), times in counts.items():
             assert verb != "undone", f"a failed handler of {key} has left {entry}"
-            assert count == 1, f"{key} has {verb} {entry} twice"
+            assert times == 1, f"{key} has {verb} {entry} twice"
     for (key, entry), positions in replies.items():
         assert len(positions) == 1, f"{key} has answered {entry} twice, with {positions}"
         (position,) = positions
@@ -277,30 +282,3 @@ def check_messages(books, relayed, dropped):
         expected = [entry for entry in sent[pair] if entry not in dropped]
         assert sorted(received[pair]) == sorted(expected), f"a message of {pair} has not arrived"
         assert received[pair] == expected, f"the messages of {pair} are out of order"
-
-
-async def each_effect_counts_once(sim, faults=None):
-    """Pay and follow during some faults, which the seed chooses by default."""
-    if faults is None:
-        faults = [fault for fault in FAULTS if sim.draw("has fault", 3) == 0] or FAULTS
-    run = Run(sim, set(faults))
-    injected = [fault for fault in faults if fault not in COMMANDS]
-    sim.store().profile = StoreProfile(delay=Constant(pick(sim, "delay", (0.002, 0.05))))
-    for _ in range(2):
-        run.add_host()
-    await asyncio.sleep(2)
-    with mock.patch.object(pruning, "_AGE_MIN_S", PRUNED_AGE_S):
-        async with asyncio.TaskGroup() as tasks:
-            followers = [tasks.create_task(run.follow(key)) for key in CLASSES]
-            payers = [run.pay_until_over() for _ in range(4)]
-            calling = asyncio.gather(*payers, run.relay_until_over(), run.run_commands_until_over())
-            for _ in range(3):
-                await asyncio.sleep(pick(sim, "calm", (1, 3, 9)))
-                if injected:
-                    await run.inject_some([pick(sim, "fault", injected) for _ in range(2)])
-            await asyncio.sleep(4)
-            run.is_over = True
-            await calling
-            await run.check()
-            for follower in followers:
-                follower.cancel()

@@ -1,4 +1,4 @@
-"""Hosts that share only a store, under seeded faults: no reply is stale, and no key runs twice."""
+"""A workload that hosts and a client call: no reply is stale, and no key runs twice."""
 
 import asyncio
 from collections import Counter, defaultdict
@@ -6,19 +6,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 
-from holon_actors import ActorError, ClusterClient, StoredActor, handler
-from holon_actors.durable import StoreUnavailable
+from holon_actors import StoredActor, handler
 from holon_actors.durable.admin import entity_queries
-from holon_actors.durable.connection import connect
-from holon_actors.testing import Constant, StoreProfile
-from tests.durable.stored.scenarios import pick
+from tests.durable.stored.fleet import EXPECTED_ERRORS, pick
 
-FAULTS = (
-    *("deploy", "kill", "power cut", "freeze", "blocked loop", "late commit"),
-    *("cut links", "no store", "cut off", "slow store", "unanswered commits", "script"),
-)
 KEYS = [f"key-{number}" for number in range(6)]
-EXPECTED_ERRORS = (ActorError, TimeoutError, StoreUnavailable)
 
 
 class Steps:
@@ -44,9 +36,10 @@ class Total:
 
 
 class Tally(StoredActor[Total]):
-    def __init__(self, key, steps):
-        self.steps = steps
-        self.number = steps.start(key)
+    steps = None  # Each run has its own `Steps`.
+
+    def __init__(self, key):
+        self.number = self.steps.start(key)
 
     def started(self):
         self.schedule(0.4, Tally.tick(), every=0.4)
@@ -71,35 +64,32 @@ class Tally(StoredActor[Total]):
         return self.state.value
 
 
-class Run:
-    def __init__(self, sim):
-        self.sim = sim
+class Tallies:
+    """Lets each host and a client call all keys."""
+
+    def __init__(self, fleet):
+        self.fleet = fleet
+        self.sim = fleet.sim
         self.steps = Steps()
-        self.hosts = []
         self.confirmed = defaultdict(set)  # The totals that the replies of `add` have shown.
         self.attempts = Counter()
         self.problems = []
-        self.is_over = False
         self._numbers = count()
-        self._has_bind = pick(sim, "bind", (True, True, False))
-        self._connection = connect(sim.store())
 
-    def add_host(self, *, has_bind=None):
-        name = f"host-{next(self._numbers)}"
-
-        async def start(system):
-            system.cluster.host(Tally, self.steps, store=self.sim.store())
-            await self.call_until_over(system.cluster)
-
-        has_bind = self._has_bind if has_bind is None else has_bind
-        self.sim.node(name, start=start, **({} if has_bind else {"bind": None}))
-        self.sim.skew(name, drift=pick(self.sim, "drift", (0, -0.04, 0.04)))
-        return name
+    async def run(self):
+        fleet = self.fleet
+        fleet.patch(Tally, "steps", self.steps)
+        fleet.call_on_host = lambda host: self.call_until_over(host.system.cluster)
+        await fleet.start([Tally])
+        callers = (self.call_until_over(fleet), self.compare_until_over(fleet.client))
+        await asyncio.gather(fleet.disturb(), *callers)
+        await asyncio.sleep(10)
+        await self.check(fleet.client)
 
     # --- callers ---
 
     async def call_until_over(self, keys):
-        while not self.is_over:
+        while not self.fleet.is_over:
             key = pick(self.sim, "key", KEYS)
             with suppress(*EXPECTED_ERRORS):
                 await self.call(keys.ref(Tally, key), key)
@@ -119,64 +109,18 @@ class Run:
             self.problems.append(f"{key} is stale: it shows {total} after a confirmed {least}")
 
     async def read_stored(self, key):
-        state = (await entity_queries.describe_entity(self._connection, "Tally", key)).state
+        state = (await entity_queries.describe_entity(self.fleet.store, "Tally", key)).state
         return 0 if state is None else state["value"]
 
     async def compare_until_over(self, keys):
         """A change that the store has counts too, although nobody has got its reply."""
-        while not self.is_over:
+        while not self.fleet.is_over:
             for key in KEYS:
                 with suppress(*EXPECTED_ERRORS):
                     stored = await self.read_stored(key)
                     if await keys.ref(Tally, key).ask(Tally.read(), timeout=1) < stored:
                         self.problems.append(f"{key} is stale: the store has a later total")
             await asyncio.sleep(0.1)
-
-    # --- faults ---
-
-    async def inject(self, fault):
-        sim = self.sim
-        host = self.hosts.pop(sim.draw("host", len(self.hosts)))
-        duration_s = pick(sim, "duration", (0.5, 4, 20))
-        if fault in ("deploy", "kill", "power cut", "late commit"):
-            await self.end_host(fault, host)
-            host = self.add_host()
-        elif fault in ("freeze", "blocked loop"):
-            (sim.pause if fault == "freeze" else sim.busy)(host)
-            await asyncio.sleep(duration_s)
-            sim.resume(host)
-        elif fault in ("cut links", "no store", "cut off"):
-            others = {"cut links": self.hosts, "no store": ["store"]}
-            await self.cut(host, others.get(fault, [*self.hosts, "store"]).copy(), duration_s)
-        elif fault == "script":
-            script = self.add_host(has_bind=False)
-            await asyncio.sleep(duration_s)
-            sim.crash(script)
-        else:
-            is_slow = fault == "slow store"
-            profile = {"delay": Constant(0.3)} if is_slow else {"no_response": 0.2, "late": 0.3}
-            sim.store().profile = StoreProfile(**profile)
-            await asyncio.sleep(duration_s)
-            sim.store().profile = StoreProfile()
-        self.hosts.append(host)
-
-    async def end_host(self, fault, host):
-        sim = self.sim
-        if fault == "deploy":
-            await sim.node(host).shutdown()
-        elif fault == "power cut":
-            sim.network.isolate(host)
-        elif fault == "late commit":
-            sim.network.clog(host, "store", 1.5, one_way=True)
-            await asyncio.sleep(0.25)
-        sim.crash(host)
-
-    async def cut(self, host, others, duration_s):
-        for other in others:
-            self.sim.network.cut(host, other)
-        await asyncio.sleep(duration_s)
-        for other in others:
-            self.sim.network.mend(host, other)
 
     # --- the end ---
 
@@ -188,19 +132,3 @@ class Run:
             assert total == await self.read_stored(key), f"{key} is stale at the end"
             assert total >= max(self.confirmed[key], default=0), f"{key} has lost a change"
             assert total <= self.attempts[key], f"{key} has counted a change twice"
-
-
-async def no_reply_is_stale(sim, faults=FAULTS):
-    """Let three hosts and a client call all keys, during two faults at a time."""
-    run = Run(sim)
-    run.hosts = [run.add_host() for _ in range(3)]
-    client = ClusterClient(store=sim.store(), system=sim.node("client", bind=None))
-    calling = asyncio.gather(run.call_until_over(client), run.compare_until_over(client))
-    for _ in range(3):
-        await asyncio.sleep(pick(sim, "calm", (0.1, 2, 6)))
-        await asyncio.gather(*(run.inject(pick(sim, "fault", faults)) for _ in range(2)))
-    await asyncio.sleep(3)
-    run.is_over = True
-    await calling
-    await asyncio.sleep(10)
-    await run.check(client)
