@@ -20,10 +20,10 @@ from typing import Any, NamedTuple
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, Entity, Schedule
 from holon_actors.durable.client import SubmitOptions
-from holon_actors.durable.client.new_jobs import job_for
+from holon_actors.durable.client.job_arguments import job_for
 from holon_actors.durable.client.transactions import staged_submit
-from holon_actors.durable.rows import keys as row_keys
-from holon_actors.durable.rows import pack, staged_rows, topics
+from holon_actors.persistence.rows import keys as row_keys
+from holon_actors.persistence.rows import pack, staged_rows, topics
 from holon_actors.storage.store import ABSENT, Range, Snapshot, Write
 from holon_actors.testing import Simulation, StoreProfile, Uniform
 

@@ -19,7 +19,7 @@ from benchmarks.workers._serve import on_loop, options, serve
 from benchmarks.workers.durable_steps import new_store
 from holon_actors import flow
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 
 MEASURED = 5_000  # jobs
 

@@ -23,7 +23,7 @@ from holon_actors.typed_values.setting_checks import Duration
 
 if TYPE_CHECKING:
     from holon_actors.blocking.durable import DurableEngine
-    from holon_actors.durable import HistoryReading
+    from holon_actors.stored import HistoryReading
 
 
 class EngineRef(StoredRef):

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
-    from holon_actors.durable.connection import StoreConnection
     from holon_actors.durable.engine import DurableEngine
     from holon_actors.flows import Flow
+    from holon_actors.persistence.connection import StoreConnection
 
 
 @dataclass(frozen=True, slots=True)

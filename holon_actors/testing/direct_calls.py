@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.durable.stored import RecordedEffects, StoredActor, open_record
 from holon_actors.errors import ConfigError
+from holon_actors.stored.actor import StoredActor
+from holon_actors.stored.direct_calls import RecordedEffects, open_record
 
 
 def get_effects(actor: StoredActor[Any]) -> RecordedEffects:

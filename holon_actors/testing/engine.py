@@ -23,7 +23,13 @@ from holon_actors.util.libraries import django_app, has_django
 from holon_actors.util.user_errors import add_note
 
 # Code that these packages have called belongs to a job, and not to the test.
-_CALLERS = ("holon_actors.durable.", "holon_actors.flows.", "holon_actors.runtime.")
+_CALLERS = (
+    "holon_actors.durable.",
+    "holon_actors.persistence.",
+    "holon_actors.stored.",
+    "holon_actors.flows.",
+    "holon_actors.runtime.",
+)
 
 
 class TestEngine(DrivenEngine):

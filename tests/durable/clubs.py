@@ -6,7 +6,7 @@ from pydantic import PrivateAttr
 from sqlalchemy.orm import registry
 from sqlmodel import Field, Relationship, SQLModel
 
-from holon_actors.durable.codec import values
+from holon_actors.persistence.codec import values
 
 
 class Table(SQLModel, registry=registry()):

@@ -15,8 +15,8 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator
 
-from holon_actors.durable.codec.values import allow_type
 from holon_actors.flows import Err, Ok
+from holon_actors.persistence.codec.values import allow_type
 
 
 class Size(enum.Enum):

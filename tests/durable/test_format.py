@@ -15,7 +15,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import Schedule
-from holon_actors.durable.rows.layouts import Outcome, pack
+from holon_actors.persistence.rows.layouts import Outcome, pack
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.bank import Account, Deposit, Read, action
 from tests.durable.kit import simulated

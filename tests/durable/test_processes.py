@@ -16,7 +16,7 @@ import psutil
 import pytest
 
 from holon_actors.durable import DurableEngine, JobPaused
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 from tests.durable.kit import LEASE_S
 from tests.support.services.postgres import PASSWORD, running_pgbouncer
 from tests.support.soak import SOAK, runs

@@ -22,9 +22,9 @@ from pydantic import SecretStr
 from holon_actors import blocking, flow, flows
 from holon_actors.durable import DurableEngine, JobNotFound, JobPaused
 from holon_actors.durable.client import load_history, saved_histories
-from holon_actors.durable.rows import Head, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
+from holon_actors.persistence.rows import Head, keys
 from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.testing import Simulation, TestEngine, check_replay
 from tests.durable import saved_shop as shop

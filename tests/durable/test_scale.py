@@ -14,9 +14,9 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.client.new_jobs import new_job
-from holon_actors.durable.codec import values
 from holon_actors.durable.host.job_run import JobRun
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.submits.new_jobs import new_job
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Range
 from tests.durable.kit import durable, simulated

@@ -3,7 +3,7 @@
 import pytest
 
 from holon_actors import Actor, ActorSystem, CodecError
-from holon_actors.durable.codec.values import dump
+from holon_actors.persistence.codec.values import dump
 
 
 class Room(Actor):

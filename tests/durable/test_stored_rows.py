@@ -12,7 +12,7 @@ from sqlalchemy.orm.exc import DetachedInstanceError
 from sqlmodel import Session, create_engine, select
 
 from holon_actors import flow, flows, needs, resource, testing
-from holon_actors.durable.codec import values
+from holon_actors.persistence.codec import values
 from holon_actors.util.values.item_copies import snapshot
 from tests.durable.clubs import Club, Player, Shirt, Table
 from tests.support.last_release import THIS_VERSION

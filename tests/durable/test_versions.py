@@ -8,10 +8,10 @@ import pytest
 
 from holon_actors import __version__
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.admin import entity_queries
-from holon_actors.durable.connection import connect
-from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.connection import connect
+from holon_actors.persistence.rows import entity_layouts, keys
+from holon_actors.stored.queries import entity_queries
 from tests.durable import either_version
 from tests.durable.either_version import Notebook, around_event, version
 

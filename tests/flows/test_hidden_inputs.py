@@ -8,13 +8,10 @@ import pytest
 from pydantic import BaseModel, Field, field_serializer, field_validator, model_serializer
 
 from holon_actors import DurableEngine, Engine, FlowInputError, flow
-from holon_actors.durable.admin.plain_values import (
-    read_secret_flows,
-    record_secret_flows,
-    shown_input,
-)
-from holon_actors.durable.codec import encode_input
+from holon_actors.durable.admin.job_values import record_secret_flows
 from holon_actors.flows.signatures.schema import masked_input, takes_secrets
+from holon_actors.persistence.codec import encode_input
+from holon_actors.persistence.plain_values import read_secret_flows, shown_input
 from holon_actors.util.tracebacks import traceback_text
 
 CARD = "4111-1111"

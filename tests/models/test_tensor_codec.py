@@ -15,7 +15,7 @@ from PIL import Image
 from transformers import BatchEncoding
 from transformers.modeling_outputs import BaseModelOutput
 
-from holon_actors.durable.codec import values
+from holon_actors.persistence.codec import values
 
 GRID = torch.arange(12.0).reshape(3, 4)
 with torch.inference_mode():

@@ -12,7 +12,7 @@ from holon_actors.durable.replay import tasks
 from holon_actors.durable.replay.calls import JobCall
 from holon_actors.durable.replay.failures import Failures
 from holon_actors.durable.replay.program import Program
-from holon_actors.durable.rows import job_rows
+from holon_actors.persistence.rows import job_rows
 from tests.durable.simulation.stopping import random_stops
 from tests.planted.kit import assert_found, mutant
 

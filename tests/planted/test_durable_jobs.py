@@ -5,7 +5,7 @@ import pytest
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.replay.matching import Replay
-from holon_actors.durable.rows import JobRows, keys
+from holon_actors.persistence.rows import JobRows, keys
 from tests.durable.simulation.changes import random_change
 from tests.durable.simulation.jobs import random_jobs
 from tests.planted.kit import assert_found, mutant

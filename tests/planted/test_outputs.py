@@ -4,7 +4,7 @@ import pytest
 
 from holon_actors.durable.client import job_streams
 from holon_actors.durable.host import job_output
-from holon_actors.durable.rows import OutputBuffer, Source
+from holon_actors.persistence.rows import OutputBuffer, Source
 from tests.durable.simulation.outputs import random_outputs
 from tests.planted.kit import assert_found
 

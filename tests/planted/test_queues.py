@@ -5,9 +5,9 @@ import pytest
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.claiming import plan
 from holon_actors.durable.claiming.start_order import StartOrder
-from holon_actors.durable.client import keyed_jobs
-from holon_actors.durable.rows import QueueState, Resumption, job_rows, life_cycle
-from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue
+from holon_actors.persistence.rows import QueueState, Resumption, job_rows, life_cycle
+from holon_actors.persistence.rows.key_queues import KeyLimits, KeyQueue
+from holon_actors.persistence.submits import keyed_jobs
 from tests.durable.simulation.queues import random_queues, turns_of_queues
 from tests.planted.kit import assert_found, mutant
 

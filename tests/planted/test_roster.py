@@ -14,7 +14,7 @@ from holon_actors.actors.keyed.core.ownership import Ownership
 from holon_actors.actors.keyed.core.roster import Roster
 from holon_actors.actors.keyed.core.store_lease import StoreLease
 from holon_actors.actors.keyed.gate import LeaseGate
-from holon_actors.durable.stored.core.rows import KeyRows
+from holon_actors.stored.core.rows import KeyRows
 from tests.actors.keyed import test_roster
 from tests.durable.stored import test_takeovers
 from tests.durable.stored.scenarios import promises_hold

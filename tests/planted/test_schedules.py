@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from holon_actors.durable.rows import schedule_rows
 from holon_actors.durable.schedules import schedule_client, scheduler
+from holon_actors.persistence.rows import schedule_rows
 from tests.durable.simulation.schedules import random_schedules
 from tests.planted.kit import assert_found
 

@@ -10,14 +10,15 @@ from holon_actors.actors.keyed import repeated_asks
 from holon_actors.actors.keyed.core.store_lease import StoreLease
 from holon_actors.actors.keyed.lanes.server import LaneServer
 from holon_actors.durable import CodecError
-from holon_actors.durable.rows import KeyBuffer, key_buffer
-from holon_actors.durable.stored import calls, hosting, sending
-from holon_actors.durable.stored.core.rows import KeyRows
-from holon_actors.durable.stored.core.transactions import Transactions
-from holon_actors.durable.stored.core.writes import KeyWrites
-from holon_actors.durable.stored.encoded_turn import EncodedTurn
-from holon_actors.durable.stored.instance import Instance
-from holon_actors.durable.stored.work_turn import WorkTurn
+from holon_actors.persistence.rows import KeyBuffer, key_buffer
+from holon_actors.stored.callers import sending
+from holon_actors.stored.core.rows import KeyRows
+from holon_actors.stored.core.transactions import Transactions
+from holon_actors.stored.core.writes import KeyWrites
+from holon_actors.stored.for_engines import calls, hosting
+from holon_actors.stored.turns.encoded_turn import EncodedTurn
+from holon_actors.stored.turns.instance import Instance
+from holon_actors.stored.turns.work_turn import WorkTurn
 from tests.durable.stored import book_hosts
 from tests.durable.stored.book_calls import Books
 from tests.durable.stored.scenarios import promises_hold

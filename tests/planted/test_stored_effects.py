@@ -6,17 +6,17 @@ from functools import partial
 import pytest
 
 from holon_actors.durable import StateUnreadable
-from holon_actors.durable.rows import KeyBuffer
-from holon_actors.durable.stored.cleanup import Cleanup
-from holon_actors.durable.stored.core import commands
-from holon_actors.durable.stored.core.ids import KnownIds
-from holon_actors.durable.stored.core.inbox import Inbox
-from holon_actors.durable.stored.core.rows import KeyRows
-from holon_actors.durable.stored.core.tails import Tail
-from holon_actors.durable.stored.core.transactions import Transactions
-from holon_actors.durable.stored.history_serving import Histories
-from holon_actors.durable.stored.ids import KeyIds
-from holon_actors.durable.stored.waker import Waker
+from holon_actors.persistence.rows import KeyBuffer
+from holon_actors.stored.core import commands
+from holon_actors.stored.core.ids import KnownIds
+from holon_actors.stored.core.inbox import Inbox
+from holon_actors.stored.core.rows import KeyRows
+from holon_actors.stored.core.tails import Tail
+from holon_actors.stored.core.transactions import Transactions
+from holon_actors.stored.history.history_serving import Histories
+from holon_actors.stored.hosting.cleanup import Cleanup
+from holon_actors.stored.inbox.waker import Waker
+from holon_actors.stored.turns.ids import KeyIds
 from tests.durable.stored.payments import Payments
 from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found

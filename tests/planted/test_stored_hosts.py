@@ -7,9 +7,9 @@ import re
 
 import pytest
 
-from holon_actors.durable.stored.core.ids import KnownIds
-from holon_actors.durable.stored.core.rows import KeyRows
-from holon_actors.durable.stored.core.writes import KeyWrites
+from holon_actors.stored.core.ids import KnownIds
+from holon_actors.stored.core.rows import KeyRows
+from holon_actors.stored.core.writes import KeyWrites
 from tests.durable.stored import ledgers
 from tests.durable.stored.ledger_fleet import HOSTS, running_fleet
 from tests.durable.stored.test_processes import kill_host, kill_host_without_database

@@ -9,7 +9,7 @@ def test_a_relationship_that_was_not_stored_raises_but_can_be_assigned():
     from sqlalchemy.orm import Session
     from sqlalchemy.orm.exc import DetachedInstanceError
 
-    from holon_actors.durable.codec import values
+    from holon_actors.persistence.codec import values
     from tests.durable.clubs import Club, Player
 
     original = Player(name="Ada", club=Club(name="Rovers"))

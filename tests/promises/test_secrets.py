@@ -15,10 +15,10 @@ from pydantic import BaseModel, SecretStr, ValidationError
 from holon_actors import DurableEngine, Engine, Flow, FlowInputError, coerce_input, flow
 from holon_actors.cli.main import cli
 from holon_actors.durable.admin import job_views
-from holon_actors.durable.codec import dump_error, error_traceback
 from holon_actors.flows.signatures.schema import masked_input, takes_secrets
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpServer
+from holon_actors.persistence.codec import dump_error, error_traceback
 from holon_actors.util.values.secret_types import MASK
 from tests.distributed.processes import Started
 from tests.promises import secret_flows

@@ -15,10 +15,10 @@ from pydantic import BaseModel, Field
 from holon_actors import flow, flows, message, needs, resource
 from holon_actors.distributed.client.input_digests import digests_of
 from holon_actors.durable import Entity
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.digests import value_digest
-from holon_actors.durable.stored import make_codec
 from holon_actors.flows.fingerprints.fingerprint import fingerprint_of
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.codec.digests import value_digest
+from holon_actors.stored.states.class_codecs import make_codec
 
 Cents = NewType("Cents", int)
 

@@ -16,9 +16,9 @@ import pytest
 from pydantic import BaseModel, Field
 
 from holon_actors import Err, Ok
-from holon_actors.durable.codec import values
 from holon_actors.errors import ResultNotJson
 from holon_actors.mesh.plain_results import without_classes
+from holon_actors.persistence.codec import values
 from holon_actors.serving import json_encoding
 from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.typed_values.served_values import with_bytes

@@ -29,7 +29,7 @@ def parse_origin(seeds: str | Sequence[str] | None, store: Any) -> Origin:
     if store == ":memory:":
         raise ConfigError('ClusterClient(store=":memory:"): only its own host can open that store')
     # Imported here, as a client with seeds needs no storage.
-    from holon_actors.durable import StoredHostListing  # noqa: PLC0415
+    from holon_actors.stored import StoredHostListing  # noqa: PLC0415
 
     if isinstance(store, str | os.PathLike) and "://" not in os.fspath(store):
         store = Path(store).expanduser().absolute()  # The process may change its directory later.

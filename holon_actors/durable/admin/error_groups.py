@@ -10,7 +10,7 @@ from collections import Counter
 from dataclasses import dataclass, replace
 
 from holon_actors.durable.client import Cause, JobFilter, JobStore
-from holon_actors.durable.rows import Head
+from holon_actors.persistence.rows import Head
 from holon_actors.util.error_texts import shorten
 
 # With more causes, the rarer half is merged into one group for each flow and class of error. No

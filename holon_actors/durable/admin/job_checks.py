@@ -23,16 +23,16 @@ from typing import TYPE_CHECKING
 from holon_transports.errors import ClassChanged, CodecError
 
 from holon_actors.durable.client import History, JobStore, load_history
-from holon_actors.durable.codec import values
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import check_job
 from holon_actors.durable.replay import Pause, Registry, pause_for, variants_of
-from holon_actors.durable.rows import Event, Head, Outcome, Peers, keys, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.requirements import labels_of
 from holon_actors.jobs import FINISHED, STATUSES, JobStatus
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.errors import JobPaused
+from holon_actors.persistence.rows import Event, Head, Outcome, Peers, keys, unpack
 from holon_actors.runtime import Engine
 from holon_actors.serving.catalog import Catalog, Flows
 from holon_actors.storage.addresses import store_at

@@ -21,8 +21,8 @@ from holon_actors.durable.client import (
     plan_resume,
     position_of,
 )
-from holon_actors.durable.rows import Head, keys, unpack
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.rows import Head, keys, unpack
 from holon_actors.storage.store import Range
 
 # The most rows of lists that a search by id reads.

@@ -17,9 +17,7 @@ from typing import Any
 
 from holon_transports import CodecError
 
-from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
-from holon_actors.durable.admin.plain_values import plain_of, read_secret_flows, shown_input
 from holon_actors.durable.client import (
     JobFilter,
     JobStore,
@@ -28,10 +26,12 @@ from holon_actors.durable.client import (
     why_held,
     with_paused_children,
 )
-from holon_actors.durable.codec import error_traceback, values
-from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import LATE_ATTEMPT
-from holon_actors.durable.rows import (
+from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.persistence.codec import error_traceback, values
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.plain_values import plain_of, read_secret_flows, shown_input
+from holon_actors.persistence.rows import (
     SCHEDULING,
     EngineProcess,
     Event,
@@ -44,9 +44,9 @@ from holon_actors.durable.rows import (
     output_rows,
     unpack,
 )
-from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime.monitoring.call_log import input_text
 from holon_actors.storage.store import Range, Row
+from holon_actors.stored.queries.dead_letters import count_dead_letters
 from holon_actors.util.error_texts import shorten
 from holon_actors.util.values.progress_values import shown_progress
 

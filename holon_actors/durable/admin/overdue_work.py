@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from holon_actors.durable.admin.entity_queries import types_under
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import EntityHead, FailedWork, Name, entity_layouts, keys, unpack
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import EntityHead, FailedWork, Name, entity_layouts, keys, unpack
 from holon_actors.storage.store import Range, Row
+from holon_actors.stored.queries.entity_queries import types_under
 
 _TIMERS = entity_layouts.timers("")[:1]
 # The markers of messages are sorted by key, so the oldest is known only among those that are read.

@@ -19,11 +19,10 @@ from typing import Literal, TypeVar
 from holon_actors.actors.keyed.core.entries import StoreIdentity
 from holon_actors.actors.keyed.own_socket import has_ended
 from holon_actors.durable.claiming import is_gone
-from holon_actors.durable.connection import POLL_S, StoreConnection
-from holon_actors.durable.errors import StoreUnavailable
-from holon_actors.durable.rows import EngineProcess, Peers, keys
-from holon_actors.durable.stored import decode_entries, identify_copy
 from holon_actors.errors import ConfigError, HolonError
+from holon_actors.persistence.connection import POLL_S, StoreConnection
+from holon_actors.persistence.errors import StoreUnavailable
+from holon_actors.persistence.rows import EngineProcess, Peers, keys
 from holon_actors.storage.copy_support import (
     INCOMPLETE,
     STAMP_MODULUS,
@@ -33,6 +32,7 @@ from holon_actors.storage.copy_support import (
     Totals,
 )
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
+from holon_actors.stored.for_engines import decode_entries, identify_copy
 from holon_actors.util.wire_names import wire_named
 
 T = TypeVar("T")

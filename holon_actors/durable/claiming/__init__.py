@@ -25,8 +25,6 @@ from holon_actors.durable.claiming.queues import FlowRanges, WaitListJobs
 from holon_actors.durable.claiming.read_ahead import ORDER_VALID_S
 from holon_actors.durable.claiming.retention import delete_expired, expired_range
 from holon_actors.durable.claiming.slots import (
-    CRASHES_TO_ISOLATE,
-    POISON_BLAMES,
     CrashedCode,
     Release,
 )
@@ -39,11 +37,9 @@ from holon_actors.durable.claiming.waking import (
 )
 
 __all__ = [
-    "CRASHES_TO_ISOLATE",
     "IDLE_POLL_S",
     "LIMIT_WAIT_S",
     "ORDER_VALID_S",
-    "POISON_BLAMES",
     "Capacity",
     "Claimer",
     "CrashedCode",

@@ -27,10 +27,10 @@ from holon_actors.durable.claiming.fleet import Fleet
 from holon_actors.durable.claiming.own_lease import OwnLease
 from holon_actors.durable.claiming.plan import slots_due
 from holon_actors.durable.client import Unreadable, held_names
-from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Head, JobRows, keys, life_cycle
 from holon_actors.flows import Flow
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, JobRows, keys, life_cycle
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
 _SUSPENDED = keys.under(keys.SUSPENDED)

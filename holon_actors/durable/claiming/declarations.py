@@ -23,9 +23,9 @@ from collections.abc import Sequence
 from hashlib import blake2b
 from typing import NamedTuple
 
-from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Lease, Peers, keys, pack, unpack
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Lease, Peers, keys, pack, unpack
 from holon_actors.storage.store import Write
 
 # The rows are read again after this time, as an engine may come and go between two polls.

@@ -15,7 +15,7 @@ from typing import Any
 
 import psutil
 
-from holon_actors.durable.rows import EngineProcess, Lease
+from holon_actors.persistence.rows import EngineProcess, Lease
 
 
 def this_process() -> list[Any]:

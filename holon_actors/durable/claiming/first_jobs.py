@@ -20,7 +20,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from holon_actors.durable.claiming.claimer import Claimer
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 from holon_actors.storage.store import Range, Row
 
 

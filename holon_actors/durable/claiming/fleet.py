@@ -16,7 +16,7 @@ from holon_actors.durable.claiming.clock_jumps import ClockJumps
 from holon_actors.durable.claiming.lease_reads import HasExited, LeaseReads
 from holon_actors.durable.claiming.orphans import OrphanSearch
 from holon_actors.durable.claiming.plan import Rotation
-from holon_actors.durable.rows import Lease, Peers
+from holon_actors.persistence.rows import Lease, Peers
 from holon_actors.storage.store import Row
 
 

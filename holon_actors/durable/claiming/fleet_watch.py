@@ -16,7 +16,7 @@ from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.declarations import Declarations
 from holon_actors.durable.claiming.engine_process import engine_in_words, is_gone
-from holon_actors.durable.rows import Lease
+from holon_actors.persistence.rows import Lease
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Range, Row
 

@@ -29,9 +29,9 @@ from pathlib import Path
 from typing import IO
 
 from holon_actors.durable.claiming import lease_keeper_main as program
-from holon_actors.durable.rows import Lease
 from holon_actors.interprocess.processes import import_path
 from holon_actors.interprocess.watchdog_pipe import report_to_watchdog, watchdog_pipe
+from holon_actors.persistence.rows import Lease
 
 _CHECK_S = 2.5  # The time between two checks that the process runs.
 _RETRY_S = 60.0  # The wait before a process that has failed is started again.

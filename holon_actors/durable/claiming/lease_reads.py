@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 
 from holon_actors.durable.claiming.orphans import OrphanSearch
 from holon_actors.durable.claiming.plan import SMALL_FLEET
-from holon_actors.durable.rows import Lease, Peers, keys, pack
+from holon_actors.persistence.rows import Lease, Peers, keys, pack
 from holon_actors.storage.store import Range, Row, Write
 
 _READ_S = 0.2  # In a large fleet, one engine after another reads all leases at this interval.

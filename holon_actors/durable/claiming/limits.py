@@ -35,9 +35,9 @@ from holon_actors.durable.claiming.shared_limits import (
     Spawn,
 )
 from holon_actors.durable.claiming.slots import CrashedSlots, CrashedSteps, Release, Slots
-from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.replay import Limit, Permit
-from holon_actors.durable.rows import Head
+from holon_actors.persistence.connection import BackgroundTasks, StoreConnection
+from holon_actors.persistence.rows import Head
 
 LIMIT_WAIT_S = 1.0  # A job waits this long for a limit in memory, before it goes back to the store.
 _RECENT_MAX = 256  # The times of this many grants are kept for each limit.

@@ -57,9 +57,9 @@ from holon_actors.durable.claiming.read_ahead import ReadAhead
 from holon_actors.durable.claiming.sharing import DEMAND_S
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.waking import StoppingJobs, Takeover, Timers
-from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.durable.replay import Permit
-from holon_actors.durable.rows import Ticket, keys, staged_rows
+from holon_actors.persistence.connection import POLL_S, Idle, PeriodicTask, StoreConnection
+from holon_actors.persistence.rows import Ticket, keys, staged_rows
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.loops.loop_clock import is_simulated
 

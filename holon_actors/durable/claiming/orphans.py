@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 from holon_actors.storage.store import Range
 
 _ORPHANS_PER_POLL = 256

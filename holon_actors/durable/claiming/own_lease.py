@@ -26,9 +26,9 @@ from holon_actors.durable.claiming.engine_process import this_process
 from holon_actors.durable.claiming.fleet import Fleet
 from holon_actors.durable.claiming.lease_keeper import LeaseKeeper
 from holon_actors.durable.claiming.lease_keeper_main import OUTAGE
-from holon_actors.durable.connection import Idle, PeriodicTask, Renewal, StoreConnection
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import HOLON_VERSION, TRUE_VERSION, Lease, Peers, keys
+from holon_actors.persistence.connection import Idle, PeriodicTask, Renewal, StoreConnection
+from holon_actors.persistence.rows import HOLON_VERSION, TRUE_VERSION, Lease, Peers, keys
 from holon_actors.storage.addresses import address_of
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.util.posix import IS_POSIX

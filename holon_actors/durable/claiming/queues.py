@@ -41,7 +41,10 @@ from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.start_order import QUICK_GRANTS, QUICK_RATE_S, StartOrder
 from holon_actors.durable.client import share_sibling_places
 from holon_actors.durable.replay import Limit, global_limits_of
-from holon_actors.durable.rows import (
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
+from holon_actors.flows.durations import parse_rate
+from holon_actors.persistence.rows import (
     JobRows,
     KeyLimits,
     KeyQueue,
@@ -52,9 +55,6 @@ from holon_actors.durable.rows import (
     life_cycle,
     unpack,
 )
-from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow
-from holon_actors.flows.durations import parse_rate
 from holon_actors.storage.store import Range, Row, Write
 
 _GAP_ROWS = 32  # One poll reads at most this many rows of a gap: see `FlowRanges`.

@@ -24,7 +24,7 @@ from contextvars import Context
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.plan import SMALL_FLEET
 from holon_actors.durable.claiming.queues import ReadyJob, ReadyJobs
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 from holon_actors.storage.store import Row
 
 ORDER_VALID_S = 0.1

@@ -6,9 +6,9 @@ import asyncio
 
 from holon_actors.durable.claiming.fleet import Fleet
 from holon_actors.durable.client import Deletion, Unreadable
-from holon_actors.durable.connection import Idle, StoreConnection
-from holon_actors.durable.rows import job_id_of, keys, schedule_rows, time_of, unpack
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.connection import Idle, StoreConnection
+from holon_actors.persistence.rows import job_id_of, keys, schedule_rows, time_of, unpack
 from holon_actors.storage.store import Range, Write
 
 _EXPIRED = 200  # One call of `delete_expired` handles at most this many rows.

@@ -27,13 +27,11 @@ T = TypeVar("T")
 
 Release = Callable[[], None]
 
-CRASHES_TO_ISOLATE = 2
 # How long code waits before it runs, by its number of blames. The delays differ, so that a crash
 # with another cause, which comes at the same time after each start, does not hit the same code
 # again. They are shorter than `_STEP_DELAYS_S`, or steps would be running at the crash and be
 # blamed too.
 _CODE_DELAYS_S = (0.0, 0.1, 0.6)
-POISON_BLAMES = len(_CODE_DELAYS_S)  # Code with this many blames does not run again.
 
 # The numbers of crashes that have a limit each. The last is one less than `POISON_CRASHES`.
 _CRASHES = (2, 3, 4)

@@ -22,7 +22,7 @@ from typing import NamedTuple
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.limits import JobLimits
 from holon_actors.durable.replay import Limit
-from holon_actors.durable.rows import Head, life_cycle
+from holon_actors.persistence.rows import Head, life_cycle
 
 _REMEMBERED_MAX = 100_000  # Beyond this many queues, their orders are forgotten.
 _EARLIER = 16  # One read checks this many earlier jobs.

@@ -10,8 +10,8 @@ job is taken from its owner. That is safe, because it counts as retrying only wh
 from __future__ import annotations
 
 from holon_actors.durable.client.records import is_waiting_backoff, may_be_retrying, read_records
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import JobRows, keys, marker_for, record_changes, request_to
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import JobRows, keys, marker_for, record_changes, request_to
 
 
 async def end_backoffs(connection: StoreConnection, job: JobRows, *, dry_run: bool) -> bool:

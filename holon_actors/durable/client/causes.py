@@ -23,10 +23,10 @@ from holon_actors.durable.client.error_patterns import (
     pattern_of,
     step_pattern,
 )
-from holon_actors.durable.codec import HANDLED, RAISED_AT, inner_errors
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRecord, Outcome, Retry, keys, pack
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.codec import HANDLED, RAISED_AT, inner_errors
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, JobRecord, Outcome, Retry, keys, pack
 
 RESUMABLE = ("failed", "paused")
 

@@ -17,8 +17,8 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 from holon_actors.durable.client.job_client import JobClient
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, expiry_key, expiry_of, keys, pack, unpack
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, expiry_key, expiry_of, keys, pack, unpack
 from holon_actors.storage.store import ABSENT, BlockingConnection, Range, Row, Snapshot, Write
 
 _PREFIX = b"vc"

@@ -19,9 +19,9 @@ from datetime import UTC, datetime
 from hashlib import sha256
 from typing import Any
 
-from holon_actors.durable.codec import error_text, values
-from holon_actors.durable.rows import Head, JobInput, JobRecord, Outcome, keys
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.codec import error_text, values
+from holon_actors.persistence.rows import Head, JobInput, JobRecord, Outcome, keys
 
 _FORMAT_NAME = "holon.history"
 _FORMAT = 1

@@ -18,10 +18,11 @@ from typing import NamedTuple
 
 from holon_actors.durable.client.causes import RESUMABLE, Cause, has_cause, look_up_inner_errors
 from holon_actors.durable.client.records import RETRYING, look_up_retries
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, keys, unpack
 from holon_actors.jobs import FINISHED, STATUSES
-from holon_actors.storage.store import Range, Row
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, keys, unpack
+from holon_actors.persistence.submits.unreadable_jobs import Unreadable
+from holon_actors.storage.store import Range
 
 # The oldest jobs of a queue that `measure_queue` reads.
 _OLDEST = 200
@@ -32,27 +33,6 @@ _PAGE = 1_000
 _FIRST_COUNT = 1_000
 
 _log = logging.getLogger("holon_actors.durable")
-
-
-class Unreadable:
-    """Decodes the rows of jobs. A row that cannot be read is skipped, and logged once."""
-
-    def __init__(self) -> None:
-        self.keys: set[bytes] = set()
-
-    def job_of(self, row: Row | None) -> JobRows | None:
-        """Return the job in a row, or None if there is no row or it cannot be read."""
-        if row is None:
-            return None
-        try:
-            return JobRows.of(row)
-        except Exception as error:  # noqa: BLE001
-            # One damaged row must not stop other jobs.
-            if row.key not in self.keys:
-                self.keys.add(row.key)
-                name = row.key[1:-2].decode(errors="replace")
-                _log.error("job %r is skipped, as its row cannot be read: %r", name, error)
-            return None
 
 
 class QueueMeasure(NamedTuple):

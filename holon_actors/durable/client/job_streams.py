@@ -24,10 +24,10 @@ from holon_actors.durable.client.output_pages import (
     Page,
     Version,
 )
-from holon_actors.durable.codec import values
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, output_rows, unpack
 from holon_actors.jobs import JobNotFound, JobStatus
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, output_rows, unpack
 from holon_actors.storage.store import Row
 from holon_actors.util.wire_names import wire_named
 

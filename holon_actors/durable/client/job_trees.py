@@ -19,12 +19,12 @@ import asyncio
 from collections import deque
 from collections.abc import Sequence
 
-from holon_actors.durable.client.new_jobs import cancelled_child
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.durable.client.receipt_rows import fence_receipt
 from holon_actors.durable.client.records import read_records, records_to_stop
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import (
+from holon_actors.jobs import FINISHED
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import (
     Head,
     JobRecord,
     JobRef,
@@ -38,7 +38,7 @@ from holon_actors.durable.rows import (
     share_places,
     unpack,
 )
-from holon_actors.jobs import FINISHED
+from holon_actors.persistence.submits.new_jobs import cancelled_child
 
 # The descendants that are terminated together.
 _AT_ONCE = 256

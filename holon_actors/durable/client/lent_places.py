@@ -16,10 +16,10 @@ from contextvars import Context
 from typing import NamedTuple
 
 from holon_actors.durable.client.job_trees import find_job
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, QueueState, keys, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, JobNotFound
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, JobRows, QueueState, keys, pack, unpack
 from holon_actors.storage.store import Row, Write
 
 _CHECK_MIN_S = 0.1

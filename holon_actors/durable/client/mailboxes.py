@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from typing import NamedTuple
 
-from holon_actors.durable.connection import POLL_S, StoreConnection, Subscription
-from holon_actors.durable.rows import expiry_key, expiry_of, keys, pack, topics, unpack
+from holon_actors.persistence.connection import POLL_S, StoreConnection, Subscription
+from holon_actors.persistence.rows import expiry_key, expiry_of, keys, pack, topics, unpack
 from holon_actors.storage.store import ABSENT, Write
 
 _SUBSCRIPTIONS = keys.MAILBOXES + b"s"

@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, groupby
 
-from holon_actors.durable.client.keyed_jobs import KeyedSubmits
-from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, keys, schedule_of
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, keys, schedule_of
+from holon_actors.persistence.submits.keyed_jobs import KeyedSubmits
+from holon_actors.persistence.submits.new_jobs import NewJob, SubmitOptions
 from holon_actors.storage.store import Write
 
 # The most jobs in one commit.

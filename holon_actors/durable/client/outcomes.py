@@ -20,10 +20,10 @@ from dataclasses import replace
 from functools import partial
 from itertools import count
 
-from holon_actors.durable.connection import POLL_S, Sleeper, StoreConnection, Waiters
-from holon_actors.durable.rows import Head, Outcome, Peers, keys, topics, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, JobNotFound
+from holon_actors.persistence.connection import POLL_S, Sleeper, StoreConnection, Waiters
+from holon_actors.persistence.rows import Head, Outcome, Peers, keys, topics, unpack
 from holon_actors.storage.store import Row
 
 _PAGE = 100

@@ -18,10 +18,10 @@ from contextvars import Context
 from itertools import chain
 from typing import NamedTuple
 
-from holon_actors.durable.connection import POLL_S, Sleeper, StoreConnection, Waiters
-from holon_actors.durable.rows import Head, keys, output_rows, topics, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.connection import POLL_S, Sleeper, StoreConnection, Waiters
+from holon_actors.persistence.rows import Head, keys, output_rows, topics, unpack
 from holon_actors.storage.store import ABSENT, Range, Row
 
 # The delay of the first poll, and of each poll after one that has found something.

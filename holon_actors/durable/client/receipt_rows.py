@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 
-from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.persistence.connection import POLL_S, StoreConnection
 from holon_actors.storage.store import Write
 from holon_actors.util.backoff import backoff_s
 

@@ -11,8 +11,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from holon_actors.durable.connection import SharedReads, StoreConnection
-from holon_actors.durable.rows import (
+from holon_actors.errors import ConfigError
+from holon_actors.persistence.connection import SharedReads, StoreConnection
+from holon_actors.persistence.rows import (
     Head,
     JobInput,
     JobRecord,
@@ -23,7 +24,6 @@ from holon_actors.durable.rows import (
     output_rows,
     record_changes,
 )
-from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range
 
 # The statuses of a retrying job. It is "running" if another of its branches has work.

@@ -14,11 +14,11 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Any
 
-from holon_actors.durable.client.new_jobs import is_own_tag
-from holon_actors.durable.codec import values
-from holon_actors.durable.rows import Event, Head, JobRecord, keys
 from holon_actors.flows import Flow
 from holon_actors.jobs import FINISHED, JobInfo
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import Event, Head, JobRecord, keys
+from holon_actors.persistence.submits.new_jobs import is_own_tag
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.wire_names import wire_named
 

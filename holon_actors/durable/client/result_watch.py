@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from holon_actors.durable.rows import topics
+from holon_actors.persistence.rows import topics
 from holon_actors.storage.notifications import MISSED, can_notify
 from holon_actors.storage.store import Store
 

@@ -15,9 +15,9 @@ from typing import Any
 
 from holon_actors.durable.client.history_format import History, history_text, parse_history
 from holon_actors.durable.client.outcomes import not_found
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRecord, keys
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, JobRecord, keys
 from holon_actors.storage.store import Range, Row
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.atomic_files import replace_file

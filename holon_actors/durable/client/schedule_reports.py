@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import (
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import (
     SECOND,
     Peers,
     ScheduleRow,

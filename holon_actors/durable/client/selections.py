@@ -19,14 +19,23 @@ from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
-from holon_actors.durable.client.deletion import Deletion
-from holon_actors.durable.client.job_lists import JobFilter, JobLists, Unreadable
+from holon_actors.durable.client.job_lists import JobFilter, JobLists
 from holon_actors.durable.client.job_trees import cancel_job, plan_resume, read_peers, write_resumes
 from holon_actors.durable.client.outcomes import not_found
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRef, JobRows, KeyQueue, keys, life_cycle, needs_force
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import (
+    Head,
+    JobRef,
+    JobRows,
+    KeyQueue,
+    keys,
+    life_cycle,
+    needs_force,
+)
+from holon_actors.persistence.submits.deletion import Deletion
+from holon_actors.persistence.submits.unreadable_jobs import Unreadable
 
 # Called with the id of each job, and with the reason if the job is skipped.
 Report = Callable[[str, ConfigError | None], None]

@@ -18,9 +18,9 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, NamedTuple
 
 from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
-from holon_actors.durable.rows import StagedCall, StagedSubmit, staged_rows, topics
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.rows import StagedCall, StagedSubmit, staged_rows, topics
+from holon_actors.persistence.submits.new_jobs import NewJob, SubmitOptions
 from holon_actors.storage.app_connections import adapt
 from holon_actors.storage.notifications import can_notify
 from holon_actors.storage.shared_table import SharedTable, is_shared

@@ -34,18 +34,18 @@ from holon_actors.durable.claiming import (
     next_spread,
 )
 from holon_actors.durable.client import JobStore, held_names
-from holon_actors.durable.connection import (
+from holon_actors.durable.consumer.claimed_job import ClaimedJob
+from holon_actors.durable.consumer.prefetch import Prefetch
+from holon_actors.durable.consumer.queue_reader import QueueReader
+from holon_actors.durable.replay import Registry
+from holon_actors.persistence.connection import (
     POLL_S,
     BackgroundTasks,
     Idle,
     PeriodicTask,
     Subscription,
 )
-from holon_actors.durable.consumer.claimed_job import ClaimedJob
-from holon_actors.durable.consumer.prefetch import Prefetch
-from holon_actors.durable.consumer.queue_reader import QueueReader
-from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Head, JobRows, Peers, keys, staged_rows, topics
+from holon_actors.persistence.rows import Head, JobRows, Peers, keys, staged_rows, topics
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Range, Row, Store
 

@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import islice
 
 from holon_actors.durable.claiming import FlowRanges
-from holon_actors.durable.rows import keys, unpack
+from holon_actors.persistence.rows import keys, unpack
 from holon_actors.storage.store import Range, Row
 
 # The number of strings before the priority in a key: a flow, a version, and in a wait list a limit.

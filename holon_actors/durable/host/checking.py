@@ -22,8 +22,6 @@ from typing import Any
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.client import read_records
-from holon_actors.durable.codec import dump_error, values
-from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.journal import LargeResults
 from holon_actors.durable.replay import (
     BackoffCall,
@@ -38,9 +36,11 @@ from holon_actors.durable.replay import (
     TimeoutCall,
     pause_for,
 )
-from holon_actors.durable.rows import Head, JobInput, JobRecord, keys
 from holon_actors.flows import Flow, FlowInputError, active_probe
 from holon_actors.flows.running import StepInfo, current_step
+from holon_actors.persistence.codec import dump_error, values
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, JobInput, JobRecord, keys
 from holon_actors.runtime import Engine
 from holon_actors.runtime.submission import submitter_of
 from holon_actors.storage.store import Row

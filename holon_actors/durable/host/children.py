@@ -23,7 +23,6 @@ from holon_actors.durable.client import (
     renew_places,
     resume_tree,
 )
-from holon_actors.durable.codec import dump_error, load_error
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob
 from holon_actors.durable.host.waits import Waits
@@ -31,7 +30,12 @@ from holon_actors.durable.replay import (
     ChildCall,
     pause_for,
 )
-from holon_actors.durable.rows import (
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
+from holon_actors.flows.requirements import stages_of
+from holon_actors.jobs import JobCancelled, JobNotFound
+from holon_actors.persistence.codec import dump_error, load_error
+from holon_actors.persistence.rows import (
     Head,
     JobRecord,
     Outcome,
@@ -39,10 +43,6 @@ from holon_actors.durable.rows import (
     keys,
     record_changes,
 )
-from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow
-from holon_actors.flows.requirements import stages_of
-from holon_actors.jobs import JobCancelled, JobNotFound
 from holon_actors.storage.store import Row
 
 

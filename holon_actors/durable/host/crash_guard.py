@@ -19,12 +19,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 
-from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, POISON_BLAMES, Release
+from holon_actors.durable.claiming import Release
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay import Pause
-from holon_actors.durable.rows import JobRecord, run_changes
+from holon_actors.persistence.rows import JobRecord, run_changes
+from holon_actors.persistence.rows.crash_limits import CRASHES_TO_ISOLATE, POISON_BLAMES
 
 
 class CrashGuard:

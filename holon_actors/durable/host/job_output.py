@@ -21,11 +21,11 @@ from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass, field
 
-from holon_actors.durable.codec import OutputCodec
 from holon_actors.durable.replay import JobCall, Replay, is_running_job_code
-from holon_actors.durable.rows import OutputBuffer, OutputState, Source
 from holon_actors.flows.job_output import Retries, current_retries, current_sink
 from holon_actors.flows.running import earlier_attempts
+from holon_actors.persistence.codec import OutputCodec
+from holon_actors.persistence.rows import OutputBuffer, OutputState, Source
 
 # Values collect for this long. With a commit and a reader's poll, they arrive within 0.5 s.
 _WRITE_DELAY_S = 0.1

@@ -18,15 +18,15 @@ from itertools import count
 from typing import Any, NamedTuple, NoReturn
 
 from holon_actors.durable.client import fence_receipt
-from holon_actors.durable.codec import values
-from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.host.step_transaction import StepTransaction
-from holon_actors.durable.rows import Head, JobRecord, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows.calling.stopping import cancellations
 from holon_actors.flows.errors import ResourceError
 from holon_actors.flows.injection.transactions import GivenUp, StepCommit
 from holon_actors.flows.running import current_step
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.connection import POLL_S, StoreConnection
+from holon_actors.persistence.rows import Head, JobRecord, keys
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.storage.app_connections import (
     AppConnection,

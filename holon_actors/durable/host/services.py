@@ -38,9 +38,6 @@ from holon_actors.durable.claiming import (
     WaitListJobs,
 )
 from holon_actors.durable.client import NewJob
-from holon_actors.durable.codec import error_text, load_error
-from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
-from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.receipts import Receipts
 from holon_actors.durable.replay import (
     Limit,
@@ -51,9 +48,12 @@ from holon_actors.durable.replay import (
     defines_another,
     may_be_of_module,
 )
-from holon_actors.durable.rows import Event, Head, JobInput, Outcome, run_changes
 from holon_actors.errors import Rejected, see_manual
 from holon_actors.flows import Flow
+from holon_actors.persistence.codec import error_text, load_error
+from holon_actors.persistence.connection import BackgroundTasks, SharedReads, StoreConnection
+from holon_actors.persistence.errors import JobPaused
+from holon_actors.persistence.rows import Event, Head, JobInput, Outcome, run_changes
 from holon_actors.runtime import Engine
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution

@@ -20,16 +20,16 @@ from contextlib import suppress
 from typing import Any, Literal, TypeVar
 
 from holon_actors.durable.claiming import Release
-from holon_actors.durable.codec import values
 from holon_actors.durable.host.job_output import JobOutput, StepOutput
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import count_job, record_of
 from holon_actors.durable.host.services import JobServices, Runner
 from holon_actors.durable.host.step_run import StartedStep
 from holon_actors.durable.replay import Permit, StepCall
-from holon_actors.durable.rows import JobInput, JobRows, Outcome, record_changes, run_changes
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import JobInput, JobRows, Outcome, record_changes, run_changes
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.submission import submitter_of
 

@@ -33,8 +33,6 @@ from typing import Any, NamedTuple, Protocol, TypeVar, cast
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.claiming import LIMIT_WAIT_S, Release
-from holon_actors.durable.codec import values
-from holon_actors.durable.connection import Cancellable, StoreConnection
 from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.receipts import Committed, RolledBack
@@ -53,13 +51,15 @@ from holon_actors.durable.replay import (
     explain_labels,
     pause_for,
 )
-from holon_actors.durable.rows import Head, JobRecord, life_cycle, record_changes
 from holon_actors.flows import active_probe
 from holon_actors.flows.calling.body import AsyncCall, Wiring
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.running import StepInfo, current_step, hides_errors, pause_for_wait
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.connection import Cancellable, StoreConnection
+from holon_actors.persistence.rows import Head, JobRecord, life_cycle, record_changes
 from holon_actors.runtime.errors import (
     EngineClosed,
     ExecutionCancelled,

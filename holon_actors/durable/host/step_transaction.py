@@ -18,7 +18,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from holon_actors.durable.client import fence_receipt
-from holon_actors.durable.connection import BackgroundTasks, StoreConnection
+from holon_actors.persistence.connection import BackgroundTasks, StoreConnection
 from holon_actors.storage.store import Row
 
 # An attempt that has committed although it was given up gets this long to close its resources.

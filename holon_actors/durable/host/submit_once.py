@@ -19,20 +19,14 @@ from holon_actors.durable.client import (
     new_job,
     with_origin_tags,
 )
-from holon_actors.durable.connection import current_engine
-from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay import (
     Submission,
 )
-from holon_actors.durable.rows import (
-    Head,
-    JobRows,
-    keys,
-    pack,
-    unpack,
-)
+from holon_actors.persistence.connection import current_engine
+from holon_actors.persistence.errors import StoreUnavailable
+from holon_actors.persistence.rows import Head, JobRows, keys, pack, unpack
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.typed_values.setting_checks import check_encodable

@@ -18,7 +18,7 @@ from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
 from holon_actors.durable.replay import BackoffCall, EventCall, JobCall
-from holon_actors.durable.rows import Event, Head, JobRecord, Outcome, keys
+from holon_actors.persistence.rows import Event, Head, JobRecord, Outcome, keys
 from holon_actors.storage.store import Range, Snapshot
 
 _EVENTS = 16  # One read has at most this many events of each name.

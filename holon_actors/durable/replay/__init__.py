@@ -10,7 +10,11 @@ Start with `program`, which ties the parts together, and `matching`, which pairs
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.replay.same_flows import defines_another, is_same_flow
-from holon_actors.durable.replay.variants import are_names_of_one_flow, job_name_of, variants_of
+from holon_actors.persistence.submits.variants import (
+    are_names_of_one_flow,
+    job_name_of,
+    variants_of,
+)
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:

@@ -31,11 +31,11 @@ from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
-from holon_actors.durable.rows import JobRecord, Kind
 from holon_actors.flows import Flow
 from holon_actors.flows.calling.body import AsyncCall
 from holon_actors.flows.durations import Rate
 from holon_actors.flows.meta import Isolation
+from holon_actors.persistence.rows import JobRecord, Kind
 from holon_actors.util.loops.asyncio_private import running_loop
 
 if TYPE_CHECKING:

@@ -19,7 +19,6 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from holon_actors.durable.codec import values
 from holon_actors.durable.replay import combinators
 from holon_actors.durable.replay.calls import (
     ChildCall,
@@ -42,6 +41,7 @@ from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.injection.transactions import TransactionBody
 from holon_actors.flows.meta import Isolation
 from holon_actors.flows.requirements import stages_of
+from holon_actors.persistence.codec import values
 
 _MESSAGE = "_is_message"  # The attribute that `mark_as_message` sets on a flow.
 _PACING = ("rate_limit", "throttle")

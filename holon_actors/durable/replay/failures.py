@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from holon_actors.durable.replay.tasks import JobTask
-from holon_actors.durable.rows import Exhaustion, JobRecord
+from holon_actors.persistence.rows import Exhaustion, JobRecord
 
 _RECORD_KEY = "_holon_record"  # The attribute of an error that holds its mark.
 _HIDDEN_MAX = 100_000  # Hidden errors beyond this number are not kept.

@@ -34,7 +34,6 @@ from hashlib import blake2b
 from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
-from holon_actors.durable.codec import values
 from holon_actors.durable.replay.calls import (
     IN_OPEN_STEP,
     LATE_ATTEMPT,
@@ -43,8 +42,9 @@ from holon_actors.durable.replay.calls import (
     SleepTimes,
     current_position,
 )
-from holon_actors.durable.rows import JobRecord, record_changes
 from holon_actors.flows.combinators.waiting import SleepBody
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import JobRecord, record_changes
 from holon_actors.util.loops.asyncio_private import callback_of, run_handle
 from holon_actors.util.user_errors import error_text
 from holon_actors.util.values.secret_errors import without_secrets

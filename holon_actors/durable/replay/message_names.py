@@ -17,10 +17,10 @@ from typing import NamedTuple
 from holon_transports.codec.registry import wire_name
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import input_digest
 from holon_actors.durable.replay.calls import Step
 from holon_actors.durable.replay.matching import Replay
 from holon_actors.flows.inputs import CallArguments
+from holon_actors.persistence.codec import input_digest
 
 
 class MessageClass(NamedTuple):

@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from holon_actors.durable.rows import Head, Lease, Peers
 from holon_actors.flows import Flow
+from holon_actors.persistence.rows import Head, Lease, Peers
 from holon_actors.serving.catalog import module_of
 
 _SCRIPTS = ("__main__", "__mp_main__")

@@ -21,7 +21,6 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import input_digest
 from holon_actors.durable.replay.calls import (
     LATE_ATTEMPT,
     Attempts,
@@ -34,7 +33,6 @@ from holon_actors.durable.replay.calls import (
     run_at,
 )
 from holon_actors.durable.replay.tasks import current_job_task
-from holon_actors.durable.rows import JobRecord
 from holon_actors.errors import OutcomeUnknown
 from holon_actors.flows import Flow
 from holon_actors.flows.calling.body import AsyncCall
@@ -42,6 +40,8 @@ from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.read_once.readers import readers_of
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import AttemptNumbers, RetryWait
+from holon_actors.persistence.codec import input_digest
+from holon_actors.persistence.rows import JobRecord
 from holon_actors.serving import errors as serving_errors
 from holon_actors.util.loops.asyncio_private import suspended_frames
 

@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from holon_actors.durable.codec import plain_form
 from holon_actors.durable.replay.calls import Step, StepCall, current_position
 from holon_actors.durable.replay.compiling import step_name
-from holon_actors.durable.rows import JobRecord
 from holon_actors.flows import flow
 from holon_actors.flows.calling.engine_hooks import internal
 from holon_actors.flows.decorator import to_flow
+from holon_actors.persistence.codec import plain_form
+from holon_actors.persistence.rows import JobRecord
 
 _NAME_START = "submit("
 

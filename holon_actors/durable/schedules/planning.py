@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from itertools import islice, takewhile
 from typing import TypeVar
 
-from holon_actors.durable.rows import SECOND, ScheduleRow, Times, schedule_rows
+from holon_actors.persistence.rows import SECOND, ScheduleRow, Times, schedule_rows
 
 # The most jobs in one write.
 BATCH = 100

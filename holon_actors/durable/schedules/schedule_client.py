@@ -26,10 +26,17 @@ from holon_actors.durable.client import (
     new_job,
     read_schedules,
 )
-from holon_actors.durable.codec import encode_input
-from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import (
+from holon_actors.durable.schedules.planning import replacing
+from holon_actors.durable.schedules.schedule import Schedule
+from holon_actors.durable.schedules.scheduled_jobs import (
+    holds_up_schedule,
+)
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow, FlowInputError
+from holon_actors.persistence.codec import encode_input
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import (
     Head,
     Peers,
     ScheduleRow,
@@ -41,13 +48,6 @@ from holon_actors.durable.rows import (
     schedule_rows,
     time_of,
 )
-from holon_actors.durable.schedules.planning import replacing
-from holon_actors.durable.schedules.schedule import Schedule
-from holon_actors.durable.schedules.scheduled_jobs import (
-    holds_up_schedule,
-)
-from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow, FlowInputError
 from holon_actors.storage.store import Row, Write
 from holon_actors.typed_values.setting_checks import check_integer, require
 from holon_actors.util.user_errors import add_note

@@ -16,14 +16,14 @@ from types import UnionType
 from typing import Annotated, Any, NamedTuple, Union, get_args, get_origin
 
 from holon_actors.durable.client import NewJob, SubmitOptions
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, Times, job_id_of, keys, moment_of
 from holon_actors.durable.schedules.planning import FiringPlan
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Args, Flow
 from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import Head, Times, job_id_of, keys, moment_of
 from holon_actors.storage.store import Row, Write
 from holon_actors.typed_values.hints import without_aliases
 

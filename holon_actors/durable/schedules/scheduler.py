@@ -26,11 +26,23 @@ from typing import Any
 
 from holon_actors.durable.claiming import IDLE_POLL_S, Capacity, Fleet, FlowRanges, OwnLease
 from holon_actors.durable.client import NewJob, SubmitOptions
-from holon_actors.durable.codec import encode_input
-from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.durable.host import Report
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import (
+from holon_actors.durable.schedules.planning import BATCH, FiringPlan, advanced, after_plan, plan
+from holon_actors.durable.schedules.schedule import Schedule
+from holon_actors.durable.schedules.schedule_client import NamedFlow, job_at
+from holon_actors.durable.schedules.scheduled_jobs import (
+    BATCH_BYTES,
+    Firing,
+    default_input,
+    fire,
+    holds_up_schedule,
+)
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
+from holon_actors.persistence.codec import encode_input
+from holon_actors.persistence.connection import POLL_S, Idle, PeriodicTask, StoreConnection
+from holon_actors.persistence.rows import (
     SCHEDULING,
     SECOND,
     Head,
@@ -47,18 +59,6 @@ from holon_actors.durable.rows import (
     time_of,
     unpack,
 )
-from holon_actors.durable.schedules.planning import BATCH, FiringPlan, advanced, after_plan, plan
-from holon_actors.durable.schedules.schedule import Schedule
-from holon_actors.durable.schedules.schedule_client import NamedFlow, job_at
-from holon_actors.durable.schedules.scheduled_jobs import (
-    BATCH_BYTES,
-    Firing,
-    default_input,
-    fire,
-    holds_up_schedule,
-)
-from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
 # The due schedules of one flow that one round reads.

@@ -22,10 +22,10 @@ from functools import partial
 from typing import Any, Literal, TypeVar
 
 from holon_actors.durable.replay import Step, StepCall, Submission
-from holon_actors.durable.rows import Head
 from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.inputs import AS_IT_IS, NO_INPUT, CallArguments, Parameters, bind_input
 from holon_actors.flows.signatures.shape import entry_of
+from holon_actors.persistence.rows import Head
 from holon_actors.runtime import Engine, WrongIsolation
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.isolation.resolver import Placement

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextvars import Context, copy_context
 from dataclasses import dataclass
 
-from holon_actors.durable.connection import StoreConnection
+from holon_actors.persistence.connection import StoreConnection
 from holon_actors.storage.store import Store
 
 # A time up to this many microseconds behind a millisecond counts as that millisecond.

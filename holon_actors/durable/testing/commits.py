@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
 
-from holon_actors.durable.codec import error_text
-from holon_actors.durable.rows import DEAD_LETTERS, DeadLetter, Head, JobRecord, Name, keys
 from holon_actors.durable.testing.timeline import short_name
+from holon_actors.persistence.codec import error_text
+from holon_actors.persistence.rows import DEAD_LETTERS, DeadLetter, Head, JobRecord, Name, keys
 from holon_actors.storage.store import Write
 
 _JOBS = keys.job("")[:-1]

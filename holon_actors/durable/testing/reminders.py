@@ -10,9 +10,9 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from holon_actors.durable.rows import EntityHead, Name, Reminder, entity_layouts, keys
 from holon_actors.durable.testing.driver import RunningDriver
 from holon_actors.durable.testing.store import ObservedStore
+from holon_actors.persistence.rows import EntityHead, Name, Reminder, entity_layouts, keys
 
 # The limit of skips to timers of entities and schedules.
 _SKIPS_MAX = 50

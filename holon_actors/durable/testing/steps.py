@@ -11,11 +11,11 @@ from collections.abc import Callable
 from typing import Any
 
 from holon_actors.durable.replay import StepCall
-from holon_actors.durable.rows import Head
 from holon_actors.durable.testing.attempts import RunStep, WaitingThread, WatchedAttempt
 from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.durable.testing.faults import Faults
 from holon_actors.durable.testing.timeline import Call, Timeline, shown
+from holon_actors.persistence.rows import Head
 from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import Execution
 from holon_actors.telemetry.tracer import error_line

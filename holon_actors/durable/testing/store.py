@@ -14,14 +14,14 @@ from contextvars import Context
 from copy import deepcopy
 from typing import Any
 
-from holon_actors.durable.codec import values
-from holon_actors.durable.rows import Head, JobInput, JobRecord, keys
 from holon_actors.durable.testing.clock import VirtualClock, VirtualConnection
 from holon_actors.durable.testing.commits import dead_letters_in, is_job_head
 from holon_actors.durable.testing.timeline import Call, Timeline, duration_text, shown
 from holon_actors.flows.clock import whole_milliseconds
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import Head, JobInput, JobRecord, keys
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from holon_actors.durable.codec import values
 from holon_actors.integrations.celery.messages import ATTEMPT_STEP, Outcome, TaskMessage
+from holon_actors.persistence.codec import values
 
 if TYPE_CHECKING:
     from holon_actors.durable.client import JobRecord

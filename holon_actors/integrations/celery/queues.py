@@ -6,9 +6,9 @@ from contextlib import suppress
 
 from holon_actors.durable import CodecError
 from holon_actors.durable.client import JobStore, measure_queue
-from holon_actors.durable.codec import values
 from holon_actors.integrations.celery.messages import TaskMessage
 from holon_actors.integrations.celery.task_store import TaskStore
+from holon_actors.persistence.codec import values
 
 
 def length_of(store: TaskStore, queue: str) -> int:

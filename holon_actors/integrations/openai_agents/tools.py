@@ -24,12 +24,12 @@ from holon_transports import CodecError
 from pydantic_core import to_json
 
 from holon_actors import flows
-from holon_actors.durable.codec import values
 from holon_actors.errors import ConfigError
 from holon_actors.flows.probe import Recorder, Work, active_probe
 from holon_actors.flows.running import hides_errors
 from holon_actors.integrations.openai_agents import responses
 from holon_actors.integrations.openai_agents.proxy import Proxy
+from holon_actors.persistence.codec import values
 from holon_actors.typed_values.hints import hints_of
 
 _Invocable = agents.FunctionTool | agents.CustomTool

@@ -74,7 +74,7 @@ class SimLoop(VirtualTimeLoop):
     _debug: bool
     _task_factory: Any
     holon_platform: Any  # the platform of actor systems on this loop
-    # Durable engines find their `Idlers` by this. See `holon_actors.durable.connection.idling`.
+    # Durable engines find their `Idlers` by this. See `holon_actors.persistence.connection.idling`.
     holon_idlers_of: Callable[[object], Idlers | None]
     # The stored actors of engines report to these.
     holon_on_entity_message: Callable[[object, object], None]

@@ -18,7 +18,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context, copy_context
 
-from holon_actors.durable.connection import Idle, is_renewal, renewed_lease, wake_times
+from holon_actors.persistence.connection import Idle, is_renewal, renewed_lease, wake_times
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Write
 from holon_actors.testing._loop.life import NODE, UP, Life
@@ -74,7 +74,7 @@ class Idlers:
         del vars(self._table)["commit"]
 
     def park(self, idle: Idle, took_s: float, wake: Callable[[], None]) -> _Parked | None:
-        """See `holon_actors.durable.connection.idling.park`."""
+        """See `holon_actors.persistence.connection.idling.park`."""
         now = self._clock()
         quiet_s = _QUIET_S + abs(took_s)  # `took_s` is negative if the node's clock was set back
         if now - self._changed_at < quiet_s or not self._is_well(NODE.get()):

@@ -31,8 +31,6 @@ from holon_actors.durable.admin import (
     Head,
     Plain,
     Window,
-    dead_letters,
-    entity_queries,
     find_jobs,
     find_overdue_work,
     identify_copy,
@@ -53,6 +51,7 @@ from holon_actors.durable.client import (
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
+from holon_actors.stored.queries import dead_letters, entity_queries
 from holon_actors.viz.dashboard.many_jobs import change_many_jobs, is_for_many_jobs
 from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown, without_quoted_values
 

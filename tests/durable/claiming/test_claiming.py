@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from holon_actors import flow, flows
 from holon_actors.durable import JobCancelled
 from holon_actors.durable.claiming.plan import QueueHead, plan_claims
-from holon_actors.durable.connection.store_connection import POLL_S
+from holon_actors.persistence.connection.store_connection import POLL_S
 from tests.durable.kit import durable, simulated
 
 HEADS = st.lists(

@@ -11,7 +11,7 @@ from holon_actors import current_call, flow, flows
 from holon_actors.cli.servers.durable_file import DurableFile, load_durable
 from holon_actors.durable import DurableEngine, Schedule
 from holon_actors.durable.inspection import check_jobs
-from holon_actors.durable.rows import keys, pack
+from holon_actors.persistence.rows import keys, pack
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.flow_warnings import warn_once
 from tests.durable.kit import simulated

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import pytest
 
 from holon_actors.durable import Entity, Schedule
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 from tests.durable.kit import all_rows, simulated
 
 

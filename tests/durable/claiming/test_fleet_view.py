@@ -6,7 +6,7 @@ import pytest
 
 from holon_actors.durable.claiming import Fleet
 from holon_actors.durable.claiming.plan import SMALL_FLEET
-from holon_actors.durable.rows import Lease, keys
+from holon_actors.persistence.rows import Lease, keys
 from holon_actors.storage.store import Row
 
 NOW = 1_000.0

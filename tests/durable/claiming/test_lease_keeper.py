@@ -16,7 +16,7 @@ import pytest
 from holon_actors import flow
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.claiming import lease_keeper_main as program
-from holon_actors.durable.rows import Lease, keys
+from holon_actors.persistence.rows import Lease, keys
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Write
 from tests.support.waiting import until

@@ -4,7 +4,7 @@ import os
 import socket
 
 from holon_actors.durable.claiming.engine_process import engine_in_words, this_process
-from holon_actors.durable.rows.layouts import Lease
+from holon_actors.persistence.rows.layouts import Lease
 
 
 def lease_of(process):

@@ -7,7 +7,7 @@ import pytest
 from holon_actors import flow
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.client import StagedCalls
-from holon_actors.durable.rows import keys, staged_rows
+from holon_actors.persistence.rows import keys, staged_rows
 from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.storage.store import ABSENT, Range, Write
 from tests.support.virtual_time import run_virtual

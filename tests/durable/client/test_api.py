@@ -7,8 +7,8 @@ import pytest
 
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import CodecError, DurableEngine, JobNotFound, KeyReused
-from holon_actors.durable.rows import keys
 from holon_actors.flows import FlowInputError
+from holon_actors.persistence.rows import keys
 from tests.durable.kit import simulated
 from tests.support.virtual_time import run_virtual
 

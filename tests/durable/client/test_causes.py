@@ -10,7 +10,7 @@ from holon_actors.durable.admin import ErrorSurvey, error_groups, read_error_gro
 from holon_actors.durable.client import JobFilter
 from holon_actors.durable.client.error_patterns import pattern_of
 from holon_actors.durable.host import operations
-from holon_actors.durable.rows import job_rows
+from holon_actors.persistence.rows import job_rows
 from tests.durable.kit import durable, simulated
 from tests.durable.outage import until_count
 

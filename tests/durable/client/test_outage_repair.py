@@ -13,7 +13,7 @@ from holon_actors.durable import DurableEngine
 from holon_actors.durable.admin import ErrorSurvey, error_groups, read_error_groups
 from holon_actors.durable.client import JobFilter
 from holon_actors.durable.client.error_patterns import pattern_of
-from holon_actors.durable.rows import Head, JobRows
+from holon_actors.persistence.rows import Head, JobRows
 from tests.durable.kit import CountingStore, durable, simulated
 from tests.durable.outage import Shop, until_count
 

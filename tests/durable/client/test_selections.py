@@ -7,7 +7,7 @@ import pytest
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import DurableEngine, JobCancelled, JobNotFound
 from holon_actors.durable.client import selections
-from holon_actors.durable.rows import JobRows, keys
+from holon_actors.persistence.rows import JobRows, keys
 from holon_actors.storage.store import Range, Write
 from tests.durable.kit import all_rows, simulated
 

@@ -8,7 +8,7 @@ import pytest
 from holon_actors import blocking, flow, flows, needs
 from holon_actors.durable import ConfigError, DurableEngine, JobNotFound, StoreUnavailable
 from holon_actors.durable.client import StreamPosition
-from holon_actors.durable.rows import keys, output_rows
+from holon_actors.persistence.rows import keys, output_rows
 from holon_actors.storage.store import Write
 from holon_actors.testing.delays import Exponential
 from holon_actors.testing.profiles import StoreProfile

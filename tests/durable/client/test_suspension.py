@@ -6,7 +6,7 @@ import pytest
 
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 from tests.durable.kit import simulated
 
 

@@ -13,8 +13,8 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, RootModel, TypeAdapter
 
-from holon_actors.durable.codec import values
 from holon_actors.flows import Err
+from holon_actors.persistence.codec import values
 
 
 class Unit(enum.Enum):

@@ -10,7 +10,7 @@ from holon_transports.codec import Limits, dumps, loads, register_message
 from pydantic import BaseModel
 
 from holon_actors import message
-from holon_actors.durable.codec import ValueTooLarge, value_digest, values
+from holon_actors.persistence.codec import ValueTooLarge, value_digest, values
 from tests.support.profiling import profiling
 
 

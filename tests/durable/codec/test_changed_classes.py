@@ -31,10 +31,10 @@ from holon_actors import (
 from holon_actors.actors.kernel.handler_messages import converted
 from holon_actors.durable import stored
 from holon_actors.durable.admin import check_jobs
-from holon_actors.durable.codec import request_digest, value_digest, values, wire_digest
-from holon_actors.durable.entities import StateCodec
-from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.rows import Name
+from holon_actors.persistence.codec import request_digest, value_digest, values, wire_digest
+from holon_actors.persistence.errors import StateUnreadable
+from holon_actors.persistence.rows import Name
+from holon_actors.stored.states.codec import StateCodec
 from tests.durable.kit import durable, simulated
 from tests.support.soak import runs
 

@@ -17,10 +17,10 @@ from holon_transports import CodecError
 from pydantic import BaseModel, Field
 
 from holon_actors import flow, flows
-from holon_actors.durable.codec.digests import input_digest, value_digest
-from holon_actors.durable.codec.values import dump, load
 from holon_actors.flows import Err, Ok
 from holon_actors.flows.inputs import CallArguments
+from holon_actors.persistence.codec.digests import input_digest, value_digest
+from holon_actors.persistence.codec.values import dump, load
 from tests.durable.stored_types import Currency, Line, Order, Point, Size, allow_all, random_value
 from tests.support.soak import runs
 

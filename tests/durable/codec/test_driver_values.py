@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 from holon_transports import CodecError
 
-from holon_actors.durable.codec import value_digest, values
+from holon_actors.persistence.codec import value_digest, values
 from tests.support.last_release import THIS_VERSION
 
 UUID = "'12345678-1234-5678-1234-567812345678'::uuid"

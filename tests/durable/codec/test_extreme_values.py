@@ -16,8 +16,8 @@ from holon_transports import CodecError
 from holon_actors import ConfigError, Engine, flow, flows
 from holon_actors.cli.output.job_views import time_text
 from holon_actors.durable import DurableEngine, Entity, Schedule
-from holon_actors.durable.rows import Head, keys
 from holon_actors.jobs import JobNotFound
+from holon_actors.persistence.rows import Head, keys
 from tests.durable.kit import all_rows, durable, simulated
 
 TIMES = [

@@ -7,7 +7,7 @@ import pytest
 from holon_transports import CodecError
 
 from holon_actors import message
-from holon_actors.durable.codec import values
+from holon_actors.persistence.codec import values
 
 
 @message(name="flat.Order")

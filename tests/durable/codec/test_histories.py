@@ -9,8 +9,8 @@ from holon_transports import CodecError
 from pydantic import BaseModel, ConfigDict
 
 from holon_actors import flow
-from holon_actors.durable.codec import Histories, contents, input_digest
 from holon_actors.flows.inputs import CallArguments
+from holon_actors.persistence.codec import Histories, contents, input_digest
 from tests.durable.kit import durable, simulated
 
 

@@ -21,10 +21,10 @@ from holon_transports import CodecError
 
 from holon_actors import flow, message
 from holon_actors.durable import DurableEngine, KeyReused
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.digests import value_digest
-from holon_actors.durable.codec.values import encode_input
 from holon_actors.flows.inputs import CallArguments, NamedInput
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.codec.digests import value_digest
+from holon_actors.persistence.codec.values import encode_input
 from holon_actors.typed_values.json_values import exact_value
 from tests.durable.kit import simulated
 from tests.durable.stored_types import Point, random_value

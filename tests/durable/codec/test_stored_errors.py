@@ -15,14 +15,14 @@ import requests
 from pydantic_core import PydanticCustomError
 
 from holon_actors import NotFound
-from holon_actors.durable.codec.stored_errors import (
+from holon_actors.flows import FlowTimeout, failure_path
+from holon_actors.flows.errors import set_failure_path
+from holon_actors.persistence.codec.stored_errors import (
     dump_error,
     error_text,
     error_traceback,
     load_error,
 )
-from holon_actors.flows import FlowTimeout, failure_path
-from holon_actors.flows.errors import set_failure_path
 
 
 @dataclass

@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from holon_actors.durable.connection import connect, outage_log
+from holon_actors.persistence.connection import connect, outage_log
 from holon_actors.storage.store import ABSENT, StoreFailure, Write
 from tests.durable.kit import CountingStore
 from tests.support.virtual_time import run_virtual

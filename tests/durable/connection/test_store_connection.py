@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from holon_actors.durable.connection.store_connection import StoreClock, StoreConnection
+from holon_actors.persistence.connection.store_connection import StoreClock, StoreConnection
 from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.kit import simulated

@@ -11,8 +11,8 @@ import pytest
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, StoreUnavailable
 from holon_actors.durable.claiming import fleet_watch
-from holon_actors.durable.rows import keys
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.rows import keys
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import StoreFailure, Write
 from tests.durable.kit import LEASE_S, simulated

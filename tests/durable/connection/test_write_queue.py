@@ -12,9 +12,9 @@ from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.claiming import delete_expired
 from holon_actors.durable.client import Unreadable
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import keys
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import keys
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import ABSENT, Range, StoreFailure, Write
 from tests.durable.kit import LEASE_S, durable, simulated

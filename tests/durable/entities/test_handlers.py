@@ -21,7 +21,7 @@ from holon_actors import (
     needs,
     resource,
 )
-from holon_actors.durable.entities.messages import JsonMessage
+from holon_actors.stored.inbox.messages import JsonMessage
 from holon_actors.testing import TestEngine
 
 

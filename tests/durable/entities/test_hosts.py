@@ -6,8 +6,8 @@ import pytest
 
 from holon_actors import ActorSystem, AskTimeout
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import EntityHead, Name
-from holon_actors.durable.stored import make_codec
+from holon_actors.persistence.rows import EntityHead, Name
+from holon_actors.stored.states.class_codecs import make_codec
 from tests.durable.bank import Account, Deposit, Read, action
 from tests.durable.kit import LEASE_S, active_keys, durable, simulated
 

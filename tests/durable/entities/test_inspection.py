@@ -7,7 +7,7 @@ import pytest
 
 from holon_actors import flow
 from holon_actors.durable import Entity
-from holon_actors.durable.admin import dead_letters, entity_queries
+from holon_actors.stored.queries import dead_letters, entity_queries
 from tests.durable.bank import Account, Deposit, Read, action, log_of
 from tests.durable.kit import simulated
 

@@ -4,10 +4,11 @@ import asyncio
 
 import pytest
 
-from holon_actors.durable.admin import MessageNotFound, dead_letters, drop_messages, entity_queries
-from holon_actors.durable.codec import dump_error, values
-from holon_actors.durable.rows import DEAD_LETTERS, DeadLetter, Name, Stored
+from holon_actors.durable.admin import MessageNotFound, drop_messages
+from holon_actors.persistence.codec import dump_error, values
+from holon_actors.persistence.rows import DEAD_LETTERS, DeadLetter, Name, Stored
 from holon_actors.storage.store import ABSENT, Write
+from holon_actors.stored.queries import dead_letters, entity_queries
 from tests.durable.bank import Account, Deposit, Read, action, log_of
 from tests.durable.kit import simulated
 

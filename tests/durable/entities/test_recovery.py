@@ -6,10 +6,10 @@ import pytest
 
 from holon_actors import AskTimeout, NodeUnreachable, blocking
 from holon_actors.durable import DurableEngine, Entity
-from holon_actors.durable.admin.dead_letters import list_dead_letters
-from holon_actors.durable.codec import values
-from holon_actors.durable.rows import Name, Stored, entity_layouts, keys, pack
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import Name, Stored, entity_layouts, keys, pack
 from holon_actors.storage.store import ABSENT, Write
+from holon_actors.stored.queries.dead_letters import list_dead_letters
 from tests.durable.bank import Account, Balance, Deposit, Read, action
 from tests.durable.kit import durable, simulated
 from tests.durable.test_scale import Counted

@@ -9,9 +9,9 @@ import weakref
 import pytest
 
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows.entity_layouts import EntityHead, Name
-from holon_actors.durable.stored import make_codec
+from holon_actors.persistence.rows.entity_layouts import EntityHead, Name
 from holon_actors.storage.store import ABSENT, Write
+from holon_actors.stored.states.class_codecs import make_codec
 from tests.durable.bank import Account, Balance, Deposit, Read, action, log_of
 from tests.durable.kit import active_keys, simulated
 from tests.durable.test_scale import Counted, size

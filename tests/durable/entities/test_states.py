@@ -14,10 +14,10 @@ from pydantic import BaseModel, Field
 
 from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
-from holon_actors.durable.codec import values
-from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX
-from holon_actors.durable.rows import Name
-from holon_actors.durable.stored import make_codec
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import Name
+from holon_actors.stored.states.class_codecs import make_codec
+from holon_actors.stored.states.codec import STATE_BYTES_MAX
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
 

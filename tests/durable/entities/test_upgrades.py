@@ -10,7 +10,7 @@ import pytest
 from pydantic import BaseModel, PrivateAttr, model_validator
 
 from holon_actors.durable import StateUnreadable
-from holon_actors.durable.entities.state.stored_fields import plain_state
+from holon_actors.stored.states.stored_fields import plain_state
 from tests.durable.entities.test_state_format import NAME, holding, kind, read, stored
 
 

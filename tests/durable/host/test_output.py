@@ -20,9 +20,9 @@ from holon_actors.durable import (
     Output,
     ValueTooLarge,
 )
-from holon_actors.durable.codec import output_values
-from holon_actors.durable.rows import output_rows
 from holon_actors.flows.job_output import current_sink
+from holon_actors.persistence.codec import output_values
+from holon_actors.persistence.rows import output_rows
 from holon_actors.storage.memory_store import MemoryStore
 from tests.durable.kit import LEASE_S, durable, simulated
 from tests.support.waiting import until

@@ -14,8 +14,8 @@ from pydantic import SecretStr
 
 from holon_actors import current_call, flow, flows
 from holon_actors.durable import CodecError, DurableEngine, ValueTooLarge
-from holon_actors.durable.codec import output_values
-from holon_actors.durable.rows import output_rows
+from holon_actors.persistence.codec import output_values
+from holon_actors.persistence.rows import output_rows
 from tests.durable.host.test_output import HeldStore, progress_of, values_of
 
 pytestmark = pytest.mark.system

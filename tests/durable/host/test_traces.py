@@ -10,8 +10,8 @@ import pytest
 
 from holon_actors import Engine, flow, flows
 from holon_actors.durable import DurableEngine, Entity, JobUpdate, Schedule
-from holon_actors.durable.rows import Head, keys
 from holon_actors.jobs import JobCancelled
+from holon_actors.persistence.rows import Head, keys
 from holon_actors.storage.store import Write
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.viz import TraceRecorder

@@ -14,7 +14,7 @@ from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import DurableEngine, JobPaused, Schedule
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.replay.same_flows import is_same_flow
-from holon_actors.durable.rows import Peers, keys
+from holon_actors.persistence.rows import Peers, keys
 from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.testing import TestEngine
 from tests.durable.kit import durable, simulated

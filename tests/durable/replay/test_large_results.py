@@ -12,7 +12,7 @@ from holon_actors.durable import JobPaused
 from holon_actors.durable.client import JobStore
 from holon_actors.durable.host import journal
 from holon_actors.durable.host.checking import check_job
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.kit import durable, simulated
 

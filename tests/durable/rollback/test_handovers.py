@@ -18,7 +18,7 @@ from random import Random
 
 import pytest
 
-from holon_actors.durable.rows import Lease, keys
+from holon_actors.persistence.rows import Lease, keys
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Write
 from tests.durable.rollback import program

@@ -1,4 +1,4 @@
-"""Other packages change a job through the transitions in `durable/rows`, with few exceptions."""
+"""Other packages change a job through the transitions in `rows`, with few exceptions."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from typing import NamedTuple
 import pytest
 
 import holon_actors
-from holon_actors.durable.rows import Head, JobRecord
+from holon_actors.persistence.rows import Head, JobRecord
 
 pytestmark = pytest.mark.slow
 
 PACKAGE = Path(holon_actors.__file__).parent
-DURABLE = PACKAGE / "durable"
+USERS_OF_ROWS = ("durable", "persistence", "stored")
 
 ASSIGNMENTS_MAX = 59  # Lower this when you name a further transition. Never raise it.
 
 FIELDS = {layout: {field.name for field in fields(layout)} for layout in (Head, JobRecord)}
 # An assignment is recognized by the end of the expression for its object.
 ENDINGS = {Head: ("head", "visible[index]"), JobRecord: ("record", "backoff", "counter", "inner")}
-# In these places, a bare `head` is that of an entity.
-ENTITY_PLACES = ("entities/", "stored/", "admin/message_drops.py")
+# In this package, a bare `head` is that of an entity.
+STORED = "stored/"
 
 
 class Assignment(NamedTuple):
@@ -40,7 +40,7 @@ def find_assignments(source: str, path: str) -> list[Assignment]:
         if not (isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)):
             continue
         owner = ast.unparse(node.value)
-        if path.startswith(ENTITY_PLACES) and not owner.endswith("job.head"):
+        if path.startswith(STORED) and not owner.endswith("job.head"):
             continue
         for layout, endings in ENDINGS.items():
             if owner.endswith(endings) and node.attr in FIELDS[layout]:
@@ -50,12 +50,13 @@ def find_assignments(source: str, path: str) -> list[Assignment]:
 
 @pytest.fixture(scope="module")
 def assignments() -> list[Assignment]:
-    """The assignments outside of `durable/rows`."""
-    paths = [path for path in DURABLE.rglob("*.py") if path.parent.name != "rows"]
+    """The assignments outside of `persistence/rows`."""
+    all_paths = (path for name in USERS_OF_ROWS for path in (PACKAGE / name).rglob("*.py"))
+    paths = [path for path in all_paths if path.parent.name != "rows"]
     return [
         assignment
         for path in paths
-        for assignment in find_assignments(path.read_text(), path.relative_to(DURABLE).as_posix())
+        for assignment in find_assignments(path.read_text(), path.relative_to(PACKAGE).as_posix())
     ]
 
 
@@ -66,7 +67,7 @@ def test_every_form_of_assignment_is_recognized() -> None:
 
 
 def test_the_assignments_to_the_rows_of_jobs_in_other_packages_do_not_grow(assignments) -> None:
-    assert len(assignments) <= ASSIGNMENTS_MAX, "add a transition to durable/rows"
+    assert len(assignments) <= ASSIGNMENTS_MAX, "add a transition to persistence/rows"
 
 
 def test_no_field_is_assigned_by_three_files_of_other_packages(assignments) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable.host import job_run
-from holon_actors.durable.rows import Head, JobRows, life_cycle, pack, unpack
+from holon_actors.persistence.rows import Head, JobRows, life_cycle, pack, unpack
 from tests.durable.kit import simulated
 
 LIMITS = [{"global_concurrency": 1}, {"max_concurrency": 1}, {"global_rate": "1/5s"}]

@@ -7,8 +7,8 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import QueueState, keys, pack
 from holon_actors.flows.durations import parse_rate
+from holon_actors.persistence.rows import QueueState, keys, pack
 from tests.durable.kit import CountingStore, all_rows, simulated
 
 

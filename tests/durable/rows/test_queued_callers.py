@@ -6,8 +6,8 @@ from contextlib import nullcontext
 import pytest
 
 from holon_actors import as_caller
-from holon_actors.durable.rows import keys
 from holon_actors.flows.running import current_caller
+from holon_actors.persistence.rows import keys
 from tests.durable.kit import simulated
 
 

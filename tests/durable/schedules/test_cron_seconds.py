@@ -5,7 +5,7 @@ from itertools import islice
 
 import pytest
 
-from holon_actors.durable.rows.schedule_times import Times, moment_of, time_of
+from holon_actors.persistence.rows.schedule_times import Times, moment_of, time_of
 
 CHANGES = [
     ("Europe/Berlin", datetime(2026, 3, 29, 1, tzinfo=UTC)),

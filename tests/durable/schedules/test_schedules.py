@@ -12,9 +12,15 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import ConfigError, DurableEngine, JobTimeout, KeyReused, Schedule
-from holon_actors.durable.rows.schedule_times import SECOND, Times, job_id_of, moment_of, time_of
 from holon_actors.durable.schedules.planning import BATCH, plan
 from holon_actors.flows import FlowInputError
+from holon_actors.persistence.rows.schedule_times import (
+    SECOND,
+    Times,
+    job_id_of,
+    moment_of,
+    time_of,
+)
 from tests.durable.kit import simulated
 
 

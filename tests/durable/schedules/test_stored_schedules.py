@@ -18,10 +18,10 @@ from holon_actors.durable import (
     Schedule,
 )
 from holon_actors.durable.client import schedule_reports
-from holon_actors.durable.rows import job_id_of, schedule_rows, time_of
 from holon_actors.durable.schedules import scheduler
 from holon_actors.durable.schedules.planning import after_plan, plan, replacing
 from holon_actors.flows import FlowInputError
+from holon_actors.persistence.rows import job_id_of, schedule_rows, time_of
 from holon_actors.storage.store import StoreFailure
 from holon_actors.testing import explore
 from tests.durable.kit import simulated

@@ -10,8 +10,8 @@ from itertools import count
 
 from holon_actors.distributed.errors import JobCancelled, JobTimeout
 from holon_actors.durable import StoreUnavailable
-from holon_actors.durable.rows import keys
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.rows import keys
 from holon_actors.serving.errors import OutcomeUnknown
 from tests.durable.simulation.cluster import LEASE_S, Cluster
 from tests.durable.simulation.programs import Programs

@@ -7,9 +7,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from holon_actors import flows
-from holon_actors.durable.connection import current_engine
-from holon_actors.durable.rows.layouts import Head
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.connection import current_engine
+from holon_actors.persistence.rows.layouts import Head
 from tests.durable.simulation.referee import Referee
 
 

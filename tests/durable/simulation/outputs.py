@@ -12,11 +12,11 @@ from unittest.mock import patch
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, JobNotFound, StoreUnavailable
-from holon_actors.durable.codec import values
-from holon_actors.durable.rows import keys, output_rows, unpack
-from holon_actors.durable.rows.layouts import Head
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import keys, output_rows, unpack
+from holon_actors.persistence.rows.layouts import Head
 from holon_actors.storage.store import Row
 from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.jobs import _patiently as patiently

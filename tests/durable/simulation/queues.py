@@ -13,9 +13,9 @@ from math import inf
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, JobNotFound, StoreUnavailable
-from holon_actors.durable.rows import Head, keys
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.rows import Head, keys
 from holon_actors.testing._run.guard import EPOCH_NS
 from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.jobs import _patiently as patiently

@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from holon_actors import flows
-from holon_actors.durable.codec import values
-from holon_actors.durable.connection import current_engine
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, JobRecord, Lease
 from holon_actors.flows.durations import parse_rate
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.connection import current_engine
+from holon_actors.persistence.rows import keys
+from holon_actors.persistence.rows.layouts import Head, JobRecord, Lease
 
 _LATE_S = 0.7  # by which a step may start after its rate has allowed it, without faults
 

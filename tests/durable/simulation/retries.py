@@ -8,8 +8,8 @@ from contextlib import suppress
 
 from holon_actors import current_call, flow, flows
 from holon_actors.durable import StoreUnavailable
-from holon_actors.durable.rows import Head, JobRecord
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.rows import Head, JobRecord
 from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.jobs import _patiently as patiently
 from tests.durable.simulation.referee import Referee

@@ -10,9 +10,9 @@ from functools import partial
 
 from holon_actors import flow
 from holon_actors.durable import ConfigError, DurableEngine, Schedule
-from holon_actors.durable.codec import values
-from holon_actors.durable.rows import SECOND, Head, JobInput, keys, schedule_rows, time_of
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import SECOND, Head, JobInput, keys, schedule_rows, time_of
 from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.jobs import _patiently as patiently
 from tests.durable.simulation.referee import Referee

@@ -11,8 +11,8 @@ from functools import partial
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import Head, keys, life_cycle
 from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.persistence.rows import Head, keys, life_cycle
 from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.jobs import _patiently as patiently
 from tests.durable.simulation.referee import Referee

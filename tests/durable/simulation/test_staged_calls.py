@@ -8,8 +8,8 @@ import pytest
 from holon_actors import flow, flows
 from holon_actors.durable.client import SubmitOptions, new_job
 from holon_actors.durable.client.transactions import staged_submit
-from holon_actors.durable.codec import values
-from holon_actors.durable.rows import keys, staged_rows
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import keys, staged_rows
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.testing import SimulationFailure, explore

@@ -10,10 +10,10 @@ from dataclasses import replace
 from itertools import count
 
 from holon_actors.durable import Entity, KeyReused, OutcomeUnknown, StoreUnavailable
-from holon_actors.durable.admin.dead_letters import list_dead_letters
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.rows import keys
+from holon_actors.persistence.rows.layouts import Head
+from holon_actors.stored.queries.dead_letters import list_dead_letters
 from holon_actors.testing.linearizability import Operation, check_linearizable
 from tests.durable.stored import books
 from tests.durable.stored.books import (

@@ -9,9 +9,9 @@ from itertools import count
 from holon_actors import NodeUnreachable
 from holon_actors.actors.kernel.current_system import find_system_of_actor
 from holon_actors.durable import CodecError, PoisonMessage
-from holon_actors.durable.codec import load_error
-from holon_actors.durable.rows.entity_layouts import DEAD_LETTERS, DeadLetter
-from holon_actors.durable.stored import encoded_turn, work_turn
+from holon_actors.persistence.codec import load_error
+from holon_actors.persistence.rows.entity_layouts import DEAD_LETTERS, DeadLetter
+from holon_actors.stored.turns import encoded_turn, work_turn
 from tests.durable.simulation.clock_jumps import jump_for
 from tests.durable.stored import books
 from tests.durable.stored.books import Book, Order, PlainEntity, SlowActor, SlowEntity

@@ -17,10 +17,11 @@ from unittest import mock
 
 from holon_actors import ActorError, ClusterClient
 from holon_actors.durable import DurableEngine, Entity, StoreUnavailable
-from holon_actors.durable.connection import connect
-from holon_actors.durable.rows import Name
-from holon_actors.durable.stored import make_codec, read_whole_state
-from holon_actors.durable.stored.loading import read_keys
+from holon_actors.persistence.connection import connect
+from holon_actors.persistence.rows import Name
+from holon_actors.stored.states.class_codecs import make_codec
+from holon_actors.stored.states.table_reading import read_whole_state
+from holon_actors.stored.writes.loading import read_keys
 from holon_actors.testing import Constant, StoreProfile
 from holon_actors.testing.delays import Exponential
 from tests.durable.kit import StoreClock

@@ -17,9 +17,9 @@ from typing import NamedTuple
 
 from holon_actors import StoredActor, StoredDict, flows, handler
 from holon_actors.durable import StoreUnavailable
-from holon_actors.durable.admin import entity_queries
-from holon_actors.durable.admin.dead_letters import list_dead_letters
-from holon_actors.durable.rows import Name
+from holon_actors.persistence.rows import Name
+from holon_actors.stored.queries import entity_queries
+from holon_actors.stored.queries.dead_letters import list_dead_letters
 from tests.durable.stored.fleet import EXPECTED_ERRORS, HOST_FAULTS, STORE_FAULTS, pick, read_fields
 
 INTERVAL_S = 2

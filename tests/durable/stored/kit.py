@@ -9,10 +9,10 @@ from typing import Any
 from unittest import mock
 
 from holon_actors import Rejected, StoredActor, handler
-from holon_actors.durable.admin import entity_queries
-from holon_actors.durable.admin.dead_letters import list_dead_letters
-from holon_actors.durable.connection import connect
+from holon_actors.persistence.connection import connect
 from holon_actors.storage.store import StoreFailure
+from holon_actors.stored.queries import entity_queries
+from holon_actors.stored.queries.dead_letters import list_dead_letters
 from holon_actors.testing import Simulation
 
 

@@ -11,10 +11,11 @@ from dataclasses import dataclass, field
 from itertools import count, zip_longest
 
 from holon_actors import HistoryGap, StoredActor, StoredDict, StoredRef, handler
-from holon_actors.durable.admin import drop_messages, entity_queries, pruning
-from holon_actors.durable.admin.dead_letters import list_dead_letters
-from holon_actors.durable.admin.message_drops import MessageNotFound
-from holon_actors.durable.rows import entity_layouts, keys
+from holon_actors.durable.admin import drop_messages
+from holon_actors.persistence.rows import entity_layouts, keys
+from holon_actors.stored.queries import entity_queries, pruning
+from holon_actors.stored.queries.dead_letters import list_dead_letters
+from holon_actors.stored.queries.message_drops import MessageNotFound
 from tests.durable.stored.fleet import EXPECTED_ERRORS, pick, read_fields
 
 COMMANDS = ("drop", "prune")

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import count
 
 from holon_actors import StoredActor, handler
-from holon_actors.durable.admin import entity_queries
+from holon_actors.stored.queries import entity_queries
 from tests.durable.stored.fleet import EXPECTED_ERRORS, pick
 
 KEYS = [f"key-{number}" for number in range(6)]

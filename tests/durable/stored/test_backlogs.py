@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 import pytest
 
 from holon_actors import ActorSystem, DurableEngine, Entity, handler
-from holon_actors.durable.stored.core.wakes import PLACES, WakePlaces
 from holon_actors.storage.store import StoreFailure
+from holon_actors.stored.core.wakes import PLACES, WakePlaces
 from holon_actors.viz import metrics_registry
 from tests.durable.kit import CountingStore
 from tests.durable.stored.kit import Account, Ledger, simulated

@@ -9,7 +9,7 @@ import pytest
 from pydantic import BaseModel, Field
 
 from holon_actors import CodecError, blocking, handler
-from holon_actors.durable.codec import values
+from holon_actors.persistence.codec import values
 from tests.durable.stored.kit import Account, Payer, simulated
 
 pytestmark = pytest.mark.slow

@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from holon_actors import handler
-from holon_actors.durable.admin import drop_messages, pruning
+from holon_actors.durable.admin import drop_messages
+from holon_actors.stored.queries import pruning
 from holon_actors.testing import StoreProfile
 from tests.durable.stored.kit import Account, Payer, QuickPayer, find_outcome, simulated
 

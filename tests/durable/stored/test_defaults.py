@@ -20,9 +20,9 @@ import pytest
 from pydantic import AwareDatetime, BaseModel, Field, field_validator, model_validator
 
 from holon_actors import ActorSystem, StoredActor, StoredDict, handler
-from holon_actors.durable.admin import entity_queries
-from holon_actors.durable.connection import connect
+from holon_actors.persistence.connection import connect
 from holon_actors.storage.addresses import store_at
+from holon_actors.stored.queries import entity_queries
 
 pytestmark = pytest.mark.slow
 

@@ -21,7 +21,7 @@ from holon_actors import (
     resource,
 )
 from holon_actors.durable import KeyReused
-from holon_actors.durable.admin.dead_letters import list_dead_letters
+from holon_actors.stored.queries.dead_letters import list_dead_letters
 from tests.durable.kit import durable, simulated
 
 

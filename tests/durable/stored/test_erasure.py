@@ -7,7 +7,7 @@ import pytest
 
 from holon_actors import DurableEngine, Entity, Rejected, StoredActor, flow, handler
 from holon_actors.durable import KeyReused
-from holon_actors.durable.admin.dead_letters import delete_dead_letters, replay_dead_letters
+from holon_actors.stored.queries.dead_letters import delete_dead_letters, replay_dead_letters
 from tests.durable.stored.kit import find_outcome, simulated
 
 pytestmark = pytest.mark.slow

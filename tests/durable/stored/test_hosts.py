@@ -9,7 +9,8 @@ import pytest
 from holon_actors import ActorStopped, AskTimeout, DurableEngine, Entity, StoredActor, handler
 from holon_actors.actors.metrics import read_system
 from holon_actors.durable import StateUnreadable, StoreUnavailable
-from holon_actors.durable.admin import entity_queries, prune_deleted_keys, pruning
+from holon_actors.durable.admin import prune_deleted_keys
+from holon_actors.stored.queries import entity_queries, pruning
 from holon_actors.testing import StoreProfile
 from tests.durable.stored.kit import Account, Ledger, Meter, find_outcome, simulated
 

@@ -21,8 +21,8 @@ from holon_actors import (
 )
 from holon_actors.actors.keyed import send_order
 from holon_actors.durable import KeyReused, StoreUnavailable
-from holon_actors.durable.stored import key_state
-from holon_actors.durable.stored.core import ids
+from holon_actors.stored.core import ids
+from holon_actors.stored.writes import key_state
 from holon_actors.testing import Simulation
 from tests.durable.stored.kit import Account, Bank, Payer, find_outcome, simulated
 

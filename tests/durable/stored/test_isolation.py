@@ -11,8 +11,9 @@ import pytest
 from holon_actors import ActorSystem, CodecError, DurableEngine, flow, handler
 from holon_actors.actors import PipeFailed
 from holon_actors.durable import JobUpdate
-from holon_actors.durable.entities import effects
-from holon_actors.durable.stored import instance, wake_handling
+from holon_actors.stored.inbox import wake_handling
+from holon_actors.stored.turns import instance
+from holon_actors.stored.writes import new_effects as effects
 from tests.durable.stored.kit import Account, Payer, find_outcome, simulated
 
 pytestmark = pytest.mark.slow
@@ -205,7 +206,7 @@ async def test_a_reader_creates_the_job_that_it_has_missed_and_no_other(bank, mo
     async def start_none(_outbox, _rows):
         pass
 
-    monkeypatch.setattr("holon_actors.durable.stored.outbox.Outbox.start_jobs", start_none)
+    monkeypatch.setattr("holon_actors.stored.writes.outbox.Outbox.start_jobs", start_none)
     await bank.host_all(Busy)
     await bank.ref(Busy).ask(Busy.start_job("draft"))
     client = DurableEngine(bank.sim.store())

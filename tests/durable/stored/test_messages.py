@@ -19,7 +19,7 @@ from holon_actors import (
 )
 from holon_actors.durable import EntityRef, JobUpdate, StoreUnavailable
 from holon_actors.durable.admin import replay_dead_letters
-from holon_actors.durable.stored import effects, work_turn
+from holon_actors.stored.turns import effects, work_turn
 from tests.durable.stored.kit import Account, Ledger, Payer, QuickPayer, find_outcome, simulated
 
 pytestmark = pytest.mark.slow

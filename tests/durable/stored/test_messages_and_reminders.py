@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from holon_actors import handler
-from holon_actors.durable.stored import instance
+from holon_actors.stored.turns import instance
 from holon_actors.testing import StoreProfile
 from tests.durable.stored.kit import Account, Payer, find_outcome, simulated
 

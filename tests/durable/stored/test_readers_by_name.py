@@ -6,7 +6,7 @@ import pytest
 from pydantic import BaseModel, Field, field_serializer
 
 from holon_actors import DurableEngine, Entity, StoredActor, handler, register_message
-from holon_actors.durable.codec import values
+from holon_actors.persistence.codec import values
 from tests.durable.stored.kit import simulated
 
 pytestmark = pytest.mark.slow

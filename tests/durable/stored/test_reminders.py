@@ -7,7 +7,7 @@ import pytest
 
 from holon_actors import ConfigError, Priority, Rejected, flows, handler
 from holon_actors.durable.admin import drop_messages, replay_dead_letters
-from holon_actors.durable.stored import work_turn
+from holon_actors.stored.turns import work_turn
 from tests.durable.stored.kit import Account, Meter, find_outcome, simulated
 
 pytestmark = pytest.mark.slow

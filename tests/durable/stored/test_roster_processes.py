@@ -14,8 +14,8 @@ import pytest
 from holon_actors import ActorSystem, AskTimeout, ClusterClient, ConfigError, blocking, handler
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.keyed.core.entries import Entry
-from holon_actors.durable.stored.roster_rows import read_entries
 from holon_actors.storage.addresses import store_at
+from holon_actors.stored.hosting.roster_rows import read_entries
 from tests.durable.stored import meter_host
 from tests.durable.stored.kit import Account, Meter
 from tests.support.last_release import THIS_VERSION

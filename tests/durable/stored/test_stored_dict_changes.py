@@ -9,9 +9,9 @@ import pytest
 
 from holon_actors import ActorSystem, CodecError, StoredActor, StoredDict, handler
 from holon_actors.durable import StateUnreadable
-from holon_actors.durable.admin.entity_queries import check_states
-from holon_actors.durable.connection import connect
+from holon_actors.persistence.connection import connect
 from holon_actors.storage.addresses import store_at
+from holon_actors.stored.queries.entity_queries import check_states
 
 pytestmark = pytest.mark.slow
 

@@ -21,8 +21,9 @@ from holon_actors import (
     handler,
 )
 from holon_actors.durable import ValueTooLarge
-from holon_actors.durable.stored import make_codec, state_dicts, state_pages
-from holon_actors.durable.stored.core import tables
+from holon_actors.stored.core import tables
+from holon_actors.stored.states import state_dicts, state_pages
+from holon_actors.stored.states.class_codecs import make_codec
 from tests.durable.stored.kit import find_outcome, simulated
 from tests.support.soak import runs
 

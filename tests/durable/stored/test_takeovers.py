@@ -11,7 +11,7 @@ from holon_actors import AskTimeout, ClusterClient, handler
 from holon_actors.actors.keyed.lanes.server import LaneServer
 from holon_actors.actors.remote.settings import LinkSettings
 from holon_actors.durable import StoreUnavailable
-from holon_actors.durable.rows import keys
+from holon_actors.persistence.rows import keys
 from holon_actors.testing import Simulation
 from tests.durable.stored.kit import Account, Meter, simulated
 

@@ -12,9 +12,11 @@ import pytest
 from pydantic import BaseModel, PrivateAttr
 
 from holon_actors import ActorSystem, StoredActor, handler
-from holon_actors.durable.codec import values
-from holon_actors.durable.entities import StateCodec, Watch
-from holon_actors.durable.stored import key_states, recorder
+from holon_actors.persistence.codec import values
+from holon_actors.stored.hosting import key_states
+from holon_actors.stored.states import recorder
+from holon_actors.stored.states.codec import StateCodec
+from holon_actors.stored.states.watches import Watch
 from tests.support.soak import runs
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holon_actors.distributed.packed import pack, unpack
-from holon_actors.durable.codec import values
+from holon_actors.persistence.codec import values
 
 models = pytest.importorskip("django.db.models")
 

@@ -7,8 +7,8 @@ import pytest
 from pydantic import BaseModel, Field, field_serializer
 
 from holon_actors import flow
-from holon_actors.durable.codec import values
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
+from holon_actors.persistence.codec import values
 
 
 class Card(BaseModel):

@@ -12,8 +12,8 @@ import pytest
 
 from holon_actors import Engine, as_caller, flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import JobRows, keys
 from holon_actors.integrations.http import FileResponse, HttpCallError, HttpClient
+from holon_actors.persistence.rows import JobRows, keys
 from holon_actors.serving import Code
 from holon_actors.serving.jobs import job_id_of
 from tests.integrations.http.kit import serving

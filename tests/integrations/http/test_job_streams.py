@@ -18,8 +18,8 @@ from pydantic import BaseModel, Field
 
 from holon_actors import Engine, as_caller, current_call, flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.connection import periodic_tasks, store_connection
 from holon_actors.integrations.http import HttpServer, events
+from holon_actors.persistence.connection import periodic_tasks, store_connection
 from holon_actors.serving.jobs import Viewer
 from holon_actors.storage.store import StoreFailure
 from holon_actors.testing import Simulation

@@ -9,10 +9,10 @@ from pydantic import BaseModel
 
 from holon_actors import ConfigError, Engine, flow, flows, needs, resource
 from holon_actors.durable import DurableEngine, served
-from holon_actors.durable.connection import store_connection
 from holon_actors.errors import NotFound
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer
 from holon_actors.integrations.http import client as clients
+from holon_actors.persistence.connection import store_connection
 from holon_actors.storage.store import StoreFailure
 from tests.integrations.http.kit import serving
 from tests.support.waiting import until

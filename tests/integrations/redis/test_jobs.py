@@ -10,8 +10,8 @@ import pytest
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.connection import store_connection
 from holon_actors.integrations.redis import RedisStreamConsumer
+from holon_actors.persistence.connection import store_connection
 from holon_actors.serving.jobs import job_id_of
 from holon_actors.storage.store import StoreFailure
 from tests.support.waiting import until

@@ -11,10 +11,10 @@ import pytest
 from holon_actors import ActorSystem, HolonError, Rejected, StoredActor, flow, handler
 from holon_actors.actors.keyed.core.entries import Change
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import Name, keys
-from holon_actors.durable.stored.roster_rows import decode_entries, make_write
+from holon_actors.persistence.rows import Name, keys
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Write
+from holon_actors.stored.hosting.roster_rows import decode_entries, make_write
 from holon_actors.viz.dashboard import store_views
 from tests.durable.outage import until_count
 from tests.durable.stored.kit import Account

@@ -1,0 +1,53 @@
+"""Converts values, errors and inputs to the bytes in a store, and computes their digests.
+
+A *digest* is a hash of a value, by which a replay recognizes the input of a step, and a submit the
+input of a job. Start with `values` for the bytes, and with `digests` for the hashes.
+"""
+
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.codec.digests import (
+    input_digest,
+    is_digested_whole,
+    request_digest,
+    value_digest,
+    wire_digest,
+)
+from holon_actors.persistence.codec.histories import Histories
+from holon_actors.persistence.codec.output_values import OutputCodec
+from holon_actors.persistence.codec.stored_errors import (
+    HANDLED,
+    RAISED_AT,
+    dump_error,
+    error_text,
+    error_traceback,
+    inner_errors,
+    load_error,
+    short_inner_errors,
+)
+from holon_actors.persistence.codec.unions import choices_of, hints_by_field, hints_within
+from holon_actors.persistence.codec.values import ValueTooLarge, encode_input, plain_form
+
+__all__ = [
+    "HANDLED",
+    "RAISED_AT",
+    "Histories",
+    "OutputCodec",
+    "ValueTooLarge",
+    "choices_of",
+    "dump_error",
+    "encode_input",
+    "error_text",
+    "error_traceback",
+    "hints_by_field",
+    "hints_within",
+    "inner_errors",
+    "input_digest",
+    "is_digested_whole",
+    "load_error",
+    "plain_form",
+    "request_digest",
+    "short_inner_errors",
+    "value_digest",
+    "values",
+    "wire_digest",
+]

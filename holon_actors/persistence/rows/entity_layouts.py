@@ -1,0 +1,389 @@
+"""The keys and the rows of entities, in format 1. See `keys` and `layouts` for those of jobs.
+
+Stored actors have these rows too, without an owner: see `holon_actors.stored`.
+
+An entity is an actor whose state is in the store, and is named by a type and a key. An *ask* is a
+message whose caller waits for the reply. A *send* is stored in the entity's inbox, with a *marker*
+row by which polling engines notice it. A *turn* handles one message, and commits all its effects in
+one write. The first byte of a key shows what its row is for:
+
+H TYPE KEY            the entity's row: owner and state. It guards every turn's write
+S TYPE KEY            a state that is too large to be in the entity's row
+M TYPE KEY TABLE N    the entries of a stored actor's `StoredDict`, see `stored.core.tables`
+G M TYPE KEY TABLE    the mark of such a table, while its rows are being deleted
+R TYPE KEY NAME       reminders
+E TYPE KEY NUMBER     the history
+N TYPE KEY            the number of the last event that `delete()` or `keep_events` has removed
+C TYPE KEY            that number again, while the events of a long history are being deleted
+I TYPE KEY TIME ...   the inbox: stored messages
+W TYPE TIME ...       timer rows of reminders and retries, and (at time 0) inbox markers
+K TYPE KEY ID         the ids of asks and sends, with their replies
+X TIME ...            when those expire
+A TIME ...            asks and sends without an id, until their caller has timed out; crashes
+J TIME ...            the outbox: jobs that turns have submitted, and that are not created yet
+O ENGINE TYPE KEY     rows that exist only because an engine has activated their entity
+T TYPE KEY            the empty rows of keys that a stored actor has deleted, with the time of that
+D TIME ...            dead letters
+
+An entity's *owner* or *host* is the engine that has it in memory, and an engine's *lease* is the
+row that shows that it is alive. A row *guards* a write if the write is applied only while that row
+is unchanged. A *digest* is a hash of a message.
+
+A *wire name* is the name by which other processes and stored data know a class.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from holon_actors.jobs import JobStatus
+from holon_actors.persistence.rows import keys
+from holon_actors.persistence.rows.layouts import Layout, pack
+from holon_actors.storage.store import ABSENT, Range, Write
+
+DEAD_LETTERS = b"D"
+DELETED_HISTORIES = b"C"
+DELETED_KEYS = b"T"
+DROPPED_TABLES = b"G"
+EMPTY_HEADS = b"O"
+HEADS = b"H"
+ID_EXPIRIES = b"X"
+LAST_DELETED_EVENTS = b"N"
+MARKS = b"A"
+OUTBOX = b"J"
+
+CLEARED_EVENTS_MAX = 1_000  # One write deletes at most this many events of a history.
+
+# For this long, a repeated write of a message without an id is recognized as a duplicate.
+_SEND_MARK_S = 3_660.0
+
+_TIME_OF_MARKERS = keys.time(0)
+
+_VERSIONS = 2**63 - 1  # A row version is a number from 1 to this.
+_COMMAND_STEP = 2**24  # A command raises the version of a head by at most this much.
+_COMMANDS_MAX = 256  # A stored actor recognizes so many commands in a row.
+
+
+class Name(NamedTuple):
+    """The type and the key of an entity."""
+
+    type: str
+    key: str
+
+    def under(self, prefix: bytes) -> bytes:
+        """Return `prefix`, followed by the type and the key of this entity."""
+        return prefix + keys.text(self.type) + keys.text(self.key)
+
+    @property
+    def head(self) -> bytes:
+        """The key of the entity's row."""
+        return self.under(HEADS)
+
+    @property
+    def large_state(self) -> bytes:
+        """The key of a large state."""
+        return self.under(b"S")
+
+    @property
+    def tables(self) -> bytes:
+        """The prefix of the rows of all `StoredDict`s."""
+        return self.under(b"M")
+
+    def entries(self, table_id: int) -> bytes:
+        """Return the prefix of the rows of a `StoredDict`."""
+        return self.tables + keys.number(table_id)
+
+    @property
+    def reminders(self) -> bytes:
+        """The prefix of the reminders."""
+        return self.under(b"R")
+
+    @property
+    def history(self) -> bytes:
+        """The prefix of the events."""
+        return self.under(b"E")
+
+    @property
+    def last_deleted_event(self) -> bytes:
+        """The key of the number of the last deleted event, after which a new history continues."""
+        return self.under(LAST_DELETED_EVENTS)
+
+    @property
+    def deleted_history(self) -> bytes:
+        """The key of the number up to which the stored events count as deleted."""
+        return self.under(DELETED_HISTORIES)
+
+    @property
+    def deleted_key(self) -> bytes:
+        """The key of the index row that lists the empty row of a stored actor."""
+        return self.under(DELETED_KEYS)
+
+    @property
+    def inbox(self) -> bytes:
+        """The prefix of the stored messages."""
+        return self.under(b"I")
+
+    @property
+    def ids(self) -> bytes:
+        """The prefix of the used ids."""
+        return self.under(b"K")
+
+    def id_key(self, message_id: str) -> bytes:
+        """Return the key of the row that records that a message with this id was applied or
+        stored.
+        """
+        return self.under(b"K") + keys.text(message_id)
+
+    def __str__(self) -> str:
+        return f"entity {self.type} {self.key!r}"
+
+
+def select_heads(entity_type: str, prefix: str, after: str | None) -> Range:
+    """Return the heads whose keys may start with `prefix`, behind the head of the key `after`."""
+    of_type = HEADS + keys.text(entity_type)
+    matching = keys.under(of_type + keys.start_of_text(prefix))
+    if after is None:
+        return matching
+    behind = Name(entity_type, after).head + b"\x00"
+    return matching._replace(start=min(max(matching.start, behind), matching.end))
+
+
+def timers(entity_type: str) -> bytes:
+    """Return the prefix of the timer rows of a type. Their value is the key of an entity."""
+    return b"W" + keys.text(entity_type)
+
+
+def inbox_markers(entity_type: str) -> bytes:
+    """Return the prefix of the markers that show that an inbox has a row."""
+    return timers(entity_type) + _TIME_OF_MARKERS
+
+
+def markers_of(name: Name) -> bytes:
+    """Return the prefix of the markers of one entity's messages, which a poll can skip together.
+    Other markers have only a random number behind `inbox_markers`.
+    """
+    return b"W" + keys.text(name.type) + _TIME_OF_MARKERS + b"\xff" + keys.text(name.key)
+
+
+def marker_of(name: Name, message_key: bytes) -> bytes:
+    """Return the key of the marker that is put and deleted with a message."""
+    return markers_of(name) + message_key[len(name.inbox) :]
+
+
+def find_sent_time(name: Name, marker: bytes) -> float | None:
+    """Return when the message of a marker was sent, or None if the marker has no message."""
+    prefix = markers_of(name)
+    return keys.time_of(marker[len(prefix) :]) if marker.startswith(prefix) else None
+
+
+def make_command_version(before: int, random_version: int) -> int:
+    """Return the row version that a command gives to a head.
+
+    It is a little above the one before, while hosts choose any. So a running stored actor can tell
+    that only commands have written.
+    """
+    return (before + random_version % _COMMAND_STEP) % _VERSIONS + 1
+
+
+def is_left_by_commands(before: int, after: int) -> bool:
+    """Return whether only commands have led from one row version of a head to another."""
+    return 0 < (after - before) % _VERSIONS <= _COMMANDS_MAX * _COMMAND_STEP
+
+
+def blames_of_ask(token: bytes) -> bytes:
+    """Return the key of the number of crashes that an ask is blamed for."""
+    return token + b"!"
+
+
+def id_expiry(key: bytes, expires_at: float) -> bytes:
+    """Return the key of the expiry row that gets the id's row `key` deleted at `expires_at`."""
+    return ID_EXPIRIES + keys.time(expires_at) + key
+
+
+def delivery(to: Name, message: Stored, unique: bytes) -> list[tuple[bytes, bytes]]:
+    """Return the rows that put a message into an entity's inbox."""
+    key = to.inbox + keys.time(message.sent_at) + unique
+    return [(key, message.packed()), (marker_of(to, key), pack(to.key))]
+
+
+def id_rows(key: bytes, used: UsedId, expires_at: float) -> list[tuple[bytes, bytes]]:
+    """Return the row of a used id, and the expiry row that gets it deleted."""
+    return [(key, used.packed()), (id_expiry(key, expires_at), pack(used.job))]
+
+
+def mark_until(expires_at: float, unique: int) -> bytes:
+    """Return the key of a *mark*: a temporary row that is deleted at `expires_at`."""
+    return MARKS + keys.time(expires_at) + keys.number(unique)
+
+
+def send_write(
+    to: Name,
+    message: Stored,
+    message_id: str | None,
+    used: UsedId,
+    row_version: int,
+    retention_s: float,
+) -> Write:
+    """Return the write of a `send`. A second one with its id is not applied."""
+    rows = []
+    if message_id is None:
+        key = mark_until(message.sent_at + _SEND_MARK_S, row_version)
+    else:
+        key = to.id_key(message_id)
+        expires_at = message.sent_at + retention_s
+        _, expiry_row = id_rows(key, used, expires_at)
+        rows.append(expiry_row)
+        message.id = [*SendId(message_id, used.digest, used.job, expires_at)]
+        message.wire_digest = used.wire_digest
+        message.request_digest = used.request_digest
+    rows += delivery(to, message, keys.number(row_version))
+    return Write(key, ABSENT, row_version, used.packed(), rows)
+
+
+class FailedWork(NamedTuple):
+    """The message or reminder that has failed, and comes before all others."""
+
+    key: bytes  # the key of its row
+    attempts: int
+    retry_at: float
+    error: str
+
+    @classmethod
+    def of(cls, stored: list[Any]) -> FailedWork:
+        """Read `EntityHead.failure`, to which a later release may add values."""
+        return cls(*stored[:4])
+
+
+@dataclass(slots=True)
+class EntityHead(Layout):
+    """An entity's owner and state."""
+
+    type: str
+    key: str
+    owner: str | None = None  # The owner counts only while that engine has a lease.
+    activation: int = 0
+    version: int = 0  # The version of the state, or 0 if there is no state.
+    state: bytes = b""  # empty if the state has a row of its own
+    events: int = 0
+    # The time of the last message that the entity sent. Later messages must have later times.
+    sent_at: float = 0.0
+    wake_at: float | None = None  # The time of the first reminder, or of the retry of `failure`.
+    failure: list[Any] | None = None  # a `FailedWork`
+    # How many owners in a row have crashed before they got past the entity's stored work.
+    crashes: int = 0
+    blamed: list[Any] | None = None  # the key of a message or reminder, and its number of crashes
+    wanted: list[Any] | None = None  # What is required of the next owner: see `placement.Wanted`.
+    # By the key of a message or reminder that has saved a part of its work: its `Seeds.position`.
+    positions: dict[bytes, int] | None = None
+    # The keys of the messages whose handlers have saved changes, and have not ended.
+    saved_messages: list[bytes] | None = None
+
+    @property
+    def is_empty(self) -> bool:
+        """True if the row holds nothing but the entity's owner."""
+        has_notes = self.failure or self.crashes or self.wanted
+        has_content = self.version or self.events or has_notes
+        return not has_content and self.wake_at is None
+
+
+class SendId(NamedTuple):
+    """The id of a stored message, and what its sender has written with it."""
+
+    id: str
+    digest: bytes
+    job: str | None
+    expires_at: float | None  # None if the row of its expiry belongs to the entity's host
+
+
+class JobEnd(NamedTuple):
+    """How a job that an entity has started has finished or paused."""
+
+    id: str
+    status: JobStatus
+    error: str | None
+
+
+@dataclass(slots=True)
+class Stored(Layout):
+    """A message in an inbox."""
+
+    data: bytes
+    sent_at: float
+    sender: list[str] | None = None  # The type and the key of the sending entity.
+    # For a `JobUpdate`: a `JobEnd`. `data` then has the job's result, or is empty.
+    update: list[Any] | None = None
+    id: list[Any] | None = None  # a `SendId`
+    version: int = 0  # The version of the entity's class in the code of the sender.
+    trace: list[str] | None = None  # traceparent, tracestate and baggage
+    wire_digest: bytes = b""  # see `UsedId`
+    is_from_stored_actor: bool = False  # Otherwise `sender` names an entity.
+    seed: bytes = b""  # See `seeds`. Without one, the key of the message's row serves.
+    request_digest: bytes = b""  # see `UsedId`
+    is_typed_update: bool = False  # see `Head.has_typed_update`
+
+
+@dataclass(slots=True)
+class Reminder(Layout):
+    """A message from an entity to itself, for later."""
+
+    name: str
+    data: bytes
+    due: float
+    every_s: float | None  # The interval of a reminder that repeats.
+    trace: list[str] | None = None  # The trace of the turn that set the reminder.
+    seed: bytes = b""  # See `seeds`. A reminder that Holon 0.14.0 has written has none.
+
+
+@dataclass(slots=True)
+class UsedId(Layout):
+    """The id of an ask that was applied, or of a message that was stored."""
+
+    digest: bytes
+    reply: bytes | None  # None for a `send`
+    job: str | None = None  # The id is retained as long as this job is.
+    is_applied: bool = False  # the message of a `send` has been handled
+    # A digest in which the wire names of all classes count. Holon 0.3.0 stores only `digest`.
+    wire_digest: bytes = b""
+    is_interrupted: bool = False  # A stored actor has saved changes of this ask, and no reply.
+    is_erased: bool = False  # A `delete` has removed the reply.
+    # A digest without modules, and without the scalars that a model has generated. It may be empty.
+    request_digest: bytes = b""
+
+    @property
+    def has_taken_effect(self) -> bool:
+        """False for the row that a sender has written together with a message that still waits."""
+        return self.reply is not None or self.is_applied
+
+    def is_for(self, digest: bytes, wire_digest: bytes, request_digest: bytes) -> bool:
+        """Return whether the id was used for the message with these digests."""
+        if request_digest and request_digest == self.request_digest:
+            return True
+        if self.wire_digest and wire_digest:
+            return self.wire_digest == wire_digest
+        return self.digest == digest
+
+
+@dataclass(slots=True)
+class Submitted(Layout):
+    """A job in the outbox. `head` is its packed `Head`, and `given` its packed `JobInput`."""
+
+    head: bytes
+    given: bytes
+    sender: list[str]  # The type and the key of the entity that has submitted the job.
+
+
+@dataclass(slots=True)
+class DeadLetter(Layout):
+    """A stored message or a reminder whose attempts have all failed, an ask that has crashed its
+    hosts, or a job whose id was taken.
+    """
+
+    type: str
+    key: str
+    kind: str  # "message", "reminder", "ask" or "job"
+    content: bytes  # a `Stored` row, or for a job a `Submitted` row
+    error: bytes
+    attempts: int
+    at: float
+    is_erased: bool = False  # A `delete` has replaced the content and the error.

@@ -1,0 +1,7 @@
+"""Creates the rows of new jobs, for engines and for stored actors.
+
+Start with `new_jobs`, which makes the rows, and `job_creator`, which stores them. `keyed_jobs`
+keeps the order among the jobs of a key, and `variants` finds the name of a job's flow. `outbox` has
+the jobs that stored actors have submitted, and `staged_calls` those of applications' transactions.
+`deletion` frees the id of a finished job.
+"""

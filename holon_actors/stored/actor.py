@@ -1,0 +1,404 @@
+"""`StoredActor`: the base class of keyed actors whose state is in a store.
+
+A node that only calls such actors needs neither a codec nor a store. So this module imports the
+rest of its package only once a class is hosted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import datetime
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, TypeVar, cast
+
+import holon_actors.persistence.errors  # noqa: F401  # A caller has to know the errors of a host.
+from holon_actors.actors.errors import MessageUnhandled
+from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.cells.behaviours import Handler
+from holon_actors.actors.kernel.handlers import HandlerRoute, awaiting_handlers, install_handlers
+from holon_actors.actors.kernel.keyed_parent import KeyedParentCell, get_key
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.reply import DeferredReply
+from holon_actors.errors import ConfigError
+from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.resources import needs_of
+from holon_actors.stored.direct_calls import open_record
+from holon_actors.stored.handler_checks import check_is_message, explain_no_transaction
+from holon_actors.stored.ref_of_key import RefOfKey
+from holon_actors.stored.states.state_class import set_state_class
+from holon_actors.typed_values.setting_checks import check_integer, require
+from holon_actors.util.values.item_copies import snapshot
+
+if TYPE_CHECKING:
+    from holon_actors.actors.keyed.host import Host
+    from holon_actors.actors.keyed.key_states import KeyStates
+    from holon_actors.stored.entity_ref import EntityRef
+    from holon_actors.stored.turns.instance import Instance
+
+S = TypeVar("S")
+
+_NAME_CHARS_MAX = 512
+_OWN_NAMES = ("state", "key", "save", "delete", "upgrade", "remind", "cancel_reminder")
+
+
+class StoredActor(Actor, Generic[S]):
+    """A keyed actor whose `state` survives idleness, moves, deploys and crashes.
+
+    In `StoredActor[S]`, `S` is the class of the state: a dataclass or a pydantic model with a
+    default for each field. Host the actor with `cluster.host(cls, store=ADDRESS)` or with
+    `DurableEngine(ADDRESS, entities=[cls])`, in any number of processes. They find each other in
+    the store, and each key runs in one of them. The actor has `state` and `key` before its
+    constructor runs.
+
+    A reply leaves when the state that its handler has seen is stored. A handler that raises after
+    it has changed the state restarts the actor, without those changes. `send`, `submit`, `emit` and
+    `remind` are changes too. `Order.ref(key)` returns the `StoredRef` of a key.
+
+    A subclass takes options, as in `class Device(StoredActor[Reading], save_every="5s")`:
+
+    - `name` is that in the store, by default that of the class.
+    - `version` is that of the state: see `upgrade`.
+    - `idle_timeout` is how long an actor stays without a message, by default two minutes.
+    - With `save_every`, a duration, no reply waits and no failure undoes a change. But a crash
+      loses about one interval.
+    - `retention` is how long the ids of asks are kept, by default seven days.
+    - `keep_events` is how many of its latest events a key keeps, by default all.
+
+    On an engine, the constructor, `started`, `receive` and each handler may have parameters with
+    `needs(...)`, for resources of engine scope.
+
+    The manual has the [rules of stored actors](../stored-actors.md).
+
+    Example:
+        from dataclasses import dataclass
+        from holon_actors import ActorSystem, StoredActor, handler
+
+        @dataclass
+        class Balance:
+            cents: int = 0
+
+        class Account(StoredActor[Balance]):
+            @handler
+            def deposit(self, cents: int) -> int:
+                self.state.cents += cents
+                return self.state.cents
+
+        async with ActorSystem("bank") as system:
+            system.cluster.host(Account, store=":memory:")
+            assert await system.cluster.ref(Account, "ada").ask(Account.deposit(5)) == 5
+    """
+
+    key: str
+    ref = RefOfKey()
+
+    _holon_keep_events: ClassVar[int | None] = None
+    _holon_retention_s: ClassVar[float] = 7 * 86_400.0
+    _state_class: ClassVar[Any] = None
+    _state_version: ClassVar[int] = 1
+    _save_every_s: ClassVar[float | None] = None
+    _holon_stored_name: ClassVar[str] = "StoredActor"
+    _holon_guard: Instance | None = None  # An object that a test has built by itself has None.
+
+    def __init_subclass__(
+        cls,
+        *,
+        name: str | None = None,
+        version: int | None = None,
+        save_every: Duration | None = None,
+        retention: Duration | None = None,
+        keep_events: int | None = None,
+        idle_timeout: Duration | None = None,
+        **kwargs: Any,
+    ) -> None:
+        given: object = name
+        is_name = given is None or (isinstance(given, str) and 0 < len(given) <= _NAME_CHARS_MAX)
+        require(f"{cls.__name__}(name)", name, is_name, "a string of 1 to 512 characters")
+        # The wire names of the handlers have this name, so it comes before they are made.
+        cls._holon_stored_name = cls.__name__ if name is None else name
+        super().__init_subclass__(**kwargs)
+        if version is not None:
+            check_integer(f"{cls.__name__}(version)", version, 1)
+            cls._state_version = version
+        if save_every is not None:
+            cls._save_every_s = seconds_of(f"{cls.__name__}(save_every)", save_every)
+        if retention is not None:
+            cls._holon_retention_s = seconds_of(f"{cls.__name__}(retention)", retention)
+        if keep_events is not None:
+            check_integer(f"{cls.__name__}(keep_events)", keep_events, 1)
+            cls._holon_keep_events = int(keep_events)
+        if idle_timeout is not None:
+            cls._holon_idle_timeout_s = seconds_of(f"{cls.__name__}(idle_timeout)", idle_timeout)
+        set_state_class(cls, StoredActor)
+        for route in cls._holon_routes.values():
+            if route.name in _OWN_NAMES and route.name not in cls._holon_free_names:
+                where = f"@handler {cls.__name__}.{route.name}"
+                raise ConfigError(f"{where}: StoredActor uses this name, so choose another")
+
+    if not TYPE_CHECKING:
+
+        def __new__(cls, *args: Any, **kwargs: Any) -> Self:
+            # An object that a test builds by itself has its key before the constructor too.
+            actor = super().__new__(cls)
+            if args or "key" in kwargs:
+                actor.key = args[0] if args else kwargs["key"]
+            return actor
+
+    def __init__(self, key: str) -> None:
+        self.key = key
+
+    @cached_property
+    def state(self) -> S:
+        """The state. Change it in place, or assign to it."""
+        # A hosted actor has its state as an attribute, so only the object of a test gets here.
+        default: S = self._state_class()
+        return default
+
+    @classmethod
+    def upgrade(cls, state: dict[str, Any], version: int) -> dict[str, Any]:
+        """Convert a stored state from `version` to `version + 1`, and return it.
+
+        It gets dicts in place of your classes. A value that it leaves alone or only renames keeps
+        its classes. Holon calls it as often as needed at a load, and writes the result with the
+        key's next change.
+
+        Holon validates a field of the state again if you change anything in it, or if its type hint
+        has changed. That may convert types and fill in defaults. The load raises `StateUnreadable`
+        in these cases, which `holon entities check` finds before you deploy:
+
+        - A validator or `__post_init__` would change a value, as by hashing a password again.
+          Return a value that it leaves alone, or an object, whose fields are not validated.
+        - A new dict, such as `{**row}`, would lose the subclass or the private attributes of a
+          stored object. A dict keeps them if you change it in place, with `|`, or after `copy`.
+
+        An object that the state refers to twice becomes two copies if you change its field. Only
+        the check reports that.
+        """
+        raise NotImplementedError
+
+    async def save(self) -> None:
+        """Store the state as it is now, and wait for that. No later exception undoes it.
+
+        Raises `CodecError` if the state cannot be stored, and `ActorStopped` if another writer has
+        come first. Raises `StoreUnavailable` after 30 seconds, and the write then goes on. The
+        handler of a reminder or a stored message that has changed something waits without a limit.
+        """
+        if self._holon_guard is not None:
+            await self._holon_guard.save()
+
+    def delete(self) -> None:
+        """Erase the state and the history, and cancel all reminders, as a change like any other.
+
+        The actor goes on with the default state, and its later changes are stored as usual.
+        """
+        self.state = self._state_class()
+        if self._holon_guard is not None:
+            self._holon_guard.delete()
+        else:
+            open_record(self).events.clear()
+            open_record(self).reminders.clear()
+
+    def send(self, ref: ActorRef[Any] | EntityRef, message: object) -> None:
+        """Send a message to a stored actor or an entity of this store, such as `Order.ref(key)`.
+
+        The message is stored or undone with the state. It takes effect once and in this key's
+        order, or becomes a dead letter.
+
+        Raises `CodecError`, and `ConfigError` for a recipient that could never get it. Like
+        `submit` and `emit`, it raises `StoreUnavailable` once too much has piled up in an outage.
+        """
+        if not self._holon_is_entity:
+            check_is_message("send", message, "Order.place()")
+        if self._holon_guard is not None:
+            self._holon_guard.send(ref, message)
+        else:
+            open_record(self).messages.append((ref, snapshot(message)))
+
+    def submit(
+        self,
+        flow: Any,
+        data: Any = NO_INPUT,
+        id: str | None = None,  # noqa: A002
+        notify: bool = False,
+    ) -> str:
+        """Start a durable job once, and return its id.
+
+        The job is stored or undone with the state. Any engine of this store that has the flow runs
+        it. With `notify`, this key gets a `JobUpdate` when the job finishes or pauses.
+
+        If the id belongs to another job, the request becomes a dead letter. Another job is one with
+        another flow or input, or an unfinished one that would not notify this key. Submitting the
+        id of a finished job again repeats its update.
+
+        The job has no caller, unless you submit it within `with as_caller(...)`.
+        """
+        if self._holon_guard is not None:
+            return self._holon_guard.submit(flow, data, id, notify=notify)
+        jobs = open_record(self).jobs
+        job_id = f"job-{len(jobs) + 1}" if id is None else id
+        jobs.setdefault(job_id, (flow, None if data is NO_INPUT else snapshot(data)))
+        return job_id
+
+    def emit(self, event: object) -> None:
+        """Append an event to the key's history, which `StoredRef.history` reads.
+
+        The event is stored or undone with the state. Raises `CodecError`.
+        """
+        if self._holon_guard is not None:
+            self._holon_guard.emit(event)
+        else:
+            open_record(self).events.append(snapshot(event))
+
+    @property
+    def last_event(self) -> int:
+        """The number of the key's newest event, or 0. It counts those of the running handler.
+
+        Reply with it beside the state, and a reader can follow the history from that moment on.
+        """
+        guard = self._holon_guard
+        number = len(open_record(self).events) if guard is None else guard.transactions.last_event
+        return cast("int", vars(self).get("last_event", number))
+
+    @last_event.setter
+    def last_event(self, value: Any) -> None:
+        vars(self)["last_event"] = value  # An actor may use this name for something else.
+
+    def remind(
+        self,
+        name: str,
+        message: object,
+        after: Duration | None = None,
+        at: datetime | None = None,
+        every: Duration | None = None,
+    ) -> None:
+        """Have this key receive a message `after` a duration or `at` a time, and then `every`
+        interval. `every` alone first fires after one interval. It replaces a reminder with this
+        name.
+
+        The reminder is stored with the state, and starts the key's actor if there is none. Raises
+        `ConfigError` in the constructor and in `started`, for the message of a concurrent method or
+        a stream, and for None, which is what `self.expire()` gives in place of `Cart.expire()`.
+        """
+        from holon_actors.stored.writes.new_effects import make_reminder  # noqa: PLC0415
+
+        if not self._holon_is_entity:
+            check_is_message(f"remind({name!r})", message, f"{type(self).__name__}.expire()")
+        reminder = make_reminder(name, message, after, at, every)
+        problem = explain_no_transaction(type(self), message)
+        if problem is not None:
+            raise ConfigError(f"remind({name!r}): {problem}; remind an ordinary handler")
+        if self._holon_guard is not None:
+            self._holon_guard.remind(name, reminder)
+        else:
+            open_record(self).reminders[name] = snapshot(message)
+
+    def cancel_reminder(self, name: str) -> None:
+        """Cancel a reminder, if there is one with this name."""
+        require("cancel_reminder(name)", name, isinstance(name, str), "a string")
+        if self._holon_guard is not None:
+            self._holon_guard.transactions.stage_reminder(name, None)
+        else:
+            open_record(self).reminders.pop(name, None)
+
+    # --- the methods of `Actor` that a stored state changes ---
+
+    def reply(self, message: Any) -> None:
+        """See `Actor.reply`. Like `save`, it keeps a later exception from undoing the changes."""
+        envelope = self._cell.open_current("reply")
+        _, sender, reply = envelope
+        if self._holon_guard is None or (sender is None and reply is None):
+            super().reply(message)
+            return
+        if reply is not None:
+            self._cell.claim_reply(envelope[0])
+        self._holon_guard.reply_early(envelope, message)
+
+    def defer_reply(self) -> DeferredReply:
+        """See `Actor.defer_reply`. The reply leaves when the state that it has seen is stored."""
+        envelope = self._cell.open_current("defer_reply")
+        assert self._holon_guard is not None
+        if self._holon_guard.id_turn is not None:
+            raise ConfigError("defer_reply: an ask with an id stores its reply with its changes")
+        if envelope[2] is not None:
+            self._cell.claim_reply(envelope[0])
+        return self._holon_guard.make_deferred_reply(envelope)
+
+    def unhandled(self, message: Any) -> None:
+        """See `Actor.unhandled`. A reminder or a stored message fails instead, as newer code may
+        handle its retry.
+        """
+        if self._holon_guard is not None and self._holon_guard.is_work(message):
+            raise MessageUnhandled(self._cell.address, type(message).__name__)
+        super().unhandled(message)
+
+    def stash(self) -> None:
+        """See `Actor.stash`. A reminder or a stored message stays stored until it has been handled,
+        and holds up the others. Such a message becomes a dead letter after five minutes.
+        """
+        message = self._cell.open_current("stash")[0]
+        guard = self._holon_guard
+        if guard is not None and guard.work_turn is not None and guard.is_work(message):
+            guard.work_turn.is_stashed = True
+            return
+        if guard is not None and guard.id_turn is not None and message is guard.id_turn.ask.message:
+            guard.id_turn.prepare_stash()
+        super().stash()
+
+    def become(self, handler: Callable[[Any, ActorRef[Any] | None], Any]) -> None:
+        """See `Actor.become`."""
+        if self._holon_routes:
+            handler = awaiting_handlers(handler)
+        assert self._holon_guard is not None
+        self._cell.become(self._holon_guard.make_receive(handler))
+
+    # --- for the kernel and the host ---
+
+    @classmethod
+    def _holon_install_handlers(cls) -> None:
+        install_handlers(cls, Actor, needs_of)
+        for message_class, route in cls._holon_routes.items():
+            if needs_of(route.function):
+                call = partial(_call_with_resources, route)
+                cls._holon_routes[message_class] = replace(route, call=call)
+
+    @classmethod
+    def _holon_list_injected(cls) -> list[Callable[..., Any]]:
+        """Return the methods that may have parameters with `needs(...)`."""
+        handlers = [route.function for route in cls._holon_routes.values()]
+        return [cls.__init__, cls.started, cls.receive, *handlers]
+
+    @classmethod
+    def _holon_check_no_resources(cls) -> None:
+        for method in filter(needs_of, cls._holon_list_injected()):
+            raise ConfigError(
+                f"cluster.host({cls.__name__}): {method.__name__} has a parameter with needs(...),"
+                f" and only an engine has resources; use DurableEngine(entities=[{cls.__name__}])"
+            )
+
+    def _holon_wrap(self, handler: Handler) -> Handler:
+        """Return what calls `receive` for this object."""
+        return handler
+
+    def _holon_attach_state(self) -> None:
+        parent = self._cell.parent_cell
+        if not isinstance(parent, KeyedParentCell):
+            name = type(self).__name__
+            raise ConfigError(
+                f"spawn({name}): a stored actor has to be hosted; in a test, write"
+                f' cluster.host({name}, store=":memory:")'
+            )
+        self.key = get_key(self._cell)
+        parent.observer.attach_state(self.key, self)
+
+    @classmethod
+    def _holon_open_states(cls, host: Host) -> KeyStates:
+        from holon_actors.stored.hosting.key_states import StoredStates  # noqa: PLC0415
+
+        return StoredStates(cls, host)
+
+
+def _call_with_resources(route: HandlerRoute, actor: StoredActor[Any], *arguments: Any) -> Any:
+    guard = actor._holon_guard
+    resources = {} if guard is None else guard.get_resources(route.function)
+    return route.call(actor, *arguments, **resources)

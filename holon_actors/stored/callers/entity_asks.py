@@ -1,0 +1,175 @@
+"""The caller's end of `EntityRef.ask`. `encoded_turn` is the host's."""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+from typing import Any
+
+from holon_actors.actors.errors import AskDeadlock, AskTimeout, NodeUnreachable
+from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id
+from holon_actors.actors.keyed.router import KeyRef
+from holon_actors.actors.keyed.send_order import await_sends
+from holon_actors.actors.keyed.stored_messages import AskWithId, EncodedAsk
+from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.probe import Recorder, active_probe
+from holon_actors.persistence.codec import load_error, values
+from holon_actors.persistence.errors import StoreUnavailable
+from holon_actors.persistence.rows import entity_layouts
+from holon_actors.stored.entity_ref import (
+    ASK_TIMEOUT_S,
+    EntityRef,
+    allow_reply,
+    checked_text,
+    load_with_refs,
+)
+from holon_actors.stored.for_engines.calls import Calls, explain_no_host, get_calls
+from holon_actors.stored.turns.instance import Instance
+from holon_actors.stored.turns.observing import find_running_instance
+from holon_actors.telemetry.application_spans import innermost_span
+
+_TOKEN_S = 60.0  # The row of a token outlasts the timeout of its ask by this much,
+_TOKEN_MAX_S = 7 * 86_400.0  # and lasts this long without a timeout.
+_NO_ID = "-"  # An ask with a token has this as its id, which the host ignores.
+
+
+async def ask_entity(
+    ref: EntityRef,
+    message: Any,
+    timeout: Duration | None,
+    ask_id: str | None,
+    sender: list[str] | None,
+) -> Any:
+    """See `EntityRef.ask`. `sender` has the name and the key of the entity that asks."""
+    recorder = active_probe.get()
+    is_step = isinstance(recorder, Recorder)
+    if timeout is ASK_TIMEOUT_S:
+        timeout_s = math.inf if is_step else float(ASK_TIMEOUT_S)
+    elif timeout is None or timeout == math.inf:
+        timeout_s = math.inf
+    else:
+        timeout_s = seconds_of("ask(timeout)", timeout)
+    if ask_id is not None:
+        ask_id = checked_text("ask(id)", ask_id)
+    allow_reply(message.__class__)
+    ask = _EntityAsk(ref, message, timeout_s, ask_id, sender)
+    if isinstance(recorder, Recorder):
+        return await recorder.step_for_key(f"{ref.type}.ask", ref, message, ask.run_in_step)
+    calls = get_calls(ref._engine)
+    return await calls.run(message, partial(ask.run, calls), is_ask=True)
+
+
+class _EntityAsk:
+    """One call of `ask`."""
+
+    __slots__ = ("_encoded", "_id", "_message", "_ref", "_sender", "_target", "_timeout_s")
+
+    _encoded: EncodedAsk
+    _target: KeyRef
+
+    def __init__(
+        self,
+        ref: EntityRef,
+        message: Any,
+        timeout_s: float,
+        ask_id: str | None,
+        sender: list[str] | None,
+    ) -> None:
+        self._ref = ref
+        self._message = message
+        self._timeout_s = timeout_s
+        self._id = ask_id
+        self._sender = sender
+
+    def _prepare(self, calls: Calls) -> None:
+        span = innermost_span()
+        trace = None if span is None else span._parts()
+        self._encoded = EncodedAsk(values.dump_command(self._message), self._sender, trace)
+        self._target = calls.bind_entity(self._ref._name)
+
+    async def run_in_step(self, _class_name: str) -> Any:
+        calls = get_calls()
+        self._prepare(calls)
+        try:
+            reply = await calls.ask_in_step(self._target, self._encoded, self._timeout_s, self._id)
+        except AskTimeout as error:
+            raise self._explain_timeout(error) from None
+        return self._read_reply(calls, reply)
+
+    async def run(self, calls: Calls) -> Any:
+        asking = find_running_instance()
+        if asking is not None and asking.key.name == self._ref._name:
+            raise self._explain_deadlock()
+        self._prepare(calls)
+        target = self._target
+        if target._router.routes[target._shard] is None:
+            await self._check_hosted(calls)
+        if self._id is None:
+            connection = calls.caller.connection
+            if not connection.knows_clock:
+                async with connection.time_limit():
+                    await connection.read([])
+            expires_at = connection.in_seconds(min(self._timeout_s + _TOKEN_S, _TOKEN_MAX_S))
+            self._encoded.token = entity_layouts.mark_until(
+                expires_at, connection.new_row_version()
+            )
+        request = AskWithId(self._id or _NO_ID, self._encoded)
+        try:
+            timeout_s = self._timeout_s
+            if asking is not None:
+                timeout_s = await self._follow_sends_of(asking, timeout_s)
+            reply = await ask_with_id(target, request, timeout_s, None, self._waits_out)
+        except AskTimeout as error:
+            raise self._explain_timeout(error) from None
+        except NodeUnreachable:
+            if target._router.is_closed:
+                raise self._explain_no_host() from None
+            raise
+        return self._read_reply(calls, reply)
+
+    def _waits_out(self, error: Exception) -> bool:
+        self._encoded.is_repeated = True
+        is_temporary = isinstance(error, (*INTERRUPTIONS, StoreUnavailable))
+        return is_temporary and not self._target._router.is_closed
+
+    async def _check_hosted(self, calls: Calls) -> None:
+        if not await calls.has_host(self._target._router.name):
+            raise self._explain_no_host()
+
+    async def _follow_sends_of(self, asking: Instance, timeout_s: float) -> float:
+        """Let the ask come after the messages that earlier handlers of its entity have sent."""
+        sent_at = asking.key.writes.rows.head.sent_at
+        name = self._ref._name
+        if not sent_at or asking.has_followed(name, sent_at):
+            return timeout_s
+        await asking.wait_for_earlier_turns()
+        left_s: float = await await_sends(self._target, sent_at, self._encoded, timeout_s)
+        asking.note_followed(name, sent_at)
+        return left_s
+
+    def _read_reply(self, calls: Calls, reply: bytes | list[bytes]) -> Any:
+        if isinstance(reply, list):
+            raise load_error(reply[0])
+        return load_with_refs(reply, calls.engine, by_name=not self._ref._version)
+
+    def _explain_no_host(self) -> Exception:
+        text = f"no running engine hosts the entity type {self._ref.type!r}"
+        return explain_no_host(self._target._router.name, self._ref.key, text)
+
+    def _explain_deadlock(self) -> AskDeadlock:
+        name = self._ref._name
+        error = AskDeadlock(name, type(self._message).__name__)
+        error.args = (
+            f"{name} asked itself {error.message_type}, which would deadlock; use self.send",
+        )
+        return error
+
+    def _explain_timeout(self, cause: AskTimeout) -> AskTimeout:
+        if cause.message_type != EncodedAsk.__name__:
+            return cause
+        name = self._ref._name
+        kind = type(self._message).__name__
+        error = AskTimeout(name, kind, self._timeout_s, cause.depth, cause.doing)
+        summary = f"{name} did not reply to {kind} within {self._timeout_s:g} s"
+        error.args = (f"{summary} ({cause.doing}); it may still be applied",)
+        return error

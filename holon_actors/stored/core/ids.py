@@ -1,0 +1,103 @@
+"""Decides whether an id is new, or has to be looked up in the store.
+
+A key is the only writer of the ids that have taken effect, or else its next write is rejected. So
+it *scans* its ids once, a page with each lookup, and then knows from their hashes that an id is
+new. Each id is known by the key of its row.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from holon_actors.persistence.rows import Name, UsedId, keys
+from holon_actors.storage.store import Range, Row
+
+_SCAN_PAGE = 128  # The pages grow to this size, as each row has a reply of any size.
+_SCANNED_ROW_BYTES_MAX = 4_096  # With a larger reply, a lookup of each id is cheaper.
+_HASHES_MAX = 16_384  # A key with more ids looks each one up.
+
+
+class Lookup(NamedTuple):
+    """A read of some ids. `ranges` has one for each, and then the next page of the scan if any."""
+
+    id_keys: list[bytes]
+    ranges: list[Range]
+
+
+class KnownIds:
+    """What one loaded key knows of its ids."""
+
+    __slots__ = (
+        "_hashes",
+        "_looked_up",
+        "_page_size",
+        "_scan_end",
+        "_scanned_to",
+        "_unsaved",
+        "prefix",
+    )
+
+    def __init__(self, name: Name) -> None:
+        self.prefix = name.ids
+        self._scanned_to = self.prefix  # `_hashes` has all ids before this key.
+        self._scan_end = keys.after(self.prefix)
+        self._page_size = 2
+        self._hashes: array[int] | None = array("q")  # It is sorted, and takes 8 bytes for an id.
+        self._looked_up: dict[bytes, UsedId | None] = {}
+        self._unsaved: dict[bytes, UsedId] = {}
+
+    def is_known(self, id_key: bytes) -> bool:
+        """Return whether `take_use` needs no lookup."""
+        hashes = self._hashes
+        if hashes is not None and id_key < self._scanned_to:
+            index = bisect_left(hashes, hash(id_key))
+            if index == len(hashes) or hashes[index] != hash(id_key):
+                return True
+        return id_key in self._unsaved or id_key in self._looked_up
+
+    def take_use(self, id_key: bytes) -> UsedId | None:
+        """Return the use of a known id. A lookup serves only once, as the id may expire."""
+        return self._unsaved.get(id_key) or self._looked_up.pop(id_key, None)
+
+    def begin_lookup(self, id_keys: Iterable[bytes]) -> Lookup:
+        """Return the read that makes some ids known. The key handles no message until its end."""
+        self._looked_up = {}
+        unknown = [id_key for id_key in dict.fromkeys(id_keys) if not self.is_known(id_key)]
+        ranges = [keys.only(id_key) for id_key in unknown]
+        if self._hashes is not None and self._scanned_to < self._scan_end:
+            ranges.append(Range(self._scanned_to, self._scan_end, self._page_size))
+        return Lookup(unknown, ranges)
+
+    def end_lookup(self, lookup: Lookup, results: Sequence[Sequence[Row]]) -> None:
+        """Take the result of a lookup. Raises `ConfigError` if a row is damaged."""
+        for id_key, rows in zip(lookup.id_keys, results, strict=False):
+            self._looked_up[id_key] = UsedId.of(rows[0].value) if rows else None
+        for page in results[len(lookup.id_keys) :]:
+            is_last = len(page) < self._page_size
+            self._page_size = min(8 * self._page_size, _SCAN_PAGE)
+            self._scanned_to = self._scan_end if is_last else page[-1].key + b"\x00"
+            for row in page:
+                self._add_hash(row.key)
+                if len(row.value) > _SCANNED_ROW_BYTES_MAX:
+                    self._hashes = None
+
+    def note_use(self, id_key: bytes, used: UsedId) -> None:
+        """Note an id whose row is in the key's next write."""
+        self._unsaved[id_key] = used
+        self._looked_up.pop(id_key, None)
+        self._add_hash(id_key)
+
+    def note_saved(self, id_key: bytes, used: UsedId, _error: BaseException | None) -> None:
+        """Note that the store has an id, so that a lookup finds it."""
+        if self._unsaved.get(id_key) is used:
+            del self._unsaved[id_key]
+
+    def _add_hash(self, id_key: bytes) -> None:
+        hashes = self._hashes
+        if hashes is not None:
+            hashes.insert(bisect_left(hashes, hash(id_key)), hash(id_key))
+            if len(hashes) > _HASHES_MAX:
+                self._hashes = None

@@ -1,0 +1,503 @@
+"""Decides when the state of one actor object is whole, what waits for that, and what is undone.
+
+A *turn* is the run of an ordinary handler, with all its waits. Concurrent methods and streams
+*leave* their turn, and each of their *steps*, the code between two waits, stands alone.
+
+A *checkpoint* serializes the state, and gives it to the key's writes. There is none during a turn,
+unless its own handler asks for one. An *output* is a reply, an error or an item of a stream. It is
+*uncovered* until a checkpoint has the state that it has seen, and then waits for the store.
+
+Nothing is undone below a living actor object, which may refer to parts of its state. The object is
+*discarded* instead: it makes no further checkpoint, its outputs fail, and its successor gets the
+last checkpoint.
+
+*Effects* are the messages, jobs and events of a handler. They are *staged* until the next
+checkpoint, as changes of reminders are, and so share the fate of the state.
+
+With `save_every` no output waits, and a failure undoes nothing. Only a *strict* turn follows the
+default rules there: that of a reminder, a stored message or an ask with an id. Otherwise each of
+its retries would count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+
+from holon_actors.persistence.rows import Reminder
+from holon_actors.stored.core.writes import KeyWrites, Release
+
+if TYPE_CHECKING:
+    from holon_actors.stored.writes.new_effects import Effects
+
+# The state's bytes, and how much was staged since the last checkpoint. It is None for a state that
+# cannot be serialized.
+Version: TypeAlias = tuple[bytes, int] | None
+
+
+class Shell(Protocol):
+    """What carries the decisions out."""
+
+    def dump(self) -> bytes:
+        """Return the bytes of the state as it is now. Raises if it cannot be stored."""
+        ...
+
+    def apply_entries(self) -> None:
+        """Give the changed entries of the last `dump` to the key's tables."""
+
+    def write(self) -> None:
+        """Let the key's writes advance, as a checkpoint has changed something."""
+
+    def erase(self) -> None:
+        """Have the replies of the ids so far, and the dead letters, erased with the next write."""
+
+    def is_default_generated(self) -> bool:
+        """Return whether a default state has a value that the next one may not have."""
+        ...
+
+    def flush_soon(self) -> None:
+        """Call `Transactions.flush` in the next iteration of the event loop."""
+
+    def flush_at_interval(self) -> None:
+        """Call `Transactions.flush` at the end of the present interval of `save_every`."""
+
+    def restart(self, message: Any, error: BaseException) -> BaseException:
+        """Have the actor restart after an error. Return the error for its other callers."""
+        ...
+
+    def report_failure(self, message: Any, error: BaseException) -> None:
+        """Report that a turn has failed."""
+
+    def report_unstorable(self, error: BaseException) -> None:
+        """Report that changes are dropped, as the state cannot be serialized."""
+
+
+class Step(NamedTuple):
+    """A running step of a concurrent method or a stream."""
+
+    before: Version  # What the step has found.
+    stands_alone: bool  # The step gets a checkpoint of its own.
+    passes_turn: bool  # The step runs beside a handler that waits, and has changed nothing.
+
+
+class Transactions:
+    """The turns, steps and outputs of one actor object."""
+
+    __slots__ = (
+        "_cause",
+        "_deleted_data",
+        "_ends_with_failure",
+        "_erased_count",
+        "_is_checkpoint_due",
+        "_is_deleting",
+        "_is_dirty",
+        "_is_lazy",
+        "_is_shown",
+        "_keep_events",
+        "_shell",
+        "_staged_count",
+        "_uncovered",
+        "_writes",
+        "change_count",
+        "effects",
+        "error",
+        "is_strict",
+        "is_turn_open",
+        "keeps_default",
+        "on_checkpoint",
+        "saves_behind",
+        "staged",
+    )
+
+    def __init__(
+        self,
+        shell: Shell,
+        writes: KeyWrites,
+        *,
+        saves_behind: bool,
+        keep_events: int | None,
+        ends_with_failure: bool,
+    ) -> None:
+        self._ends_with_failure = ends_with_failure  # Even one without changes discards the object.
+        self.saves_behind = saves_behind  # The class has `save_every`.
+        self.is_strict = not saves_behind  # Outputs wait, and a failure undoes its changes.
+        self.is_turn_open = False
+        self.change_count = 0  # So many checkpoints have left something to write.
+        self.error: BaseException | None = None  # Why the object is discarded.
+        # The changes of reminders since the last checkpoint, by name. None cancels a reminder.
+        self.staged: dict[str, Reminder | None] = {}
+        self.effects: Effects | None = None  # The staged effects.
+        # After a `delete` that concerns the history: how many staged events came before it.
+        self._erased_count: int | None = None
+        self._staged_count = 0
+        # A strict turn sets this to add its own rows to its checkpoints.
+        self.on_checkpoint: Callable[[], None] | None = None
+        self.keeps_default = True  # Such a turn also stores a state that equals the default.
+        self._keep_events = keep_events
+        self._shell = shell
+        self._writes = writes
+        self._is_lazy = saves_behind and not writes.was_unstorable  # A turn makes no checkpoint.
+        # Code has run since the last checkpoint. The constructor and `started` count as such.
+        self._is_dirty = not self._is_lazy
+        self._is_checkpoint_due = False  # A checkpoint waits for the end of the open turn.
+        self._deleted_data: bytes | None = None  # The bytes of the state that `delete` has left.
+        self._is_deleting = False  # The latest turn has called `delete`.
+        self._is_shown = False  # An output since the last checkpoint may show the state.
+        self._cause: BaseException | None = None  # The failure whose changes are undone.
+        self._uncovered: list[Release] | None = None
+
+    # --- turns ---
+
+    def begin_turn(self) -> None:
+        """Open a turn. Earlier changes get their checkpoint first, so that it cannot undo them."""
+        if self._is_dirty and not self._is_lazy:
+            self._checkpoint_or_drop()
+        self.is_turn_open = True
+        self._is_deleting = False
+
+    def end_turn(self) -> None:
+        """End the open turn, if there is one. It stays open if its checkpoint raises."""
+        if not self.is_turn_open:
+            return
+        if self._is_checkpoint_due or not self._is_lazy:
+            self.checkpoint()
+        elif not self._is_dirty:
+            self._note_change()
+        self.is_turn_open = False
+
+    def fail_turn(self, message: Any, error: BaseException) -> None:
+        """End the open turn, if there is one, as its handler has raised."""
+        if not self.is_turn_open:
+            return
+        self.is_turn_open = False
+        self._shell.report_failure(message, error)
+        self._settle_failure(message, error, (self._writes.data, 0))
+        if self._is_checkpoint_due or self._uncovered:
+            self._shell.flush_soon()
+
+    def begin_strict_turn(self) -> None:
+        """Open a strict turn, which directly follows a checkpoint."""
+        self.is_strict = True
+        self.is_turn_open = True
+        self.keeps_default = True
+        self._is_deleting = False
+
+    def end_strict_turn(self) -> None:
+        """End that turn with a checkpoint. It stays open if that raises."""
+        self.checkpoint()
+        self.on_checkpoint = None
+        self.is_turn_open = False
+        self.is_strict = not self.saves_behind
+
+    def fail_strict_turn(self, message: Any, error: BaseException) -> None:
+        """End a strict turn whose handler has raised."""
+        self.on_checkpoint = None
+        self.fail_turn(message, error)
+        self.is_strict = not self.saves_behind
+
+    # --- steps ---
+
+    def begin_step(self, *, is_shared: bool) -> Step:
+        """Note that a step begins. A *shared* one has its checkpoint together with others."""
+        last_checkpoint = (self._writes.data, 0)
+        if is_shared or not self.is_strict:
+            # The step must not be blamed for the changes of a handler that waits.
+            is_beside_turn = self.is_strict and self.is_turn_open
+            before = self._read_version() if is_beside_turn else last_checkpoint
+            return Step(before, stands_alone=False, passes_turn=False)
+        if not self.is_turn_open:
+            self.flush()
+            return Step((self._writes.data, 0), stands_alone=True, passes_turn=False)
+        # A handler that waits without changes holds no step up, as it may wait for this one.
+        before = self._read_version()
+        passes_turn = before == last_checkpoint
+        self.is_turn_open = not passes_turn
+        return Step(before, stands_alone=True, passes_turn=passes_turn)
+
+    def fail_step(self, step: Step, message: Any, error: BaseException) -> None:
+        """Note that a step has raised. `end_step` follows."""
+        self._settle_failure(message, error, step.before)
+
+    def end_step(self, step: Step) -> None:
+        """Note that a step has ended, in whatever way."""
+        if step.stands_alone:
+            self._is_dirty = True
+            self.flush()
+        else:
+            self._note_change()
+        if step.passes_turn:
+            self.is_turn_open = True
+
+    # --- changes beside the state ---
+
+    def stage_reminder(self, name: str, reminder: Reminder | None) -> None:
+        """Set a reminder, or cancel it by None. That is a change like one of the state."""
+        is_known = name in self.staged or name in self._writes.rows.reminders
+        if self.error is not None or (reminder is None and not is_known):
+            return
+        self.staged[name] = reminder
+        self._staged_count += 1
+        if not self.is_turn_open:
+            self._note_change()
+
+    def stage_effects(self, effects: Effects, *, is_starting: bool = False) -> None:
+        """Note that `effects` has got a further message, job or event.
+
+        An actor that `is_starting` may still fail to, so the shell plans its checkpoint.
+        """
+        if self.error is not None:
+            return
+        self.effects = effects
+        self._staged_count += 1
+        if is_starting and self.is_strict:
+            self._is_dirty = True
+        elif not self.is_turn_open:
+            self._note_change()
+
+    def end_interval(self) -> None:
+        """With `save_every`, make a checkpoint as soon as the running code has ended."""
+        if self.is_strict or self.error is not None:
+            return
+        self._is_dirty = True
+        if self.is_turn_open:
+            self._is_checkpoint_due = True
+        else:
+            self._shell.flush_soon()
+
+    def delete(self, default: bytes) -> None:
+        """Cancel all reminders, and erase the state unless it changes from `default` again."""
+        for name in [*self.staged, *self._writes.rows.reminders]:
+            self.stage_reminder(name, None)
+        self._deleted_data = default
+        self._is_deleting = True
+        self._staged_count += 1
+        if not self.is_turn_open:
+            self._note_change()
+
+    def note_shown(self) -> None:
+        """Note that an output is about to leave, which may show a generated default."""
+        self._is_shown = True
+        if not self.is_turn_open:
+            self._note_change()
+
+    def erase_history(self, effects: Effects) -> None:
+        """Remove all events so far, also those in `effects`."""
+        if effects.events or self._writes.rows.head.events:
+            self._erased_count = len(effects.events)
+            self.stage_effects(effects)
+
+    @property
+    def last_event(self) -> int:
+        """The number of the newest event, which may be staged or removed."""
+        staged_count = 0 if self.effects is None else len(self.effects.events)
+        return self._writes.rows.last_event + staged_count
+
+    def flush_history(self, release: Release, *, is_for_turn: bool) -> bool:
+        """Make a checkpoint for a reader of the history, if code that has ended has changed that.
+
+        With `save_every`, only the open turn may ask for a checkpoint of its unfinished work. Other
+        readers get True, and `release` is called once the checkpoint at the turn's end is stored.
+        """
+        if self.effects is None or not (self.effects.events or self._erased_count is not None):
+            return False
+        if self.is_strict:
+            self.flush()
+        elif is_for_turn or not self.is_turn_open:
+            self.keep_changes()
+        else:
+            self._add_uncovered(release)
+            self._is_checkpoint_due = True
+            return True
+        return False
+
+    # --- outputs ---
+
+    def hold(self, release: Release) -> None:
+        """Let an output of code beside the turns leave when the state that it sees is stored."""
+        if self.error is not None or not self.is_strict:
+            release(self.error)
+            return
+        self._add_uncovered(release)
+        self._note_change()
+        self._shell.flush_soon()
+
+    def hold_result(self, release: Release) -> None:
+        """Let an output leave that has seen the state of the last checkpoint."""
+        if self.error is None:
+            self._writes.hold(release)
+        else:
+            release(self.error)
+
+    def hold_error(self, error: BaseException, release: Release) -> None:
+        """Let the error of a failed turn or step leave. It is an answer, such as "seat taken"."""
+        if error is self._cause:
+            # The error has seen the last checkpoint, and only its own changes are undone.
+            if self.saves_behind:
+                release(None)
+            else:
+                self._writes.hold(release)
+        elif self.is_turn_open or not self.is_strict:
+            self.hold(release)
+        else:
+            self.hold_result(release)
+
+    def hold_strict_error(self, error: BaseException, release: Release) -> None:
+        """Like `hold_error`, for a strict turn. Its error must not overtake its early reply.
+
+        `error` may wrap what the handler has raised, as for a `CancelledError`. The restart for
+        that must not refuse the ask, because the caller would repeat it.
+        """
+        cause = self._cause
+        has_caused_restart = cause is not None and (cause is error or cause is error.__cause__)
+        is_behind = self.saves_behind and self.error is None
+        if has_caused_restart or is_behind:
+            self._writes.hold(release)
+        else:
+            self.hold_error(error, release)
+
+    def save(self, release: Release, *, is_beside_turn: bool) -> None:
+        """Make a checkpoint as soon as that is allowed, and call back once it is stored."""
+        self._is_shown |= self._writes.has_generated_default
+        if is_beside_turn and self.is_turn_open and self.is_strict:
+            self._add_uncovered(release)
+            self.flush()
+        else:
+            self.checkpoint()
+            self.hold_result(release)
+
+    def is_waiting_for_turn(self, release: Release) -> bool:
+        """Return whether an output waits for the end of the open turn, and not for the store."""
+        return self.is_turn_open and release in (self._uncovered or ())
+
+    def _add_uncovered(self, release: Release) -> None:
+        if self._uncovered is None:
+            self._uncovered = []
+        self._uncovered.append(release)
+
+    def _pass_on_uncovered(self) -> None:
+        uncovered = self._uncovered or ()
+        self._uncovered = None
+        for release in uncovered:
+            self.hold_result(release)
+
+    # --- checkpoints ---
+
+    def checkpoint(self) -> None:
+        """Give the state to the key's writes, even during a turn. Raises if it cannot be stored."""
+        if self.error is None:
+            data = self._shell.dump()
+            writes = self._writes
+            if writes.tables is not None:
+                self._shell.apply_entries()
+            if data == self._deleted_data:
+                writes.delete_state(data, is_generated=self._shell.is_default_generated())
+            elif data != writes.data:
+                writes.set_state(data)
+            elif (self._staged_count or self._is_shown) and not self._is_deleting:
+                writes.keep_state(unless_deleted=False)
+            elif self.on_checkpoint is not None and self.is_turn_open and self.keeps_default:
+                writes.keep_state(unless_deleted=True)
+            if self._deleted_data is not None:
+                self._deleted_data = None
+                self._shell.erase()
+            if self.on_checkpoint is not None and self.is_turn_open:
+                self.on_checkpoint()
+            if self._staged_count:
+                self._apply_staged()
+            if writes.rows.is_changed or writes.rows.must_erase:
+                self.change_count += 1
+                self._shell.write()
+        self._is_dirty = self._is_checkpoint_due = self._is_shown = False
+        if self._uncovered is not None:
+            self._pass_on_uncovered()
+
+    def _apply_staged(self) -> None:
+        rows = self._writes.rows
+        if self.staged:
+            rows.change_reminders(self.staged)
+            self.staged = {}
+        if self.effects is not None:
+            rows.apply_effects(self.effects, self._erased_count, self._keep_events)
+            self.effects = self._erased_count = None
+        self._staged_count = 0
+
+    def flush(self, *, even_if_clean: bool = False) -> None:
+        """Make a checkpoint of what may have changed: now, or at the end of the open turn."""
+        if not (self._is_dirty or self._uncovered or even_if_clean):
+            return
+        if not self.is_turn_open:
+            self._checkpoint_or_drop()
+            return
+        self._is_checkpoint_due = True
+        # The outputs of others need not wait for a handler that has changed nothing so far.
+        if self._uncovered and self._read_version() == (self._writes.data, 0):
+            if self._writes.tables is not None:
+                self._shell.apply_entries()  # These may have generated defaults.
+            if self._is_shown and not self._is_deleting:
+                self._writes.keep_state(unless_deleted=False)
+            if self._writes.rows.is_changed:
+                self._shell.write()
+            self._pass_on_uncovered()
+
+    def _checkpoint_or_drop(self) -> None:
+        try:
+            self.checkpoint()
+        except Exception as error:  # noqa: BLE001  # No handler is there to get it.
+            self._writes.was_unstorable = True
+            self._shell.report_unstorable(error)
+            self._shell.restart(None, error)
+            self.discard(error)
+
+    def _note_change(self) -> None:
+        """Note that code has run which may have changed the state."""
+        if self.error is not None:
+            return
+        if not self._is_lazy:
+            self._shell.flush_soon()
+        elif not self._is_dirty:
+            self._shell.flush_at_interval()
+        self._is_dirty = True
+
+    @property
+    def has_staged(self) -> bool:
+        """True if the next checkpoint has more than the state."""
+        return self._staged_count > 0
+
+    def has_changes(self) -> bool:
+        """Return whether anything has changed since the last checkpoint."""
+        return self._read_version() != (self._writes.data, 0)
+
+    def _read_version(self) -> Version:
+        try:
+            return self._shell.dump(), self._staged_count
+        except Exception:  # noqa: BLE001  # The user's classes may raise anything.
+            return None
+
+    # --- failures and the end ---
+
+    def _settle_failure(self, message: Any, error: BaseException, before: Version) -> None:
+        """Undo what failed code has changed since `before`, where the rules ask for that."""
+        if self.error is not None:
+            return
+        if self.is_strict:
+            must_undo = self._ends_with_failure or self._read_version() != before
+        else:
+            must_undo = not self._is_lazy and self._read_version() is None
+        if must_undo:
+            self._cause = error
+            self.discard(self._shell.restart(message, error))
+        elif not self.is_strict:
+            self._note_change()
+
+    def keep_changes(self) -> None:
+        """With `save_every`, make a checkpoint now, as the actor object is about to be lost."""
+        if not self.is_strict:
+            self._checkpoint_or_drop()
+
+    def discard(self, error: BaseException) -> None:
+        """Make no further checkpoint. The uncovered outputs, and all later ones, get `error`."""
+        if self.error is None:
+            self.error = error
+            self.staged = {}
+            self.effects = None
+        self._pass_on_uncovered()

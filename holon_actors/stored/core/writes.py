@@ -1,0 +1,192 @@
+"""Decides which write of a key comes next, and when the outputs that wait for it may leave.
+
+A *checkpoint* gives this module the bytes of a whole state. An *output* is a reply, an error or an
+item of a stream. A key has one write in flight at most, and later checkpoints share the next one.
+
+Each write requires the row version that the key has last read or written, so no older state can
+replace a newer one, whatever the clocks say. It also requires the *permit* of the registration
+under which the key was loaded, so no write of a former host is applied after its successor's load.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple, TypeAlias
+
+from holon_actors.storage.store import ABSENT, Write
+from holon_actors.stored.core.rows import KeyRows
+from holon_actors.stored.core.tables import KeyTables
+
+# Lets an output leave. It gets None, or the error that the output's caller is to get instead.
+Release: TypeAlias = Callable[[BaseException | None], None]
+
+
+class StoredState(NamedTuple):
+    """A state as the store has it. Version 0 stands for none."""
+
+    version: int
+    data: bytes
+
+
+class KeyWrites:
+    """The writes of one key. `data` has the bytes of the state that was loaded from `stored`."""
+
+    __slots__ = (
+        "_in_flight",
+        "_latest",
+        "_next_notes",
+        "_next_outputs",
+        "_notes",
+        "_outputs",
+        "_permit",
+        "_stored",
+        "_version",
+        "data",
+        "error",
+        "has_generated_default",
+        "is_in_flight",
+        "rows",
+        "tables",
+        "was_unstorable",
+    )
+
+    def __init__(
+        self, rows: KeyRows, stored: StoredState, data: bytes, version: int, permit: bytes
+    ) -> None:
+        self.rows = rows
+        self.tables: KeyTables | None = None  # Only a key with a `StoredDict` has these.
+        self.data = data  # The state as of the last checkpoint.
+        self.is_in_flight = False
+        self.error: BaseException | None = None  # Why the key writes nothing more.
+        self.was_unstorable = False  # From then on, `save_every` makes a checkpoint of each turn.
+        # `data` has a default that the store lacks, and that the next load would not give again.
+        self.has_generated_default = False
+        self._version = version
+        self._permit = permit
+        # The version and the bytes in the store, in the write in flight, and in the next write.
+        self._stored: tuple[int, bytes] = stored
+        self._in_flight: tuple[int, bytes] = stored
+        self._latest: tuple[int, bytes] = stored
+        self._outputs: list[Release] | None = None  # These wait for the write in flight.
+        self._next_outputs: list[Release] | None = None
+        # So many of the entries in those two lists are no replies.
+        self._notes = self._next_notes = 0
+
+    @property
+    def is_saved(self) -> bool:
+        """True if the store is known to have all checkpoints."""
+        return not (self.is_in_flight or self.rows.is_changed)
+
+    def count_outputs(self) -> int:
+        """Return how many replies, errors and items wait for the store."""
+        count = len(self._outputs or ()) + len(self._next_outputs or ())
+        return count - self._notes - self._next_notes
+
+    def keep_state(self, *, unless_deleted: bool) -> None:
+        """Have the store get `data` if it lacks that, so that no later default replaces it."""
+        is_deleted = self.rows.row_version != ABSENT and not self.rows.head.version
+        if self._latest != (self._version, self.data) and not (unless_deleted and is_deleted):
+            self.set_state(self.data)
+
+    def set_state(self, data: bytes) -> None:
+        """Take a checkpoint whose bytes differ from `data`."""
+        self.data = data
+        self.has_generated_default = False
+        self._latest = (self._version, data)
+        self.rows.set_state(data, self._version)
+        if self.tables is not None:
+            self.tables.store(self.rows, self.tables.linked)
+
+    def delete_state(self, default: bytes, *, is_generated: bool) -> None:
+        """Take the checkpoint of a deleted state, which has the bytes `default` in memory."""
+        self.data = default
+        self.has_generated_default = is_generated
+        if self.rows.head.version:
+            self._latest = (0, b"")
+            self.rows.set_state(b"", 0)
+            if self.tables is not None:
+                self.tables.store(self.rows, {})
+
+    def hold(self, release: Release, *, is_reply: bool = True) -> None:
+        """Let an output leave once the store has all checkpoints so far."""
+        if self.error is not None:
+            release(self.error)
+        elif self.rows.is_changed:
+            if self._next_outputs is None:
+                self._next_outputs = []
+            self._next_outputs.append(release)
+            self._next_notes += not is_reply
+        elif not self.is_in_flight:
+            release(None)
+        elif self._outputs is None:
+            self._outputs = [release]
+        else:
+            self._outputs.append(release)
+
+    def advance(self) -> Write | None:
+        """Confirm a write that was applied, and return the next one if there is a change."""
+        if self.error is not None or self.is_in_flight:
+            return None
+        confirmed_outputs = self._outputs
+        self._outputs = None
+        self._notes = 0
+        write = None
+        if self.rows.is_changed:
+            write = self.rows.write(self._permit)
+            self.is_in_flight = True
+            self._in_flight = self._latest
+            self._outputs = self._next_outputs
+            self._next_outputs = None
+            self._notes = self._next_notes
+            self._next_notes = 0
+        for release in confirmed_outputs or ():
+            release(None)
+        return write
+
+    def begin_erasure(self) -> None:
+        """Note that the erasure of a `delete` takes the place of a write, until `end_erasure`."""
+        self.is_in_flight = True
+
+    def end_erasure(self) -> None:
+        """Note that the store has nothing left to erase. `advance` has to follow."""
+        self.is_in_flight = self.rows.must_erase = False
+
+    def note_applied(self) -> None:
+        """Note that the store has applied the write in flight. `advance` has to follow."""
+        self.is_in_flight = False
+        self._stored = self._in_flight
+        self.rows.sent = None
+
+    def is_based_on(self, stored: StoredState) -> bool:
+        """Return whether the store has the state that the write in flight was to replace."""
+        return stored == self._stored
+
+    def note_taken_back(self) -> None:
+        """Note that the rejected write has become a part of the next one."""
+        self.is_in_flight = False
+        self._next_outputs = self._take_outputs()
+
+    def repeat_on(self, rows: KeyRows, stored: StoredState) -> bool:
+        """Plan a rejected write again on the rows that another writer has left, if that is safe.
+
+        It is if that writer has kept the state, as an entity does that only comes or goes. With
+        other rows it never is, as the other writer may have changed only those.
+        """
+        if stored != self._stored or rows.has_other_rows or self.rows.has_other_rows:
+            return False
+        version, data = self._latest
+        rows.set_state(data, version)
+        self.rows = rows
+        self.note_taken_back()
+        return True
+
+    def close(self, error: BaseException) -> None:
+        """Write nothing more. The outputs that wait get `error`."""
+        self.error = error
+        for release in self._take_outputs():
+            release(error)
+
+    def _take_outputs(self) -> list[Release]:
+        outputs = [*(self._outputs or ()), *(self._next_outputs or ())]
+        self._outputs = self._next_outputs = None
+        return outputs

@@ -1,0 +1,191 @@
+"""`Entity`: a `StoredActor` with other defaults."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import Context, copy_context
+from functools import partial
+from inspect import isawaitable
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, overload
+
+from holon_actors.actors.errors import NotInHandler
+from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.cells.behaviours import Handler
+from holon_actors.actors.kernel.message import Request
+from holon_actors.errors import ConfigError
+from holon_actors.flows.durations import Duration
+from holon_actors.stored.actor import StoredActor
+from holon_actors.stored.entity_ref import ASK_TIMEOUT_S, EntityRef, bound_ref
+from holon_actors.typed_values.setting_checks import require
+from holon_actors.util.current_engine import current_engine
+from holon_actors.util.loops.eager_tasks import steps_in
+
+S = TypeVar("S")
+R = TypeVar("R")
+
+# A handler of an entity may have the name of any other member of `StoredActor`.
+_HOOKS = {"receive", "started", "stopped", "restarting", "restarted", "unhandled", "upgrade"}
+_MEMBERS = {"state", "key", "ref", "ask", "send", "submit", "emit", "delete"}
+_RESERVED_NAMES = {*_HOOKS, *_MEMBERS, "remind", "cancel_reminder"}
+
+
+class Entity(StoredActor[S], raises=Exception):
+    """A `StoredActor` for which each handler is a fresh start. Only an engine can host it.
+
+    - Each exception is an answer, and keeps its class as that of a job does. It undoes the
+      handler's changes, and the next message gets a new instance, without a line in the log.
+    - The constructor takes no key, and a context variable lasts for one handler.
+    - `delete` takes effect at the end of the handler.
+    - Its references and each `sender` are `EntityRef`s. A reminder has the entity itself as that.
+    - Its ids last for the `retention` of its engine.
+
+    Example:
+        from dataclasses import dataclass
+        from holon_actors import DurableEngine, Entity
+
+        @dataclass
+        class Balance:
+            cents: int = 0
+
+        class Account(Entity[Balance]):
+            def receive(self, cents, sender):
+                self.state.cents += cents
+                return self.state.cents
+
+        async with DurableEngine("bank.db", entities=[Account]) as engine:
+            assert await engine.ref(Account, "ada").ask(500) == 500
+    """
+
+    _holon_is_entity = True
+    _holon_free_names: ClassVar[frozenset[str]] = frozenset(dir(StoredActor)) - _RESERVED_NAMES
+    _holon_is_deleted = False  # The running handler has called `delete`.
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        for route in cls._holon_routes.values():
+            if route.is_stream or route.concurrent:
+                raise ConfigError(
+                    f"@handler {cls.__name__}.{route.name}: an entity stores one reply for each"
+                    " message, so it has no `yield` and no concurrent=; use a StoredActor"
+                )
+
+    def __init__(self) -> None:
+        pass
+
+    @classmethod
+    def ref(cls, key: str) -> EntityRef:  # type: ignore[override]
+        """Return the reference to the entity with a key of 1 to 512 characters. You can ask it in a
+        handler, in a job and in a flow on a server with a store. Elsewhere use `engine.ref`.
+        """
+        engine = current_engine.get()
+        if engine is None:
+            return bound_ref(cls._holon_stored_name, key, None, cls._state_version)
+        ref: EntityRef = engine.ref(cls, key)
+        return ref
+
+    if TYPE_CHECKING:
+
+        def receive(self, message: Any, sender: EntityRef | None, /) -> Any:  # type: ignore[override]
+            """See `Actor.receive`."""
+
+    def restarting(self, error: BaseException, message: Any) -> Any:
+        """Call `stopped`, which sees the state without the changes of the failed handler."""
+        assert self._holon_guard is not None
+        self._holon_guard.show_stored_state()
+        return self.stopped()
+
+    def delete(self) -> None:
+        """Erase the state, the reminders and the history at the end of this handler. The next
+        message reaches a new instance.
+        """
+        if self._holon_guard is None or not self._holon_guard.transactions.is_turn_open:
+            raise NotInHandler(self.ref(self.key)._name, "delete")
+        self._holon_is_deleted = True
+
+    @overload  # type: ignore[override]
+    def ask(
+        self,
+        ref: EntityRef,
+        message: Request[R],
+        timeout: Duration | None = ASK_TIMEOUT_S,
+        id: str | None = None,
+    ) -> Coroutine[Any, Any, R]: ...
+    @overload
+    def ask(
+        self,
+        ref: EntityRef,
+        message: object,
+        timeout: Duration | None = ASK_TIMEOUT_S,
+        id: str | None = None,
+    ) -> Coroutine[Any, Any, object]: ...
+    def ask(
+        self,
+        ref: EntityRef,
+        message: Any,
+        timeout: Duration | None = ASK_TIMEOUT_S,
+        id: str | None = None,  # noqa: A002
+    ) -> Any:
+        """Ask another entity, which gets this one as its `sender`. That is not undone if this
+        handler fails, and is repeated if this handler is. See `EntityRef.ask`.
+        """
+        from holon_actors.stored.callers.entity_asks import ask_entity  # noqa: PLC0415  # as there
+
+        require("ask(ref)", ref, isinstance(ref, EntityRef), "a reference to an entity")
+        return ask_entity(ref, message, timeout, id, [self._holon_stored_name, self.key])
+
+    # --- for the host ---
+
+    def _holon_wrap(self, handler: Handler) -> Handler:
+        if self._has_started_hook:
+            vars(self)["started"] = partial(_call_in_own_context, self.started)
+        return partial(self._holon_handle, handler)
+
+    def _holon_handle(self, handler: Handler, message: Any, sender: Any) -> Any:
+        guard = self._holon_guard
+        assert guard is not None
+        if sender is not None:
+            is_key = isinstance(sender, EntityRef) or sender._is_storable
+            sender = _to_entity_ref(sender) if is_key else None
+        elif guard.work_turn is not None and guard.work_turn.work.reminder is not None:
+            sender = self.ref(self.key)
+        context = copy_context()
+        result = context.run(handler, message, sender)
+        if result is not None and hasattr(result, "__await__"):
+            return self._holon_finish_later(context, result)
+        if self._holon_is_deleted:
+            self._holon_delete_now()
+        return result
+
+    async def _holon_finish_later(self, context: Context, work: Awaitable[Any]) -> Any:
+        assert self._holon_guard is not None
+        try:
+            # An async handler often has side effects, which must not follow a change that is lost.
+            await self._holon_guard.wait_for_earlier_turns()
+        except BaseException:
+            if isinstance(work, Coroutine):
+                work.close()
+            raise
+        context.run(self._holon_guard.mark_turn)  # The context was copied before the turn's mark.
+        result = await steps_in(context, _wait(work))
+        if self._holon_is_deleted:
+            self._holon_delete_now()
+        return result
+
+    def _holon_delete_now(self) -> None:
+        StoredActor.delete(self)
+        Actor.stop(self)
+
+
+def _to_entity_ref(ref: Any) -> EntityRef:
+    name = ref.type if isinstance(ref, EntityRef) else ref._type_name
+    return bound_ref(name, ref.key, current_engine.get())
+
+
+def _call_in_own_context(hook: Callable[[], Any]) -> Any:
+    context = copy_context()
+    result = context.run(hook)
+    return _wait(steps_in(context, _wait(result))) if isawaitable(result) else result
+
+
+async def _wait(result: Awaitable[Any]) -> Any:
+    return await result

@@ -1,0 +1,200 @@
+"""`EntityRef`: how callers, jobs and other entities address an entity.
+
+A reference is only a name and a key, so it can be stored and sent. It finds its engine either
+because it was *bound* to one, or through a context variable, and passes each call to that engine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Coroutine, Iterator
+from dataclasses import dataclass
+from functools import cache
+from typing import Any, TypeVar, get_args, get_origin, overload
+
+from holon_actors.actors import ActorRef, Request, register_message
+from holon_actors.errors import ConfigError
+from holon_actors.flows.durations import Duration
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import Name
+from holon_actors.persistence.submits.new_jobs import check_id
+from holon_actors.typed_values.setting_checks import require
+from holon_actors.util.async_marks import mark_as_async
+from holon_actors.util.current_engine import current_engine
+from holon_actors.util.values.deprecated_fields import get_field
+
+R = TypeVar("R")
+
+
+class _Default(float):
+    """A default that can be distinguished from the same number given by the caller."""
+
+
+ASK_TIMEOUT_S: float = _Default(30.0)
+
+
+@dataclass(frozen=True)
+class EntityRef:
+    """A reference to an entity: the name of its class, and its key.
+
+    `engine.ref(Account, "ada")` returns one. So does `Account.ref("ada")` in a handler, in a job or
+    in a flow on a server with a store. It can be a part of messages and of state.
+    """
+
+    type: str
+    key: str
+
+    @property
+    def _name(self) -> Name:
+        return Name(self.type, self.key)
+
+    @property
+    def _version(self) -> int:
+        version: int = vars(self).get("_class_version", 0)
+        return version
+
+    @property
+    def _engine(self) -> Any:
+        engine = vars(self).get("_bound") or current_engine.get()
+        if engine is None:
+            raise ConfigError(
+                f"{self._name} is used outside of a handler, a job and a server with a store: get"
+                f" the reference with engine.ref({self.type}, ...)"
+            )
+        return engine
+
+    @overload
+    async def ask(
+        self, message: Request[R], timeout: Duration | None = ASK_TIMEOUT_S, id: str | None = None
+    ) -> R: ...
+    @overload
+    async def ask(
+        self, message: object, timeout: Duration | None = ASK_TIMEOUT_S, id: str | None = None
+    ) -> object: ...
+    async def ask(
+        self,
+        message: Any,
+        timeout: Duration | None = ASK_TIMEOUT_S,
+        id: str | None = None,  # noqa: A002
+    ) -> Any:
+        """Have the entity handle a message, and return its reply once that is durable.
+
+        Unlike `StoredRef.ask`, it counts once even without an `id`, and waits through an outage of
+        the store. In a durable function it is a step, and has no timeout unless you give one.
+
+        An ask with the id of a send raises `KeyReused`, because a send has no reply. The reverse is
+        safe: if an ask times out, you can `send` its message with the same id.
+
+        Raises the exception of the handler, which leaves the `id` free, or:
+
+        - `AskTimeout`: the outcome is unknown. Retry with the same `id`.
+        - `ActorNotFound`: the store lists no host of the name.
+        - `NodeUnreachable`: two hosts were lost during the ask, whose outcome is unknown too.
+        - `AskDeadlock`: an entity has asked itself.
+        - `StateUnreadable`, `KeyReused`, `MailboxFull` and `CodecError`.
+        """
+        # Imported here, as a program may define entities and call none.
+        from holon_actors.stored.callers.entity_asks import ask_entity  # noqa: PLC0415
+
+        return await ask_entity(self, message, timeout, id, None)
+
+    # This is no `async def`, so that the caller's task learns of a send that `gather` runs.
+    @mark_as_async
+    def send(
+        self,
+        message: object,
+        id: str | None = None,  # noqa: A002
+        *,
+        connection: Any = None,
+    ) -> Coroutine[Any, Any, None]:
+        """Like `StoredRef.send`, but it needs no `id`, and always takes `connection`."""
+        from holon_actors.stored.callers.sending import send_through_engine  # noqa: PLC0415  # as in `ask`
+
+        return send_through_engine(self, message, id, connection)
+
+    async def history(self, after: int = 0) -> AsyncIterator[tuple[int, Any]]:
+        """Yield `(number, event)` for each event that the entity has emitted, oldest first.
+
+        Events are numbered from 1, and those up to `after` are skipped. No host has to run.
+        """
+        async for numbered_event in self._engine._stored_calls.read_entity_history(self, after):
+            yield numbered_event
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return EntityRef, (self.type, self.key)
+
+    def __deepcopy__(self, memo: object) -> EntityRef:
+        return self
+
+
+register_message(EntityRef, name="holon.EntityRef")
+
+
+def bound_ref(entity_type: str, key: str, engine: object, version: int = 0) -> EntityRef:
+    """Return a reference that uses an engine. Raises `ConfigError` for an invalid key."""
+    ref = EntityRef(entity_type, checked_text(f"{entity_type}.ref(key)", key))
+    vars(ref).update(_bound=engine, _class_version=version)
+    return ref
+
+
+def name_recipient(ref: Any) -> tuple[Name, int]:
+    """Return a recipient's name, and the version of its class or 0. Raises `ConfigError`."""
+    if isinstance(ref, EntityRef):
+        check_id("send(ref.type)", ref.type)
+        check_id("send(ref.key)", ref.key)
+        return ref._name, ref._version
+    is_stored_ref = isinstance(ref, ActorRef) and ref._is_storable
+    require("send(ref)", ref, is_stored_ref, "a reference to an entity or a stored actor")
+    return Name(ref._type_name, ref.key), getattr(ref._actor_class, "_state_version", 0)
+
+
+def checked_text(setting: str, text: str) -> str:
+    """Return a key or an id as a plain `str`, which a member of a `StrEnum` is not."""
+    check_id(setting, text)
+    return str.__str__(text)
+
+
+def load_with_refs(
+    data: bytes, engine: object, *, by_name: bool, event_number: int | None = None
+) -> Any:
+    """Return a stored reply or event whose references use an engine."""
+    if event_number is None:
+        value = values.load_reply(data, by_name=by_name)
+    else:
+        value = values.load_event(data, event_number, by_name=by_name)
+    if b"EntityRef" in data:
+        for ref in refs_in(value):
+            vars(ref)["_bound"] = engine
+    return value
+
+
+def refs_in(value: Any) -> Iterator[EntityRef]:
+    """Yield the references in a value."""
+    pending = [value]
+    visited = set[int]()
+    while pending:
+        value = pending.pop()
+        if (
+            value is None
+            or isinstance(value, str | bytes | int | float | type)
+            or id(value) in visited
+        ):
+            continue
+        visited.add(id(value))
+        if isinstance(value, EntityRef):
+            yield value
+        elif isinstance(value, dict):
+            pending += [*value, *value.values()]
+        elif isinstance(value, list | tuple | set | frozenset):
+            pending += value
+        else:
+            names = getattr(value, "__dataclass_fields__", None) or getattr(value, "__dict__", ())
+            pending += [get_field(value, name, None) for name in names]
+
+
+@cache
+def allow_reply(message_class: Any) -> None:
+    """Allow the classes of the reply to a `Request[...]`."""
+    for cls in message_class.__mro__:
+        for base in vars(cls).get("__orig_bases__", ()):
+            if get_origin(base) is Request:
+                values.allow_type(get_args(base)[0])

@@ -1,0 +1,343 @@
+"""Lets an engine and its code call the stored actors of its store.
+
+The engine is a client of their hosts, unless its own actor system is one. In a durable function an
+ask or a send is a *step*, whose result is recorded. It has the step's idempotency key as its id, so
+it counts once, however often the step runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, cast
+
+from holon_actors.actors.errors import ActorNotFound, MailboxFull
+from holon_actors.actors.kernel.current_system import find_system_of_actor
+from holon_actors.actors.keyed.addresses import check_key, check_name, encode_name, make_address
+from holon_actors.actors.keyed.lanes.caller import LaneCaller
+from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id
+from holon_actors.actors.keyed.router import KeyRef
+from holon_actors.actors.keyed.stored_messages import AskWithId, HistoryPage, ReadHistory
+from holon_actors.actors.keyed.stored_ref import UnboundRef, make_bound_ref
+from holon_actors.actors.remote.conversations.proxies import is_unreadable
+from holon_actors.errors import ConfigError
+from holon_actors.flows.probe import Recorder, active_probe
+from holon_actors.flows.running import current_step
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.drivers import Driver
+from holon_actors.persistence.errors import StateUnreadable, StoreUnavailable
+from holon_actors.persistence.rows import Name, StagedCall, keys
+from holon_actors.serving.entity_failures import mark_as_of_entity
+from holon_actors.storage.store import Store
+from holon_actors.stored.actor import StoredActor
+from holon_actors.stored.entity_ref import EntityRef, allow_reply, bound_ref, load_with_refs
+from holon_actors.stored.history.history_pages import read_page
+from holon_actors.stored.history.history_reading import NUMBER_MAX, HistoryReading
+from holon_actors.stored.hosting.roster_rows import StoredHostListing, decode_entries
+from holon_actors.stored.states.declarations import allow_classes_of
+from holon_actors.typed_values.setting_checks import Duration, check_integer, require
+from holon_actors.util.current_engine import current_engine
+
+if TYPE_CHECKING:
+    from holon_actors.actors import Actor, ActorSystem, ClusterClient
+
+T = TypeVar("T")
+
+_REFUSALS = (*INTERRUPTIONS, MailboxFull, StoreUnavailable, StateUnreadable)
+_WARN_AFTER_BEATS = 15  # A takeover takes fewer heartbeats.
+_CLOSE_S = 2.0
+_HOST_CHECK_S = 10.0
+_HISTORY_PAGE = 200
+_OWN_REFS_MAX = 10_000
+
+_logger = logging.getLogger("holon_actors.durable")
+
+
+class Caller(Protocol):
+    """What `Calls` needs of its engine."""
+
+    @property
+    def retention_s(self) -> float:
+        """How long the ids of sends are kept."""
+
+    @property
+    def driver(self) -> Driver | None:
+        """The driver of the test to which the engine passes its calls, or None."""
+
+    @property
+    def store(self) -> Store:
+        """The store that the engine uses now."""
+
+    @property
+    def connection(self) -> StoreConnection:
+        """The connection for the running event loop."""
+
+    def find_system(self) -> ActorSystem | None:
+        """Return the engine's actor system, if that runs in this process."""
+
+    async def stage(self, connection: Any, calls: Sequence[StagedCall]) -> None:
+        """Make calls a part of the application's transaction."""
+
+    def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
+        """Free the slot of the running step during a wait."""
+
+
+class Calls:
+    """The calls of one engine. The references in replies and events are bound to `engine`."""
+
+    def __init__(self, engine: object, caller: Caller) -> None:
+        self.engine = engine
+        self.caller = caller
+        self._lanes: LaneCaller | None = None  # This uses the links of the engine's system.
+        self._client: ClusterClient | None = None  # An engine without a system has this instead.
+        self._host_checks: dict[str, _HostCheck] = {}
+        self._own_refs: dict[Name, KeyRef] = {}
+        self._name_reading: asyncio.Task[set[str] | None] | None = None
+
+    # --- finding the host ---
+
+    def bind(self, cls: type[Actor] | str, key: str) -> KeyRef:
+        """Return the reference for a call that is no step. Raises `ConfigError`."""
+        name = cls if isinstance(cls, str) else check_name("ref", cls)
+        if isinstance(active_probe.get(), Recorder):
+            raise ConfigError(
+                f"{name}.ref({key!r:.80}): a durable function can only await `ask` and `send`, as"
+                " each replay would repeat any other call; make that call within a step"
+            )
+        driver = self.caller.driver
+        if driver is not None:
+            host_system = driver.hosts.find_system(name)
+            if host_system is None:
+                raise explain_no_host(name, key, f"nothing in this test hosts {name}")
+            return cast("KeyRef", host_system.cluster.ref(cls, key))
+        system = self.caller.find_system()
+        for member in (system, find_system_of_actor()):
+            if member is not None and _is_host_or_member(member, name):
+                return cast("KeyRef", member._keyed_actors.make_ref(cls, key))
+        if system is None:
+            return cast("KeyRef", self._open_client().ref(cls, key))._bind_open()
+        lanes = self._lanes
+        if lanes is None or lanes.system is not system:
+            lanes = system._from_loop(self._open_lanes, system, self.caller.store)
+        return make_bound_ref(lanes.find_router(name), cls, key)
+
+    def bind_entity(self, name: Name) -> KeyRef:
+        """Like `bind`. It keeps the references to the engine's own host, which saves time."""
+        ref = self._own_refs.get(name)
+        if ref is not None and ref.system is self.caller.find_system() and ref._router.own_host:
+            return ref
+        ref = self.bind(encode_name(name.type), name.key)
+        if len(self._own_refs) >= _OWN_REFS_MAX:
+            self._own_refs.clear()
+        if ref._router.own_host is not None:
+            self._own_refs[name] = ref
+        return ref
+
+    def _open_lanes(self, system: ActorSystem, store: object) -> LaneCaller:
+        if self._lanes is None or self._lanes.system is not system:
+            self._lanes = LaneCaller(system, partial(StoredHostListing, store), is_guest=True)
+        return self._lanes
+
+    def _open_client(self) -> ClusterClient:
+        from holon_actors.actors import ClusterClient  # noqa: PLC0415  # A host needs none.
+
+        if self._client is None:
+            self._client = ClusterClient(store=self.caller.store)
+        return self._client
+
+    async def has_host(self, name: str) -> bool:
+        """Return False if the store lists no host of a name, and is available."""
+        driver = self.caller.driver
+        if driver is not None:
+            return driver.hosts.find_system(name) is not None
+        # Concurrent asks share one read. It may be older than a host, so only a yes counts.
+        shared = self._name_reading
+        if (
+            shared is not None
+            and not shared.done()
+            and shared.get_loop() is asyncio.get_running_loop()
+        ):
+            names = await asyncio.shield(shared)
+            if names is None or name in names:
+                return True
+        self._name_reading = self.caller.connection.loop.create_task(self._read_hosted_names())
+        names = await asyncio.shield(self._name_reading)
+        return names is None or name in names
+
+    async def _read_hosted_names(self) -> set[str] | None:
+        snapshot = await self.caller.connection.try_read([keys.under(keys.HOST_ENTRIES)])
+        if snapshot is None:
+            return None
+        all_listed = decode_entries(snapshot.rows[0]).values()
+        return {name for listed in all_listed for name in listed.entry.names}
+
+    async def warn_if_unhosted(self, name: str) -> None:
+        """Warn once that sends wait in the store, and again only after the name has had a host."""
+        now = self.caller.connection.local_time()
+        checked = self._host_checks.get(name)
+        if checked is not None and now < checked.until:
+            return
+        was_reported = checked is not None and not checked.has_host
+        self._host_checks[name] = _HostCheck(now + _HOST_CHECK_S, not was_reported)
+        has_host = await self.has_host(name)
+        self._host_checks[name] = _HostCheck(now + _HOST_CHECK_S, has_host)
+        if not (has_host or was_reported):
+            _logger.warning(
+                "no running engine hosts the entity type %r, so its messages wait in the store:"
+                " start `holon worker` with its file",
+                name,
+            )
+
+    # --- calls ---
+
+    async def run(self, message: object, call: Callable[[], Awaitable[T]], *, is_ask: bool) -> T:
+        """Make a call that is no step. A test runs its jobs during an ask."""
+        driver = self.caller.driver
+        try:
+            if driver is not None:
+                call = partial(driver.ask, call) if is_ask else call
+                if driver.is_repeated(type(message).__name__):
+                    with suppress(Exception):  # The test lets the caller lose the first response.
+                        await call()
+            return await call()
+        except Exception as error:
+            mark_as_of_entity(error)
+            raise
+
+    def ask_in_step(
+        self, ref: KeyRef, message: object, timeout: Duration | None, ask_id: str | None
+    ) -> Awaitable[Any]:
+        """Ask for the running step, and wait wherever a stored message would."""
+        step = current_step.get()
+        assert step is not None
+        assert step.key is not None
+        request = AskWithId(step.key, message, step.job_id, seed=step.key)
+        if ask_id is not None:
+            request = AskWithId(ask_id, message, step.job_id)
+        waits_out = _Patience(ref, step.job_id).waits_out
+        timeout = math.inf if timeout is None else timeout
+        return self.caller.without_slot(ask_with_id(ref, request, timeout, None, waits_out))
+
+    # --- histories ---
+
+    def open_history(
+        self, ref: UnboundRef, after: int, last: int | None, timeout: Duration | None
+    ) -> HistoryReading:
+        """See `StoredRef.history`. This reads the store, and needs no host."""
+        read_store = partial(self._read_page, Name(ref._type_name, ref.key))
+        return HistoryReading(ref, after, last, False, timeout, read_store)
+
+    async def read_entity_history(
+        self, ref: EntityRef, after: int
+    ) -> AsyncIterator[tuple[int, Any]]:
+        """See `EntityRef.history`, which skips the events that have been removed."""
+        check_integer("history(after)", after, 0)
+        after = min(after, NUMBER_MAX)
+        newest = math.inf
+        while after < newest:
+            page = await self._read_page(ref._name, ReadHistory(after, _HISTORY_PAGE))
+            newest = min(newest, page.newest)
+            for number, data in enumerate(page.events, page.after + 1):
+                if number <= newest:
+                    by_name = not ref._version
+                    yield (
+                        number,
+                        load_with_refs(data, self.engine, by_name=by_name, event_number=number),
+                    )
+            after = page.after + len(page.events)
+
+    async def _read_page(self, name: Name, request: ReadHistory) -> HistoryPage:
+        connection = self.caller.connection
+        async with connection.time_limit():
+            return await read_page(connection, name, request)
+
+    async def close(self) -> None:
+        """Deliver the tells of steps, and make no further call over the present links."""
+        lanes, self._lanes = self._lanes, None
+        if lanes is not None and lanes.loop is asyncio.get_running_loop():
+            await lanes.close(_CLOSE_S)
+        client, self._client = self._client, None
+        if client is not None:
+            await client.close(_CLOSE_S)
+
+
+class _HostCheck(NamedTuple):
+    """The last look for a host of a name, which holds `until` a time."""
+
+    until: float
+    has_host: bool
+
+
+class _Patience:
+    """Lets the ask of one step wait wherever a stored message would."""
+
+    def __init__(self, ref: KeyRef, job_id: str) -> None:
+        self._ref = ref
+        self._job_id = job_id
+        self._warn_at = ref.system.clock() + _WARN_AFTER_BEATS * ref.system.heartbeat
+
+    def waits_out(self, error: Exception) -> bool:
+        """Return whether time or a deploy can end an error, which is not that of the handler."""
+        if not (isinstance(error, _REFUSALS) or is_unreadable(error)):
+            return False
+        if self._ref.system.clock() > self._warn_at:
+            self._warn_at = math.inf
+            _logger.warning("job %r waits for %s: %s", self._job_id, self._ref.address, error)
+        return True
+
+
+def bind_to_engine(cls: type[StoredActor[Any]], key: str, engine: object) -> EntityRef | UnboundRef:
+    """See `DurableEngine.ref`."""
+    given: object = cls
+    is_class = isinstance(given, type) and issubclass(given, StoredActor)
+    require("ref(entity)", cls, is_class, "a StoredActor or an Entity class")
+    allow_classes_of(cast("Any", cls))
+    if cls._holon_is_entity:
+        return bound_ref(cls._holon_stored_name, key, engine, cls._state_version)
+    return UnboundRef(check_name("ref", cls), check_key(key), cls, engine)
+
+
+def get_calls(engine: Any = None) -> Calls:
+    """Return the calls of an engine, by default of that whose code is running."""
+    calls: Calls = (engine or current_engine.get())._stored_calls
+    return calls
+
+
+async def ask_unbound_ref(
+    ref: UnboundRef, message: Any, timeout: Duration | None, **options: Any
+) -> Any:
+    """See `StoredRef.ask`. A replay that finds the result of a step needs no engine."""
+
+    async def ask_in_step(_class_name: str) -> Any:
+        calls = get_calls()
+        return await calls.ask_in_step(ref._bind_open(), message, timeout, options.get("id"))
+
+    async def ask() -> Any:
+        return await ref._bind_open().ask(message, timeout, **options)
+
+    recorder = active_probe.get()
+    if isinstance(recorder, Recorder):
+        allow_reply(message.__class__)
+        # The step is that of an entity, so a job continues if the class changes between the two.
+        step_ref = EntityRef(ref._type_name, ref.key)
+        return await recorder.step_for_key(f"{step_ref.type}.ask", step_ref, message, ask_in_step)
+    if ref.own_engine is None and current_engine.get() is None:
+        return await ask()
+    return await get_calls(ref.own_engine).run(message, ask, is_ask=True)
+
+
+def explain_no_host(name: str, key: str, text: str) -> ActorNotFound:
+    """Return the error for a key whose name has no host."""
+    error = ActorNotFound(make_address(name, key))
+    error.args = (text,)
+    return error
+
+
+def _is_host_or_member(system: ActorSystem, name: str) -> bool:
+    """Return whether a system reaches a name by itself."""
+    entry = None if system._keyed is None else system._keyed.names.get(name)
+    return entry is not None and (entry.host is not None or bool(entry.ownership.hosts))

@@ -1,0 +1,201 @@
+"""What the stored keys of one name share on a host. The host knows it as `KeyStates`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from contextvars import Context
+from typing import TYPE_CHECKING, Any, cast
+
+from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel.address import KEYED_PREFIX
+from holon_actors.actors.kernel.reasons import STOPPED
+from holon_actors.actors.keyed import open_test
+from holon_actors.actors.keyed.key_states import StateCounts
+from holon_actors.actors.keyed.stored_messages import ListStates
+from holon_actors.errors import ConfigError
+from holon_actors.flows.clock import store_clock
+from holon_actors.persistence.connection import SharedReads
+from holon_actors.stored.actor import StoredActor
+from holon_actors.stored.history.history_serving import Histories
+from holon_actors.stored.hosting.cleanup import Cleanup
+from holon_actors.stored.hosting.roster_rows import name_permit
+from holon_actors.stored.hosting.shared_store import SharedStore
+from holon_actors.stored.inbox.wake import Wake, hide_wakes
+from holon_actors.stored.inbox.waker import Waker
+from holon_actors.stored.states.baseline import Baseline
+from holon_actors.stored.states.class_codecs import make_codec
+from holon_actors.stored.states.recorder import explain_slow_state
+from holon_actors.stored.states.state_pages import StatePages
+from holon_actors.stored.turns.message_copies import MessageCopies
+from holon_actors.stored.turns.observing import find_simulation
+from holon_actors.stored.writes.erasure import Erasure
+from holon_actors.stored.writes.interval import Interval
+from holon_actors.stored.writes.key_state import StoredKey
+from holon_actors.stored.writes.loading import Loader
+from holon_actors.stored.writes.outbox import Outbox
+from holon_actors.util.loops.loop_clock import is_simulated
+
+if TYPE_CHECKING:
+    from holon_actors.actors.keyed.host import Host
+    from holon_actors.stored.for_engines.driven_hosts import DrivenHosts
+    from holon_actors.stored.for_engines.surroundings import Surroundings
+
+_SLOW_ENCODING_S = 0.005
+_SLOW_ENCODINGS = 3  # A single one may have met the garbage collector.
+
+_logger = logging.getLogger("holon_actors.durable")
+
+
+class StoredStates:
+    """See `KeyStates`. The constructor raises `ConfigError`."""
+
+    def __init__(self, cls: type[StoredActor[Any]], host: Host) -> None:
+        hosting = host.hosting
+        self.surroundings = cast("Surroundings | None", hosting.surroundings)
+        self.test_hosts = cast("DrivenHosts | None", open_test.hosts)
+        if self.surroundings is not None:
+            self.test_hosts = self.surroundings.test_hosts
+        if hosting.store is None:
+            raise ConfigError(
+                f'cluster.host({cls.__name__}): a stored actor needs store=, such as "actors.db",'
+                " or the --store of holon node; on several machines, give all hosts the same"
+                " PostgreSQL"
+            )
+        self.codec = make_codec(cls)
+        self.copy_message: Callable[[Any], Any] = MessageCopies(cls).copy
+        self.baseline = Baseline(self.codec)
+        # A simulation holds each "unchanged" of a watch against a full encoding.
+        self.checks_watches = is_simulated(host.system.loop)
+        self.host = host
+        self.system = host.system
+        self.store = self._open_store()
+        self.connection = self.store.connection
+        self.test_clock = None if self.test_hosts is None else self.connection.now
+        self.clock = self.test_clock or host.system._dispatcher.clock
+        self.observer = self.test_hosts or find_simulation(host.system.loop, self.surroundings)
+        self.allows_work = True
+        self.context = self._make_context()
+        self.roster_rows = self.store.roster
+        self.background = self.connection.background
+        self.mailbox = hide_wakes(hosting.mailbox)
+        self.nudge_class: type = Wake
+        self.retention_s = cls._holon_retention_s
+        if cls._holon_is_entity and self.surroundings is not None:
+            self.retention_s = self.surroundings.retention_s
+        self.counts = StateCounts()
+        self.outage_bytes = 0  # The effects that were staged since the store has failed take these.
+        self.refusal: str | None = None
+        # Code that an actor has left behind gets this, once its key is no longer loaded.
+        self.unloaded_error = ActorStopped(KEYED_PREFIX + hosting.name, STOPPED)
+        self.interval = Interval(self, cls._save_every_s)
+        self._loader = Loader(self)
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._lost_count = 0
+        self._slow_count = 0  # So many encodings of large states in a row were slow.
+        self._registration = 0
+        self._permit = name_permit(0)
+        self.reads = SharedReads(self.connection, self.start_task)
+        self.erasure = Erasure(self.connection, self.start_task)
+        self.outbox = Outbox(self)
+        self.histories = Histories(self)
+        self._pages = StatePages(self)
+        self.cleanup = Cleanup(self)
+        self.waker = Waker(self)
+        self.start_task(self.baseline.establish(self.background))
+        if self.test_hosts is not None:
+            self.test_hosts.add(self)
+
+    def _open_store(self) -> SharedStore:
+        """Return the store of another name on this host if that is the same, or else a new one."""
+        address = self.host.hosting.store if self.test_hosts is None else self.test_hosts.store
+        for states in self.system._keyed_actors.list_states():
+            if isinstance(states, StoredStates) and states.store.is_at(address):
+                return states.store
+        is_private = address == ":memory:" or self.test_hosts is not None
+        is_private |= self.surroundings is not None and self.surroundings.has_private_store
+        return SharedStore(address, self.system, is_private=is_private)
+
+    def _make_context(self) -> Context:
+        if self.surroundings is not None:
+            return self.surroundings.make_context(self.system, self.codec.name)
+        context = self.system._context.copy()
+        context.run(store_clock.set, self.connection.now)
+        return context
+
+    def start_task(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        """Run work that belongs to no actor, until it ends or the host does."""
+        task = self.system._start_task(work, self.system._context.copy())
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+        return task
+
+    def load(self, key: str, registration: int, on_change: Callable[[], None]) -> StoredKey:
+        """See `KeyStates`."""
+        if registration != self._registration:
+            self._registration = registration
+            self._permit = name_permit(registration)  # All keys share these bytes.
+        self.roster_rows.on_use()
+        stored_key = StoredKey(self, key, self._permit, on_change)
+        self._loader.add(stored_key)
+        return stored_key
+
+    def list_states(self, request: ListStates, reply: Any) -> None:
+        """See `KeyStates`."""
+        self.start_task(self._pages.answer(request, reply))
+
+    def note_encoding(self, key: StoredKey, size: int, cpu_s: float) -> None:
+        """Warn, once for the name, if its states are slow to serialize."""
+        if self._slow_count >= _SLOW_ENCODINGS or self.interval.exists:
+            return
+        self._slow_count = self._slow_count + 1 if cpu_s >= _SLOW_ENCODING_S else 0
+        if self._slow_count == _SLOW_ENCODINGS:
+            _logger.warning("%s: %s", key.address, explain_slow_state(size, cpu_s))
+
+    def close(self) -> None:
+        """See `KeyStates`."""
+        for task in list(self._tasks):
+            task.cancel()
+        self.interval.close()
+        self.histories.close()
+        if self.test_hosts is not None:
+            self.test_hosts.remove(self)
+
+    # --- the store ---
+
+    @property
+    def store_id(self) -> bytes:
+        """See `KeyStates`."""
+        return self.store.id
+
+    @property
+    def store_problem(self) -> str | None:
+        """See `KeyStates`."""
+        return self.connection.why_unavailable
+
+    # --- the end of a host ---
+
+    @property
+    def has_backlog(self) -> bool:
+        """See `KeyStates`."""
+        return self.interval.has_backlog
+
+    async def save_backlog(self, get_end: Callable[[], float]) -> None:
+        """See `KeyStates`."""
+        await self.interval.save_backlog(get_end)
+
+    def allow_work(self, *, is_allowed: bool) -> None:
+        """See `KeyStates`."""
+        self.allows_work = is_allowed
+
+    def note_loss(self) -> None:
+        """Log that a key has left this host unsaved, in one line with the others."""
+        self._lost_count += 1
+        if self._lost_count == 1:
+            self.system.loop.call_soon(self._log_losses, context=self.system._context)
+
+    def _log_losses(self) -> None:
+        text = "%s has lost %d keys of %s, whose latest changes may not be saved"
+        _logger.error(text, self.system.name, self._lost_count, self.codec.name)
+        self._lost_count = 0

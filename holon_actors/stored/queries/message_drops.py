@@ -1,0 +1,260 @@
+"""Turns waiting messages and reminders into dead letters, without the user's classes.
+
+A *dead letter* is a message that its entity has given up, kept for an operator. The write that
+drops a message is conditional on the entity's own row, as is the write that commits a handled
+message. So a message is either handled or dropped. If the drop comes first, the key's host takes
+it over, and keeps its changes: see `stored.core.commands`.
+
+A host of entities with Holon 0.15.0, the key's *owner*, instead loads the key again. It also
+deletes a row that it leaves empty, and a drop has to be safe beside such a host too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from holon_actors.errors import HolonError, Rejected
+from holon_actors.persistence.codec import dump_error
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.errors import StoreUnavailable
+from holon_actors.persistence.plain_values import Plain, plain_message
+from holon_actors.persistence.rows import (
+    DEAD_LETTERS,
+    DeadLetter,
+    EntityHead,
+    FailedWork,
+    Name,
+    Reminder,
+    Stored,
+    entity_layouts,
+    keys,
+    pack,
+)
+from holon_actors.storage.store import ABSENT, Write
+from holon_actors.stored.queries.write_buffer import WriteBuffer
+from holon_actors.util.wire_names import wire_named
+
+_ID = re.compile(r"(?:[0-9a-f]{2}){1,256}")
+# How long conflicts with the owner are retried. This must be less than the time limit of a store
+# connection.
+_CONFLICTS_S = 20.0
+_BACKOFF_S = 0.01
+
+
+@wire_named("holon.durable.MessageNotFound")
+class MessageNotFound(HolonError, LookupError):
+    """An entity has no such waiting message or reminder. Nothing has been dropped."""
+
+
+@dataclass(frozen=True, slots=True)
+class Dropped:
+    """A "message" with its id, or a "reminder" with its name, and the id of its dead letter.
+    `next_due` is the next time of a periodic reminder that continues.
+    """
+
+    kind: str
+    id: str
+    message: Plain
+    dead_letter: str
+    next_due: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Selection:
+    ids: Sequence[str] = ()
+    reminders: Sequence[str] = ()
+    # If this is set, there is one reminder, and only its occurrence at this time is dropped.
+    failed_due: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Waiting:
+    id: str
+    # The key of its row.
+    key: bytes
+    # A packed `Stored`, for its dead letter.
+    content: bytes
+    reminder: Reminder | None = None
+
+
+async def drop_messages(
+    connection: StoreConnection,
+    entity_type: str,
+    key: str,
+    ids: Sequence[str] = (),
+    reminders: Sequence[str] = (),
+) -> list[Dropped]:
+    """Drop the waiting messages with some ids and the reminders with some names, all or none. A
+    periodic reminder is cancelled.
+
+    Without either, drop the message or reminder that has failed, or else the first waiting message.
+    A periodic reminder then continues with its next interval.
+
+    Raises `MessageNotFound`, `StoreUnavailable`, and `ConfigError` if the store cannot be used.
+    """
+    name = Name(entity_type, key)
+    async with connection.time_limit():
+        # Selected only once, or a retry could drop the successor of a message that was handled.
+        selection = _Selection(sorted({*ids}), sorted({*reminders}))
+        if not (ids or reminders):
+            selection = await _select_first(connection, name)
+        until = connection.local_time() + _CONFLICTS_S
+        while (dropped := await _try_drop(connection, name, selection)) is None:
+            if connection.local_time() >= until:
+                reason = f"{name} has changed during every attempt, so nothing was dropped"
+                raise StoreUnavailable(connection.store.name, reason)
+            await asyncio.sleep(connection.rng.uniform(0, _BACKOFF_S))
+        return dropped
+
+
+async def _select_first(connection: StoreConnection, name: Name) -> _Selection:
+    """Select the message or reminder that has failed, or else the first waiting message."""
+    ranges = [keys.only(name.head), keys.under(name.reminders), keys.under(name.inbox, 1)]
+    heads, reminders, inbox = (await connection.read(ranges)).rows
+    failure = EntityHead.of(heads[0].value).failure if heads else None
+    failed: bytes = failure[0] if failure else b""
+    for row in reminders:
+        if row.key == failed:
+            reminder = Reminder.of(row.value)
+            return _Selection(reminders=[reminder.name], failed_due=reminder.due)
+    if not inbox:
+        raise MessageNotFound(f"{name} has no waiting message, and no reminder that has failed")
+    first = failed if failed.startswith(name.inbox) else inbox[0].key
+    return _Selection(ids=[first[len(name.inbox) :].hex()])
+
+
+async def _try_drop(
+    connection: StoreConnection, name: Name, selection: _Selection
+) -> list[Dropped] | None:
+    """Make one attempt. Returns None if it has to be repeated."""
+    rows = [keys.only(_key_of(name, message_id)) for message_id in selection.ids]
+    singles = map(keys.only, (keys.STORE_ID, name.head, name.deleted_key))
+    snapshot = await connection.read([*singles, keys.under(name.reminders), *rows])
+    has_stored_actors, heads, is_listed_as_deleted, reminders, *messages = snapshot.rows
+    head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
+    row_version = heads[0].stamp if heads else ABSENT
+    buffer = WriteBuffer(
+        head,
+        row_version,
+        (Reminder.of(row.value) for row in reminders),
+        connection.new_row_version,
+    )
+    try:
+        waiting = _find(
+            buffer,
+            selection,
+            {row.key: row.value for message_rows in messages for row in message_rows},
+        )
+    except MessageNotFound:
+        if heads and head.owner is None and head.is_empty and not is_listed_as_deleted:
+            await connection.write(buffer.write())  # deletes the row that `_create_row` has made
+        raise
+    if not heads:
+        await _create_row(connection, name)
+        return None
+    for target in waiting:
+        _drop(buffer, target, connection.ordered(snapshot.now))
+    # The marker makes the owner check its inbox, and so notice the drop.
+    buffer.put_inbox_marker()
+    write = buffer.write()
+    write = write._replace(stamp=entity_layouts.make_command_version(write.expected, write.stamp))
+    if write.value is None and has_stored_actors:
+        write = _keep_empty_head(write, head, snapshot.now)
+    dead_letters = [key for key, _ in write.puts if key.startswith(DEAD_LETTERS)]
+    # A write also returns False if its response was lost, and the owner has written since.
+    if not await connection.write(write) and not any(await connection.get(dead_letters)):
+        return None
+    return [_dropped(buffer, *pair) for pair in zip(waiting, dead_letters, strict=True)]
+
+
+def _keep_empty_head(write: Write, head: EntityHead, now: float) -> Write:
+    """Return a write that leaves the head for `prune`, in place of removing it.
+
+    Otherwise a stored actor that has loaded no row would write without noticing the drop.
+    """
+    listing_key = Name(head.type, head.key).deleted_key
+    return write._replace(
+        value=head.packed(),
+        puts=[*write.puts, (listing_key, pack(head.key, now))],
+        deletes=[key for key in write.deletes if key != listing_key],
+    )
+
+
+def _key_of(name: Name, message_id: str) -> bytes:
+    """Return the key of a message. For a string that is not an id, it is an unused key."""
+    if not _ID.fullmatch(message_id):
+        return name.inbox
+    return name.inbox + bytes.fromhex(message_id)
+
+
+async def _create_row(connection: StoreConnection, name: Name) -> None:
+    """Give an entity a row, unless it has one by now.
+
+    A write that expects no row would not notice a host that has meanwhile handled the message: if
+    the message changes nothing, the host deletes the row again when it releases the entity.
+
+    The second write gives the row a version that no late copy of the first write can restore.
+    """
+    value = EntityHead(*name).packed()
+    first = entity_layouts.make_command_version(ABSENT, connection.new_row_version())
+    second = entity_layouts.make_command_version(first, connection.new_row_version())
+    if await connection.write(Write(name.head, ABSENT, first, value)):
+        await connection.write(Write(name.head, first, second, value))
+
+
+def _find(buffer: WriteBuffer, selection: _Selection, rows: dict[bytes, bytes]) -> list[_Waiting]:
+    """Return the selected messages and reminders. Raises `MessageNotFound` if one is missing."""
+    name = buffer.name
+    waiting = []
+    for message_id in selection.ids:
+        key = _key_of(name, message_id)
+        if key not in rows:
+            raise MessageNotFound(
+                f"{name} has no waiting message with the id {message_id!r}; it may have been"
+                " handled already"
+            )
+        waiting.append(_Waiting(message_id, key, rows[key]))
+    for reminder_name in selection.reminders:
+        reminder = buffer.reminders.get(reminder_name)
+        if selection.failed_due is None:
+            if reminder is None:
+                raise MessageNotFound(f"{name} has no reminder with the name {reminder_name!r}")
+            reminder = replace(reminder, every_s=None)
+        elif reminder is None or reminder.due != selection.failed_due:
+            raise MessageNotFound(f"the reminder {reminder_name!r} of {name} no longer waits")
+        content = Stored(reminder.data, reminder.due, [*name]).packed()
+        waiting.append(_Waiting(reminder_name, buffer.key_of(reminder_name), content, reminder))
+    return waiting
+
+
+def _drop(buffer: WriteBuffer, waiting: _Waiting, now: float) -> None:
+    """Replace a message or a reminder by its dead letter, in the write buffer."""
+    failure = buffer.head.failure
+    buffer.consume(waiting.key, waiting.reminder, now)
+    attempts = 0
+    reason = "dropped with `holon entities drop`"
+    failed = None if failure is None else FailedWork.of(failure)
+    if failed is not None and failed.key == waiting.key:
+        attempts = failed.attempts
+        reason = f"{reason}, after {failed.error}"
+    error = dump_error(Rejected(reason))
+    kind = _kind_of(waiting)
+    buffer.add_dead_letter(DeadLetter(*buffer.name, kind, waiting.content, error, attempts, now))
+
+
+def _kind_of(waiting: _Waiting) -> str:
+    return "message" if waiting.reminder is None else "reminder"
+
+
+def _dropped(buffer: WriteBuffer, waiting: _Waiting, dead_letter_key: bytes) -> Dropped:
+    remaining = buffer.reminders.get(waiting.id) if waiting.reminder else None
+    return Dropped(
+        kind=_kind_of(waiting),
+        id=waiting.id,
+        message=plain_message(Stored.of(waiting.content)),
+        dead_letter=dead_letter_key[len(DEAD_LETTERS) :].hex(),
+        next_due=remaining.due if remaining else None,
+    )

@@ -1,0 +1,58 @@
+"""Removes the empty rows that the deleted keys of stored actors have left.
+
+Such a row keeps a late copy of the key's first write from reviving it. So only old ones are
+removed. A host that still has the key loaded notices that at its next write, and repeats the write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import EntityHead, Name, entity_layouts, keys, unpack
+from holon_actors.storage.store import Row, Write
+
+_AGE_MIN_S = 3_600.0
+_PAGE = 1_000
+
+
+async def prune_deleted_keys(connection: StoreConnection, entity_type: str) -> int:
+    """Remove the rows of the keys that were deleted over an hour ago, and return their number.
+
+    Raises `StoreUnavailable`, and `ConfigError` if the store cannot be used.
+    """
+    page = keys.under(entity_layouts.DELETED_KEYS + keys.text(entity_type), _PAGE)
+    pruned_count = 0
+    while True:
+        async with connection.time_limit():
+            snapshot = await connection.read([page])
+            (index_rows,) = snapshot.rows
+            if not index_rows:
+                return pruned_count
+            deleted_before = snapshot.now - _AGE_MIN_S
+            old_rows = [row for row in index_rows if unpack(row.value)[1] <= deleted_before]
+            pruned_count += await _prune(connection, entity_type, old_rows)
+        page = page._replace(start=index_rows[-1].key + b"\x00")
+
+
+async def _prune(connection: StoreConnection, entity_type: str, index_rows: Sequence[Row]) -> int:
+    names = [Name(entity_type, unpack(row.value)[0]) for row in index_rows]
+    heads = await connection.get([name.head for name in names])
+    removals = []
+    corrections = []
+    for index_row, head in zip(index_rows, heads, strict=True):
+        row_version = connection.new_row_version()
+        # A write gives all its rows one version. Another version shows that the key was used again.
+        if head is not None and _is_unused(head) and head.stamp == index_row.stamp:
+            removals.append(Write(head.key, head.stamp, row_version, None, (), [index_row.key]))
+        elif head is None or not _is_unused(head):
+            # An entity of an earlier release has taken the key over, and does not know the index.
+            corrections.append(Write(index_row.key, index_row.stamp, row_version, None))
+    applied = await asyncio.gather(*map(connection.write, [*removals, *corrections]))
+    return sum(applied[: len(removals)])
+
+
+def _is_unused(row: Row) -> bool:
+    head = EntityHead.of(row.value)
+    return head.owner is None and head.is_empty

@@ -1,0 +1,164 @@
+"""Converts the entries of a `StoredDict` to rows and back, as their classes change.
+
+A row has the entry's *number*, which keeps the order, its key, a checksum of the value's hint, and
+its value. Key and value have the form of a state's field, and a value is read by the rules for one.
+A row is *old* if it has the checksum of another hint.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Annotated, Any, NamedTuple, get_args, get_origin
+
+from holon_transports.codec.stored import Carried, is_found_by_name
+
+from holon_actors.errors import ConfigError
+from holon_actors.persistence.codec import hints_within, values
+from holon_actors.persistence.errors import StateUnreadable
+from holon_actors.persistence.rows import Name, pack, unpack
+from holon_actors.stored.states.field_loading import FieldLoader, Load
+from holon_actors.stored.states.generated_defaults import list_generated_fields
+from holon_actors.stored.states.hint_checksums import checksum_of
+from holon_actors.stored.states.immutables import CURE, find_mutable_hint, list_parts
+from holon_actors.stored.states.revalidation import (
+    INLINE,
+    are_equal,
+    loaded_form,
+    plain_of,
+    stored_form,
+)
+from holon_actors.stored.states.stored_dict import StoredDict, as_dict_hint
+from holon_actors.stored.states.stored_fields import RECIPE, Link
+
+MISPLACED = "a StoredDict can only be a whole field of a stored actor's state, with that type hint"
+
+_ROW_BYTES_MAX = 1024 * 1024
+_KEYS = ""  # The loader has the hint of the keys under this name, which no field has.
+
+
+class Entry(NamedTuple):
+    """A decoded value."""
+
+    value: Any
+    carried: Carried | None = None  # The stored fields that its classes lack.
+    is_generated: bool = False  # It has a default that the next decoding may not give again.
+
+
+class EntryCodec:
+    """The codec of the entries in one field. `hint` is that of a dict with their types.
+
+    The constructor raises `ConfigError` if those allow a mutable key or value.
+    """
+
+    def __init__(self, subject: str, field: str, hint: Any) -> None:
+        key_hint, value_hint = get_args(get_args(hint)[0] if _is_annotated(hint) else hint)
+        mutable = find_mutable_hint(key_hint, "its keys") or find_mutable_hint(value_hint, field)
+        if mutable is not None:
+            raise ConfigError(
+                f"{subject}, field {field}: entries must be immutable, unlike {mutable}: {CURE}"
+            )
+        self.field = field
+        self.subject = f"the state of {subject}, field {field}"
+        self.key_checksum = checksum_of(key_hint)
+        self.checksum = checksum_of(value_hint)
+        self._loader = FieldLoader({_KEYS: key_hint, field: value_hint}, cure=RECIPE)
+        self._generated_names = list_generated_fields(value_hint)
+        self.may_generate = bool(self._generated_names)
+
+    def dump(self, number: int, stored_key: Any, value: Any, carried: Carried | None) -> bytes:
+        """Return the row of an entry. Raises `CodecError`."""
+        is_inline = type(value) in INLINE or type(value) is int
+        stored = stored_form(value) if is_inline else values.dump_command(value, carried=carried)
+        row = pack(number, stored_key, self.checksum, stored)
+        if len(row) > _ROW_BYTES_MAX:
+            raise values.ValueTooLarge(f"it has {len(row):,} bytes, and the limit is 1 MB")
+        return row
+
+    def fit_keys(self, entity: Name, link: Link, rows: dict[Any, bytes]) -> dict[Any, bytes]:
+        """Return rows by keys of the hint's classes.
+
+        Raises `StateUnreadable` unless the hint takes the keys as they are, as no row is rewritten.
+        """
+        is_same = link.key_checksum == self.key_checksum
+        if is_same and all(map(is_found_by_name, self._loader.classes[_KEYS])):
+            return rows
+        load = Load(entity, {}, is_exact=False, is_upgraded=False)
+        with suppress(StateUnreadable, TypeError):
+            fitted = {
+                self._loader.load(load, _KEYS, link.key_checksum, unpack(row)[1]): row
+                for row in rows.values()
+            }
+            if len(fitted) == len(rows) and all(map(_is_same_key, rows, fitted)):
+                return fitted
+        reason = f"the stored keys do not fit the type hint: {RECIPE}"
+        raise StateUnreadable(*entity, self.field, reason)
+
+    def load(self, entity: Name, key: Any, row: bytes) -> Entry:
+        """Decode the value in a row. Raises `StateUnreadable`, which names the entry."""
+        checksum, stored = unpack(row)[2:4]
+        is_old = checksum != self.checksum
+        if not is_old and type(stored) is not bytes:
+            return Entry(stored)
+        load = Load(entity, {}, is_exact=False, is_upgraded=False)
+        try:
+            value = self._loader.load(load, self.field, checksum, stored)
+            list_parts([value])
+        except StateUnreadable as error:
+            place = self._name_entry(key) + (error.field or "").removeprefix(self.field)
+            raise StateUnreadable(*entity, place, error.reason) from error.__cause__
+        except TypeError as error:
+            raise StateUnreadable(*entity, self._name_entry(key), str(error)) from None
+        is_generated = is_old and self.may_generate and self._is_generated(value, stored)
+        return Entry(value, load.carried or None, is_generated)
+
+    def _name_entry(self, key: Any) -> str:
+        return f"{self.field}[{key!r:.80}]"
+
+    def _is_generated(self, value: Any, stored: Any) -> bool:
+        added = _find_added_names(loaded_form(stored, values.load_untyped), plain_of(value))
+        return not self._generated_names.isdisjoint(added)
+
+
+def _is_same_key(stored: Any, fitted: Any) -> bool:
+    if type(stored) is type(fitted) and type(stored) in (str, int):
+        return bool(stored == fitted)
+    class_names = [
+        sorted(type(part).__name__ for part in list_parts([key])) for key in (stored, fitted)
+    ]
+    return class_names[0] == class_names[1] and are_equal(plain_of(stored), plain_of(fitted))
+
+
+def _find_added_names(stored: Any, loaded: Any) -> Iterator[str]:
+    """Yield the fields that a plain value has gained, at any depth."""
+    if isinstance(stored, dict) and isinstance(loaded, dict):
+        yield from loaded.keys() - stored.keys()
+        for name in loaded.keys() & stored.keys():
+            yield from _find_added_names(stored[name], loaded[name])
+    elif isinstance(stored, list | tuple) and isinstance(loaded, list | tuple):
+        for pair in zip(stored, loaded, strict=False):
+            yield from _find_added_names(*pair)
+
+
+def _is_annotated(hint: Any) -> bool:
+    return get_origin(hint) is Annotated
+
+
+def find_dict_hint(hint: Any) -> Any:
+    """Return the hint of a `StoredDict` as that of a dict, or None for any other hint.
+
+    So a field keeps its checksum when it changes from one to the other.
+    """
+    if _is_annotated(hint):
+        annotated, *notes = get_args(hint)
+        plain = find_dict_hint(annotated)
+        return None if plain is None else Annotated[(plain, *notes)]
+    if (get_origin(hint) or hint) is StoredDict:
+        return as_dict_hint(hint)
+    aliased = getattr(hint, "__value__", None)
+    return None if aliased is None else find_dict_hint(aliased)
+
+
+def has_stored_dict(hint: Any) -> bool:
+    """Return whether a hint names `StoredDict`, at any depth."""
+    return any((get_origin(part) or part) is StoredDict for part in hints_within(hint))

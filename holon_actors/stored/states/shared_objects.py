@@ -1,0 +1,206 @@
+"""Keeps a mutable object that a state refers to more than once one object.
+
+The codec stores a copy for each reference. So the paths of such a *shared* object are stored beside
+the fields, and a load joins the copies again. A *path* is the name of a field of the state,
+followed by keys, positions and names of attributes.
+
+Every turn (an entity's handling of one message) walks the state to find shared objects. The walk
+takes all objects of one class and depth at once, so that a state without shared objects costs no
+Python call for each object.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict, defaultdict, deque
+from dataclasses import is_dataclass
+from enum import Enum
+from functools import cache
+from inspect import ismethoddescriptor
+from itertools import accumulate, chain, repeat
+from typing import Any, NamedTuple, cast
+
+from holon_transports.codec.adapters import adapter_for
+from holon_transports.codec.stored import get_own_name, is_data, struct_of
+
+from holon_actors.persistence.codec import values
+from holon_actors.util.values.deprecated_fields import get_field, getter_of, set_field
+
+DICTS = frozenset({dict, defaultdict, Counter, OrderedDict})
+_CONTAINERS = DICTS | {list, deque, set, frozenset, tuple}
+_SCALARS = frozenset({str, int, float, bool, type(None)})
+
+Path = tuple[Any, ...]
+
+
+class Contents(NamedTuple):
+    """What some values contain at any depth, apart from scalars."""
+
+    objects: dict[type, list[Any]]  # by class, once for each reference
+    # By class: the names of its public attributes that are not fields, if it has any.
+    public_names: dict[type, list[str]]
+
+
+class _Layout(NamedTuple):
+    """How the objects of a class are stored."""
+
+    fields: tuple[str, ...]
+    is_mutable: bool
+
+
+def contents_of(parts: list[Any]) -> Contents:
+    """Return the contents of values that have no cycle."""
+    contents = Contents({}, {})
+    while parts:
+        level = parts
+        parts = []
+        classes = set(map(type, level))
+        for cls in classes - _SCALARS:
+            instances = level
+            if len(classes) > 1:
+                instances = [value for value in level if type(value) is cls]
+            contents.objects.setdefault(cls, []).extend(instances)
+            if cls in DICTS:
+                parts += chain.from_iterable(map(dict.values, instances))
+            if cls in _CONTAINERS:
+                parts += chain.from_iterable(instances)
+            else:
+                parts += _stored_attributes(instances, contents.public_names)
+    return contents
+
+
+def _stored_attributes(instances: list[Any], public_names: dict[type, list[str]]) -> list[Any]:
+    """Return what is stored of some objects of one class, and add to its `public_names`."""
+    cls: Any = type(instances[0])
+    stored: list[Any] = []
+    for name in _layout_of(cls).fields:
+        stored += map(getter_of(cls), instances, repeat(name), repeat(None))
+    for name in other_names(instances):
+        if name.startswith("_"):
+            continue
+        if name not in public_names.setdefault(cls, []):
+            public_names[cls].append(name)
+        attributes = list(map(getattr, instances, repeat(name), repeat(None)))
+        if not _SCALARS.issuperset(map(type, attributes)):
+            stored += filter(is_data, attributes)
+    return stored
+
+
+def other_names(instances: list[Any]) -> list[str]:
+    """Return the attributes that some records of one class have besides their fields and their
+    cached properties. Objects that are not stored by their fields have none.
+    """
+    cls: Any = type(instances[0])
+    if not _layout_of(cls).fields and not is_dataclass(cls):
+        return []
+    names = sorted(_names_beside_fields(instances))
+    return [name for name in names if not ismethoddescriptor(getattr(cls, name, None))]
+
+
+def _names_beside_fields(instances: list[Any]) -> set[str]:
+    cls: Any = type(instances[0])
+    names = set(_declared_attributes(cls))
+    if hasattr(instances[0], "__dict__"):
+        names.update(*map(vars, instances))
+    names.difference_update(_layout_of(cls).fields)
+    return {name for name in names if not name.startswith("__")}
+
+
+@cache
+def _declared_attributes(cls: Any) -> tuple[str, ...]:
+    slots = [name for base in cls.__mro__ for name in vars(base).get("__slots__", ())]
+    return (*slots, *getattr(cls, "__private_attributes__", ()))
+
+
+@cache
+def _layout_of(cls: Any) -> _Layout:
+    """Return the stored fields of a class, and whether its objects can be changed."""
+    if adapter_for(cls) is None and not issubclass(cls, Enum | BaseException):
+        if hasattr(cls, "model_fields"):
+            fields = tuple(cls.model_fields)
+            if cls.model_config.get("extra") == "allow":
+                fields += ("__pydantic_extra__",)
+            return _Layout(fields, is_mutable=not cls.model_config.get("frozen"))
+        if hasattr(cls, "__dataclass_params__"):
+            return _Layout(struct_of(cls).fields, is_mutable=not cls.__dataclass_params__.frozen)
+    is_mutable = cls is set or hasattr(cls, "__setitem__")
+    return _Layout(getattr(cls, "_fields", ()), is_mutable)
+
+
+def shared_paths(fields: dict[str, Any], contents: Contents) -> list[list[Path]]:
+    """Return the paths of each shared object in the fields of a state, outer objects first."""
+    mutable_ids: list[int] = []
+    for cls, instances in contents.objects.items():
+        if _layout_of(cls).is_mutable:
+            mutable_ids += map(id, instances)
+    if len(set(mutable_ids)) == len(mutable_ids):
+        return []
+
+    paths_by_id: dict[int, list[Path]] = {}
+    pending: list[tuple[Path, Any]] = [((name,), value) for name, value in fields.items()]
+    # The list grows while the loop runs, so the walk is breadth-first.
+    for path, value in pending:
+        if _layout_of(cast("Any", type(value))).is_mutable:
+            paths_by_id.setdefault(id(value), []).append(path)
+        for step, part in _steps_from(value, contents):
+            if type(part) not in _SCALARS:
+                pending.append(((*path, step), part))
+    shared = [paths for paths in paths_by_id.values() if len(paths) > 1]
+    return sorted(shared, key=lambda paths: len(paths[-1]))
+
+
+def _steps_from(value: Any, contents: Contents) -> list[tuple[Any, Any]]:
+    """Return the stored parts of a value, each with its key, position or name."""
+    cls: Any = type(value)
+    if cls in DICTS:
+        return list(value.items())
+    if cls in _CONTAINERS:
+        return list(enumerate(value))
+    fields = _layout_of(cls).fields
+    steps = [(struct_of(cls).own.wire_name(name), get_field(value, name, None)) for name in fields]
+    for name in contents.public_names.get(cls, ()):
+        attribute = getattr(value, name, None)
+        if is_data(attribute):
+            steps.append((name, attribute))
+    return steps
+
+
+def join(fields: dict[str, Any], paths: list[Path]) -> bool:
+    """Put one of the loaded copies of an object at all of its paths. Returns False if that is not
+    possible.
+    """
+    try:
+        # A trail has the objects along a path, from the fields to the copy.
+        trails = [list(accumulate(path, _part_of, initial=fields)) for path in paths]
+    except (LookupError, AttributeError, TypeError):
+        # A path cannot be followed into a set, for example.
+        return False
+    if len({values.dump(trail[-1], any_class=True) for trail in trails}) > 1:
+        return False
+    fixed_copies = [trail[-1] for trail in trails if _is_fixed(trail)]
+    survivor = fixed_copies[0] if fixed_copies else trails[0][-1]
+    if any(copy is not survivor for copy in fixed_copies):
+        return False
+    for path, trail in zip(paths, trails, strict=True):
+        *_, parent, copy = trail
+        if copy is survivor:
+            continue
+        if type(parent) in _CONTAINERS:
+            parent[path[-1]] = survivor
+        else:
+            set_field(parent, get_own_name(parent, path[-1]), survivor)
+    return True
+
+
+def _part_of(value: Any, step: Any) -> Any:
+    if type(value) in _CONTAINERS:
+        return value[step]
+    return get_field(value, get_own_name(value, step))
+
+
+def _is_fixed(trail: list[Any]) -> bool:
+    """Return whether a copy cannot be replaced: it is in a tuple, or within an object whose derived
+    attributes may refer to it.
+    """
+    if isinstance(trail[-2], tuple):
+        return True
+    return any(_names_beside_fields([outer]) for outer in trail[:-1])

@@ -1,0 +1,128 @@
+"""The host's end of a listing. It reads states from the store, and starts no actor.
+
+Any host of a name can answer, and keeps nothing between two pages. It loads each state as an actor
+would get it, so a reader sees the present version. `state_listing` is the other end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.errors import NodeUnreachable
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.keyed.stored_messages import ListStates, StatePage
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.errors import StateUnreadable
+from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
+from holon_actors.stored.states.stored_fields import find_links
+from holon_actors.stored.states.table_reading import read_whole_state
+
+if TYPE_CHECKING:
+    from holon_actors.stored.hosting.key_states import StoredStates
+
+PAGE_KEYS = 1_000
+_PAGE_BYTES = 1 << 20  # A page ends with the state that exceeds this.
+_GROUP_KEYS = 16  # The large states among so many keys share a read. Each has up to 1 MB.
+_SLICE_S = 0.005  # The host's actors get a turn after so much decoding.
+_SLICE_ENTRIES = 500
+_ENTRY_BYTES_MAX = values.VALUE_BYTES_MAX
+_READS_MAX = 2  # So many pages are read at once, which bounds the memory.
+
+
+class StatePages:
+    """Answers the listings of one name on one host."""
+
+    def __init__(self, states: StoredStates) -> None:
+        self._states = states
+        self._places = asyncio.Semaphore(_READS_MAX)
+
+    async def answer(self, request: ListStates, reply: Any) -> None:
+        """Give a reader its page, or the error."""
+        states = self._states
+        try:
+            async with self._places, states.connection.time_limit():
+                page = None if reply.done() else await self._read_page(request)
+        except asyncio.CancelledError:
+            reject(reply, NodeUnreachable(states.codec.name, f"{states.system.name} has left"))
+            raise
+        except Exception as error:  # noqa: BLE001  # The caller gets it.
+            reject(reply, error)
+        else:
+            if not reply.done():
+                reply.set_result(page)
+
+    async def _read_page(self, request: ListStates) -> StatePage:
+        states = self._states
+        await states.baseline.establish(states.connection)
+        limit = max(1, min(request.limit, PAGE_KEYS))
+        selected = entity_layouts.select_heads(states.codec.name, request.prefix, request.after)
+        (rows,) = (await states.connection.read([selected._replace(limit=limit)])).rows
+        heads = [EntityHead.of(row.value) for row in rows]
+        listed = [head for head in heads if head.version and head.key.startswith(request.prefix)]
+        page = StatePage([], [], heads[-1].key if len(heads) == limit else None)
+        size = 0
+        slice_ends_at = states.clock() + _SLICE_S
+        async with aclosing(self._add_large_states(listed)) as whole_heads:
+            async for head in whole_heads:
+                try:
+                    data = await self._convert(head)
+                except (StateUnreadable, values.ValueTooLarge):
+                    if not page.keys:
+                        raise
+                    # The reader gets the earlier states first, and the error with its next page.
+                    return StatePage(page.keys, page.states, page.keys[-1])
+                if data is None:
+                    continue
+                page.keys.append(head.key)
+                page.states.append(data)
+                size += len(data)
+                if size > _PAGE_BYTES:
+                    return StatePage(page.keys, page.states, head.key)
+                if states.clock() > slice_ends_at:
+                    await asyncio.sleep(0)
+                    slice_ends_at = states.clock() + _SLICE_S
+        return page
+
+    async def _add_large_states(
+        self, heads: Sequence[EntityHead]
+    ) -> AsyncGenerator[EntityHead, None]:
+        """Yield the heads with their states. A state and its version have to be of one moment."""
+        for start in range(0, len(heads), _GROUP_KEYS):
+            group = {head.key: head for head in heads[start : start + _GROUP_KEYS]}
+            names = [Name(head.type, head.key) for head in group.values() if not head.state]
+            if names:
+                row_keys = [key for name in names for key in (name.head, name.large_state)]
+                rows = await self._states.connection.get(row_keys)
+                for name, head_row, large in zip(names, rows[::2], rows[1::2], strict=True):
+                    head = EntityHead(*name) if head_row is None else EntityHead.of(head_row.value)
+                    head.state = head.state if large is None else large.value
+                    group[name.key] = head
+            for head in group.values():
+                if head.version:  # The key may just have been deleted.
+                    yield head
+
+    async def _convert(self, head: EntityHead) -> bytes | None:
+        """Return a state as its reader gets it, or None if its key has just been deleted."""
+        states = self._states
+        name = Name(head.type, head.key)
+        size = sum(link.byte_count for link in find_links(head.state).values())
+        if size > _ENTRY_BYTES_MAX:
+            raise values.ValueTooLarge(
+                f"the entries of {name.type} {name.key!r} have {size:,} bytes, and list takes up to"
+                " 16 MB of a key: ask a handler for them in parts, and go on with after="
+            )
+        whole = await read_whole_state(states.connection, name, head.version, head.state)
+        if not whole.version:
+            return None
+        baseline = states.baseline.names
+        state, _ = states.codec.load(
+            name, whole.data, whole.version, baseline=baseline, open_dict=whole.open_dict
+        )
+        for field in states.codec.entry_codecs:
+            for count, _ in enumerate(getattr(state, field).values(), 1):  # This decodes each.
+                if count % _SLICE_ENTRIES == 0:
+                    await asyncio.sleep(0)
+        return values.dump_for_callers(state, any_class=True)

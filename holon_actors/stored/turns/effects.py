@@ -1,0 +1,120 @@
+"""Stages the *effects* of a hosted actor: its messages, jobs and events.
+
+In an outage they wait in memory, so they have a bound.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.persistence.errors import StoreUnavailable
+from holon_actors.persistence.rows import FULL_WRITE_BYTES
+from holon_actors.stored.writes.new_effects import EFFECTS_BYTES_MAX, Effects
+from holon_actors.telemetry.tracer import sender_span
+
+if TYPE_CHECKING:
+    from holon_actors.stored.turns.instance import Instance
+
+_OUTAGE_BYTES_MAX = 128 << 20  # for all keys of a name on one host
+_OUTAGE_EFFECTS_MAX = 50_000  # for one key
+_ROW_BYTES = 200  # An unsaved effect takes about this much beside its own bytes.
+_INTERVAL_BYTES_MAX = 64 << 20  # With `save_every`, so many bytes of events end the interval.
+
+
+def send(instance: Instance, ref: object, message: object) -> None:
+    """See `StoredActor.send`."""
+    key = instance.key
+    if ref is instance.cell:
+        recipient, version = key.states.outbox.check_own_key(key.name, message)
+    else:
+        recipient, version = key.states.outbox.check_recipient(ref, message)
+    tracer = instance.cell.system._tracer
+    span = None if tracer is None else sender_span(tracer)
+    effects = _open_effects(instance)
+    _check_room(instance, effects)
+    effects.send(recipient, message, version, None if span is None else span._parts())
+    _stage(instance, effects, len(effects.messages[-1].data))
+    instance.transactions.end_interval()
+
+
+def submit(instance: Instance, flow: Any, data: Any, job_id: str | None, *, notify: bool) -> str:
+    """See `StoredActor.submit`."""
+    effects = _open_effects(instance)
+    _check_room(instance, effects)
+    job_id = effects.submit(flow, data, job_id, notify=notify)
+    _stage(instance, effects, len(effects.jobs[-1].given.packed()))
+    instance.transactions.end_interval()
+    return job_id
+
+
+def emit(instance: Instance, event: object) -> None:
+    """See `StoredActor.emit`."""
+    effects = _open_effects(instance)
+    keep = instance.actor._holon_keep_events
+    # With so many unsaved events, a further one only replaces the oldest.
+    is_replacement = keep is not None and _count_events(instance, effects) >= keep
+    if not is_replacement:
+        _check_room(instance, effects)
+    effects.emit(event)
+    _stage(instance, effects, None if is_replacement else len(effects.events[-1]))
+    if effects.size > _INTERVAL_BYTES_MAX:
+        instance.transactions.end_interval()
+
+
+def make_seed(instance: Instance, reminder_name: str) -> bytes:
+    """Return the seed for a new reminder."""
+    return _open_effects(instance).make_seed("remind", reminder_name)
+
+
+def erase_history(instance: Instance) -> None:
+    """See `StoredActor.delete`."""
+    instance.transactions.erase_history(_open_effects(instance))
+
+
+def _open_effects(instance: Instance) -> Effects:
+    transactions = instance.transactions
+    effects = transactions.effects
+    if effects is None:
+        key = instance.key
+        surroundings = key.states.surroundings
+        name_of = (lambda _flow: None) if surroundings is None else surroundings.name_of_flow
+        is_of_entity = instance.actor._holon_is_entity
+        effects = Effects(key.name, key.states.connection.rng, name_of, is_of_entity)
+    # A step that passes the turn has a checkpoint without the position of the seeds.
+    effects.seeds = instance.seeds if transactions.is_turn_open else None
+    return effects
+
+
+def _count_events(instance: Instance, effects: Effects) -> int:
+    notes = instance.key.writes.rows.notes
+    return len(effects.events) + (0 if notes is None else len(notes.events))
+
+
+def _check_room(instance: Instance, effects: Effects) -> None:
+    states = instance.key.states
+    # A full write holds up the next message, but not a concurrent method that runs already.
+    if instance.key.writes.rows.unwritten_bytes > FULL_WRITE_BYTES + EFFECTS_BYTES_MAX:
+        reason = "too many unsaved messages, jobs and events wait for it; await self.save()"
+        raise StoreUnavailable(states.connection.store.name, reason)
+    failure = states.connection.failure
+    if failure is None:
+        states.outage_bytes = 0
+        return
+    count = _count_events(instance, effects) + len(effects.messages) + len(effects.jobs)
+    notes = instance.key.writes.rows.notes
+    if notes is not None:
+        count += notes.message_count + len(notes.jobs)
+    if count >= _OUTAGE_EFFECTS_MAX or states.outage_bytes >= _OUTAGE_BYTES_MAX:
+        reason = f"too many unsaved messages, jobs and events wait for it: {failure}"
+        raise StoreUnavailable(states.connection.store.name, reason)
+
+
+def _stage(instance: Instance, effects: Effects, size: int | None) -> None:
+    states = instance.key.states
+    if size is not None and states.connection.failure is not None:
+        states.outage_bytes += size + _ROW_BYTES
+    is_starting = instance.cell.state in (State.STARTING, State.RESTARTING)
+    instance.transactions.stage_effects(effects, is_starting=is_starting)
+    if is_starting:
+        instance.post_own_wake()  # A wake makes a checkpoint, and comes only after a good start.

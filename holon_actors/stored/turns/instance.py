@@ -1,0 +1,561 @@
+"""Runs the handlers of one stored actor object, and carries out the decisions of `Transactions`.
+
+A *turn* is the run of an ordinary handler, and a *step* is the code between two waits of a
+concurrent method or a stream. A *checkpoint* gives the state's bytes to the key's writes.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from contextvars import ContextVar
+from functools import partial
+from inspect import isawaitable
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.errors import ActorError, ActorStopped
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.behaviours import Handler
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.handlers import is_declared_error
+from holon_actors.actors.kernel.mailbox import Envelope, OwnSource
+from holon_actors.actors.kernel.message import get_shown_class
+from holon_actors.actors.kernel.reasons import STOPPED
+from holon_actors.actors.kernel.reply import DeferredReply, RemoteAsker
+from holon_actors.actors.kernel.running import get_task_origin
+from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk
+from holon_actors.errors import ConfigError
+from holon_actors.persistence.errors import StateUnreadable, StoreUnavailable
+from holon_actors.persistence.rows import FULL_WRITE_BYTES, Name, Reminder, Seeds
+from holon_actors.stored.core.transactions import Transactions
+from holon_actors.stored.core.writes import KeyWrites, Release
+from holon_actors.stored.inbox.wake import Wake
+from holon_actors.stored.inbox.wake_handling import handle_await_sends, handle_wake
+from holon_actors.stored.states.recorder import Recorder, explain_slow_state
+from holon_actors.stored.turns import effects
+from holon_actors.stored.turns.encoded_turn import EncodedTurn
+from holon_actors.stored.turns.ids import IdTurn
+from holon_actors.stored.turns.observing import call_observed, enter_key
+from holon_actors.stored.turns.outputs import HeldError, HeldReply, copy_contents, settle
+from holon_actors.stored.turns.work_turn import StashedWork, WorkTurn
+from holon_actors.stored.writes.erasure import erase_row
+from holon_actors.stored.writes.new_effects import NewReminder
+from holon_actors.telemetry.tracer import sender_span
+from holon_actors.util.loops.eager_tasks import steps_in
+from holon_actors.util.values.item_copies import IMMUTABLE, snapshot
+
+if TYPE_CHECKING:
+    from holon_actors.stored.actor import StoredActor
+    from holon_actors.stored.writes.key_state import StoredKey
+
+# This shows which code belongs to the handler that is waiting: see `turn_token`.
+token_of_turn: ContextVar[object] = ContextVar("holon_token_of_turn", default=False)
+
+# A slow turn is blamed on the state if its serialization takes this share of the time.
+_BLAMED_SHARE = 0.25
+_FOLLOWED_MAX = 1_000
+
+_logger = logging.getLogger("holon_actors.durable")
+
+
+class Instance:
+    """One actor object of a key. It is the kernel's `StateGuard`, and the core's `Shell`."""
+
+    __slots__ = (
+        "_failed_message",
+        "_followed",
+        "_is_flush_planned",
+        "_own_wakes",
+        "_recorder",
+        "_writes",
+        "actor",
+        "cell",
+        "dump",
+        "id_turn",
+        "key",
+        "seeds",
+        "stashed",
+        "transactions",
+        "turn_token",
+        "work_turn",
+    )
+
+    def __init__(
+        self, actor: StoredActor[Any], key: StoredKey, writes: KeyWrites, recorder: Recorder
+    ) -> None:
+        self.actor = actor
+        self.cell = actor._cell
+        self.key = key
+        self.transactions = Transactions(
+            self,
+            writes,
+            saves_behind=actor._save_every_s is not None,
+            keep_events=actor._holon_keep_events,
+            ends_with_failure=actor._holon_is_entity,
+        )
+        self.work_turn: WorkTurn | None = None
+        self.id_turn: IdTurn | None = None
+        self.seeds: Seeds | None = None  # These are of the open turn.
+        self.stashed: StashedWork | None = None  # No work runs until this has come back.
+        self.turn_token: object = None  # A new object for each async handler.
+        self._own_wakes: OwnSource | None = None
+        self._writes = writes
+        self._recorder = recorder
+        self.dump = recorder.dump  # See `Shell`. A method would cost each message a call.
+        self._is_flush_planned = False
+        self._failed_message: Any = None
+        self._followed: dict[Name, float] | None = None
+        recorder.attach(actor)
+        actor._holon_guard = self
+        surroundings = key.states.surroundings
+        if surroundings is None and key.states.observer is None:
+            self.cell.replace_receive(partial(self.handle, actor.receive))
+            return
+        enter_key(self)
+        receive = actor.receive if surroundings is None else surroundings.give_resources(actor)
+        self.cell.replace_receive(self.make_receive(receive))
+
+    def make_receive(self, handler: Handler) -> Handler:
+        """Return what the kernel calls for each message, to run a handler as a turn."""
+        states = self.key.states
+        if states.surroundings is not None:
+            handler = states.surroundings.wrap(type(self.actor), handler)
+        handler = self.actor._holon_wrap(handler)
+        if states.observer is not None:
+            handler = partial(call_observed, states.observer, self, handler)
+        return partial(self.handle, handler)
+
+    def get_resources(self, method: Callable[..., Any]) -> dict[str, Any]:
+        """Return the resources of a method, by parameter."""
+        surroundings = self.key.states.surroundings
+        assert surroundings is not None
+        return surroundings.get_resources(method)
+
+    # --- turns ---
+
+    def handle(self, handler: Handler, message: Any, sender: Any) -> Any:
+        """Call a handler as a turn."""
+        if self._writes.rows.unwritten_bytes >= FULL_WRITE_BYTES and self._writes.error is None:
+            return self._handle_after_write(handler, message, sender)
+        item = self.cell.current_item
+        reply = item[2] if type(item) is tuple else None
+        if type(message) is Wake:
+            return handle_wake(self, handler, message, reply)
+        if type(message) is AskWithId:
+            turn_class = EncodedTurn if type(message.message) is EncodedAsk else IdTurn
+            return turn_class(self, message, sender, reply).handle(handler)
+        if type(message) is AwaitSends:
+            return handle_await_sends(self, handler, message, reply)
+        transactions = self.transactions
+        is_writing = self._writes.is_in_flight
+        if is_writing and reply is not None and self._refuse_if_stuck(reply):
+            return None
+        transactions.begin_turn()
+        try:
+            result = handler(message, sender)
+            if result is not None and hasattr(result, "__await__"):
+                return self._finish_later(result, message, reply)
+            return self._finish(result, message, reply)
+        except BaseException as error:
+            self._fail(message, error)
+            raise
+
+    async def wait_for_earlier_turns(self) -> None:
+        """Wait until the checkpoints so far are stored. Raises if they are lost."""
+        if not self._writes.is_saved:
+            written = self.cell.system.loop.create_future()
+            self._writes.hold(partial(settle, written))
+            await written
+
+    async def _handle_after_write(self, handler: Handler, message: Any, sender: Any) -> Any:
+        with suppress(ActorError):  # The turn finds out that the key has lost its changes.
+            await self.wait_for_earlier_turns()
+        result = self.handle(handler, message, sender)
+        return await result if isawaitable(result) else result
+
+    def _refuse_if_stuck(self, reply: Any) -> bool:
+        """Reject an ask and return True, if its reply would only wait for the store."""
+        error = None if self.transactions.saves_behind else self.key.find_refusal()
+        if error is None:
+            return False
+        self.cell.take_over_reply()
+        reject(reply, error)
+        return True
+
+    def mark_turn(self) -> None:
+        """Let the running code, and the tasks that it starts, count as the open turn."""
+        self.turn_token = object()
+        token_of_turn.set(self.turn_token)
+
+    async def _finish_later(self, result: Awaitable[Any], message: Any, reply: Any) -> Any:
+        # This is `mark_turn`, written out to save a call for each message.
+        self.turn_token = object()
+        token_of_turn.set(self.turn_token)
+        try:
+            return self._finish(await result, message, reply)
+        except BaseException as error:
+            self._fail(message, error)
+            raise
+
+    def _finish(self, result: Any, message: Any, reply: Any) -> Any:
+        """End a turn. Return its result if that may leave now, or else take the reply over."""
+        transactions = self.transactions
+        if self._writes.has_generated_default and result is not None:
+            transactions.note_shown()
+        if self._writes.tables is not None:
+            self._recorder.decode_shown(result)
+            if transactions.saves_behind and self._recorder.is_far_behind():
+                transactions.end_interval()
+        transactions.end_turn()
+        if reply is None or self.cell.has_replied:
+            return result
+        may_leave = transactions.saves_behind or self._writes.is_saved
+        if may_leave and transactions.error is None:
+            # A caller in this process must not get a part of the state itself.
+            needs_no_copy = type(result) in IMMUTABLE or isinstance(reply, RemoteAsker)
+            return result if needs_no_copy else snapshot(result)
+        self.cell.take_over_reply()
+        transactions.hold_result(partial(self.answer, reply, message, snapshot(result)))
+        return None
+
+    def answer(self, reply: Any, message: Any, result: Any, error: BaseException | None) -> None:
+        """Let a reply that has waited leave, or else fail its ask with `error`."""
+        if error is not None:
+            reject(reply, error)
+        elif reply.done():
+            self.cell.system._late_reply(self.cell, message)
+        else:
+            reply.set_result(result)
+
+    def _fail(self, message: Any, error: BaseException) -> None:
+        copy_contents(error)
+        self.transactions.fail_turn(message, error)
+
+    # --- the actor's own wake ---
+
+    def post_own_wake(self) -> None:
+        """Put a wake behind the unread messages, unless the mailbox has that one already."""
+        generation = self.cell.generation
+        if self._own_wakes is None or self._own_wakes.generation != generation:
+            self._own_wakes = OwnSource(generation)
+        self.cell.post_own_behind(Wake(), self._own_wakes)
+
+    # --- for the kernel: see `StateGuard` ---
+
+    @property
+    def holds_outputs(self) -> bool:
+        """See `StateGuard`."""
+        return self.transactions.is_strict or self.transactions.error is not None
+
+    @property
+    def change_count(self) -> int:
+        """See `StateGuard`."""
+        return self.transactions.change_count
+
+    @property
+    def handles_stored_work(self) -> bool:
+        """See `StateGuard`."""
+        return self.work_turn is not None
+
+    def restarts_for(self, error: BaseException) -> bool:
+        """See `StateGuard`."""
+        stopped = self.transactions.error
+        return stopped is not None and stopped.__cause__ is error
+
+    def leave_turn(self) -> None:
+        """See `StateGuard`."""
+        self.transactions.end_turn()
+
+    async def run_steps(
+        self, message: Any, work: Coroutine[Any, Any, Any], *, is_stream: bool
+    ) -> Any:
+        """See `StateGuard`."""
+        return await steps_in(_Steps(self.transactions, message, is_stream), work)
+
+    async def run_pipe(self, awaitable: Awaitable[Any]) -> Any:
+        """See `StateGuard`."""
+
+        async def wait() -> Any:
+            return await awaitable
+
+        return await steps_in(_PipeSteps(self), wait())
+
+    def hold(self, release: Release) -> None:
+        """See `StateGuard`."""
+        if self._writes.has_generated_default:
+            self.transactions.note_shown()
+        self.transactions.hold(release)
+
+    def explain_blocking(self, message_s: float) -> str | None:
+        """See `StateGuard`."""
+        clock = self.key.states.clock
+        began_at = clock()
+        with suppress(Exception):  # The user's classes may raise anything.
+            size = len(self._recorder.encode_in_full(self.actor.state))
+            dump_s = clock() - began_at
+            if dump_s >= _BLAMED_SHARE * message_s:
+                return explain_slow_state(size, dump_s)
+        return None
+
+    def hold_error(self, envelope: Envelope) -> Envelope:
+        """See `StateGuard`."""
+        message, sender, reply = envelope[:3]
+        has_id = type(message) is AskWithId
+        if has_id:
+            message = message.message  # The kernel looks it up in `raises=`.
+        is_encoded = type(message) is EncodedAsk
+        if is_encoded:
+            message, self._failed_message = self._failed_message, None
+        if reply is None or reply.done():
+            return (message, sender, reply) if has_id else envelope
+        held = HeldError(reply, self.transactions, has_id=has_id, is_encoded=is_encoded)
+        return message, sender, held
+
+    def note_failed_encoded(self, message: Any) -> None:
+        """Note the decoded message of an `EncodedAsk` whose handler is raising."""
+        self._failed_message = message
+
+    # --- for the methods of `StoredActor` ---
+
+    def make_deferred_reply(self, envelope: Envelope) -> DeferredReply:
+        """See `StoredActor.defer_reply`."""
+        return HeldReply(self.cell, envelope, self.transactions.hold, self._note_reply)
+
+    def _note_reply(self, value: Any) -> None:
+        self._recorder.decode_shown(value)
+        if self._writes.has_generated_default and value is not None:
+            self.transactions.note_shown()
+
+    def reply_early(self, envelope: Envelope, value: Any) -> None:
+        """See `StoredActor.reply`."""
+        transactions = self.transactions
+        hold = transactions.hold
+        if self.id_turn is not None:
+            self.id_turn.set_reply(value)
+        self._note_reply(value)
+        if self.id_turn is not None:
+            value = self.id_turn.encode_early_reply(value)
+        if transactions.is_strict:
+            transactions.checkpoint()
+            hold = transactions.hold_result
+        HeldReply(self.cell, envelope, hold, self._note_reply).send(value)
+
+    async def save(self) -> None:
+        """See `StoredActor.save`."""
+        saved = self.cell.system.loop.create_future()
+        is_of_turn = token_of_turn.get() is self.turn_token
+        is_beside_turn = not is_of_turn or get_task_origin(self.cell) is not None
+        turn = None if is_beside_turn else self.work_turn
+        if turn is not None and self.transactions.has_changes():
+            turn.has_saved_changes = True
+        release = partial(settle, saved)
+        self.transactions.save(release, is_beside_turn=is_beside_turn)
+        if turn is not None and turn.has_saved_changes:
+            await saved  # The write would outlast a time limit, and the retry would count twice.
+            return
+        try:
+            async with self.key.states.connection.time_limit():
+                await saved
+        except StoreUnavailable as error:
+            if self.transactions.is_waiting_for_turn(release):
+                error.args = (self._explain_waiting_save(),)
+            raise
+
+    def _explain_waiting_save(self) -> str:
+        item = self.cell.current_item
+        handled = get_shown_class(item[0] if type(item) is tuple else item).__name__
+        return (
+            f"save() in a task of {self.key.address} has waited too long for the handler of"
+            f" {handled}, which has unsaved changes; let that handler call save before it waits"
+        )
+
+    def show_stored_state(self) -> None:
+        """Give a discarded actor object the state of the last checkpoint, for its last hook."""
+        with suppress(StateUnreadable):  # The start of the next object reports that.
+            self.actor.state = self.key.load_latest().state
+
+    def delete(self) -> None:
+        """See `StoredActor.delete`, which has given the actor the default state."""
+        self.transactions.delete(self._recorder.begin_anew())
+        effects.erase_history(self)
+
+    def send(self, ref: object, message: object) -> None:
+        """See `StoredActor.send`."""
+        effects.send(self, ref, message)
+
+    def submit(self, flow: Any, data: Any, job_id: str | None, *, notify: bool) -> str:
+        """See `StoredActor.submit`."""
+        return effects.submit(self, flow, data, job_id, notify=notify)
+
+    def emit(self, event: object) -> None:
+        """See `StoredActor.emit`."""
+        effects.emit(self, event)
+
+    def remind(self, name: str, new: NewReminder) -> None:
+        """See `StoredActor.remind`."""
+        if self.transactions.error is not None:
+            return
+        is_starting = self.cell.state in (State.STARTING, State.RESTARTING)
+        is_in_constructor = self.cell.instance is not self.actor
+        if is_in_constructor or (is_starting and not self.transactions.is_turn_open):
+            raise ConfigError(
+                f"remind({name!r}): call it in a handler; in the constructor or in `started`, each"
+                " start would replace the reminder that has woken the key"
+            )
+        connection = self.key.states.connection
+        due = new.at if new.after_s is None else connection.in_seconds(new.after_s)
+        assert due is not None
+        tracer = self.cell.system._tracer
+        span = None if tracer is None else sender_span(tracer)
+        trace = None if span is None else span._parts()
+        reminder = Reminder(name, new.data, due, new.every_s, trace, effects.make_seed(self, name))
+        self.transactions.stage_reminder(name, reminder)
+        # With `save_every`, the reminder may be due before its checkpoint.
+        self.key.set_alarm(due)
+
+    def has_followed(self, recipient: Name, sent_at: float) -> bool:
+        """Return whether a key is known to have handled what this one has sent until a time."""
+        return self._followed is not None and self._followed.get(recipient) == sent_at
+
+    def note_followed(self, recipient: Name, sent_at: float) -> None:
+        """Make `has_followed` true. It may be forgotten."""
+        if self._followed is None or len(self._followed) >= _FOLLOWED_MAX:
+            self._followed = {}
+        self._followed[recipient] = sent_at
+
+    def is_work(self, message: Any) -> bool:
+        """Return whether a message is that of the reminder or stored message whose handler runs."""
+        turn = self.work_turn
+        return turn is not None and turn.message is message
+
+    # --- for the core: see `Shell` ---
+
+    def apply_entries(self) -> None:
+        """See `Shell`."""
+        self._recorder.apply_entries(self._writes.rows)
+
+    def write(self) -> None:
+        """See `Shell`."""
+        self.key.write()
+
+    def erase(self) -> None:
+        """See `Shell`."""
+        self._writes.rows.erase(erase_row)
+
+    def is_default_generated(self) -> bool:
+        """See `Shell`."""
+        return self.key.states.codec.defaults.are_in_new_state
+
+    def flush_soon(self) -> None:
+        """See `Shell`."""
+        if not self._is_flush_planned:
+            self._is_flush_planned = True
+            system = self.cell.system
+            system.loop.call_soon(self._flush_as_planned, context=system._context)
+
+    def _flush_as_planned(self) -> None:
+        self._is_flush_planned = False
+        self.transactions.flush()
+
+    def flush_at_interval(self) -> None:
+        """See `Shell`."""
+        self.key.states.interval.add(self.key)
+
+    def restart(self, message: Any, error: BaseException) -> BaseException:
+        """See `Shell`."""
+        if self.cell.stop_reason is None:
+            self.cell.lifecycle.take_when_free(partial(self._fail_actor, message, error))
+        return ActorStopped(self.key.address, "restarted", error)
+
+    def _fail_actor(self, message: Any, error: BaseException) -> None:
+        if self.cell.instance is not self.actor or self.cell.state is not State.RUNNING:
+            return  # The kernel has restarted the actor for the same error.
+        failure = error
+        cls = self.cell.actor_class
+        if cls._holon_is_entity and isinstance(error, Exception):
+            # This is no failure of the actor, so it is neither logged nor counted.
+            self.cell.lifecycle.await_decision()
+            self.cell.failures.restart(error, message, 0.0)
+            return
+        if not isinstance(error, Exception) or is_declared_error(cls, message, error):
+            failure = RuntimeError(
+                f"the restart undoes what was changed in the state before {error!r:.200}; let a"
+                " handler check first, and then change"
+            )
+            failure.__cause__ = error
+        self.cell.failures.fail_after_handler(failure, (message, None, None))
+
+    def report_failure(self, message: Any, error: BaseException) -> None:
+        """See `Shell`."""
+        self.key.report_failure(type(message).__name__, error)
+
+    def report_unstorable(self, error: BaseException) -> None:
+        """See `Shell`."""
+        text = "%s drops the changes since its last save, as its state cannot be stored: %s"
+        _logger.error(text, self.key.address, error)
+
+    # --- the end ---
+
+    def note_replaced(self) -> None:
+        """Note that a restart is building the next actor object."""
+        self.transactions.keep_changes()
+        self.transactions.discard(ActorStopped(self.key.address, "restarted"))
+
+    def note_end(self) -> None:
+        """Note that the actor has ended. An ordinary stop stores what its hooks have changed."""
+        cell = self.cell
+        self._recorder.drop_watch()
+        if self.transactions.saves_behind:
+            self.transactions.keep_changes()
+        elif cell.stop_reason == STOPPED and not cell.has_failed:
+            self.transactions.flush(even_if_clean=True)
+        self.transactions.discard(ActorStopped(self.key.address, cell.stop_reason or STOPPED))
+
+
+class _PipeSteps:
+    """Runs the steps of a pipe. Its error is a message for the actor, and undoes nothing."""
+
+    def __init__(self, instance: Instance) -> None:
+        self._instance = instance
+
+    def run(self, function: Callable[..., Any], /, *args: Any) -> Any:
+        instance = self._instance
+        if instance.cell.state in (State.STARTING, State.RESTARTING):
+            instance.post_own_wake()  # A wake makes a checkpoint, and comes after a good start.
+            return function(*args)
+        if instance.cell.state is not State.RUNNING:
+            return function(*args)  # The end of the actor decides what is stored.
+        step = instance.transactions.begin_step(is_shared=False)
+        try:
+            return function(*args)
+        finally:
+            instance.transactions.end_step(step)
+
+
+class _Steps:
+    """Runs the steps of one concurrent call or stream.
+
+    A room may have a thousand streams, so their steps share one checkpoint. The first step of a
+    stream does not. It often refuses its caller, and must not be blamed for the changes of others.
+    """
+
+    def __init__(self, transactions: Transactions, message: Any, is_stream: bool) -> None:
+        self._transactions = transactions
+        self._message = message
+        self._is_stream = is_stream
+        self._is_shared = False
+
+    def run(self, function: Callable[..., Any], /, *args: Any) -> Any:
+        step = self._transactions.begin_step(is_shared=self._is_shared)
+        self._is_shared = self._is_stream
+        try:
+            return function(*args)
+        except StopIteration:
+            raise
+        except Exception as error:
+            copy_contents(error)
+            self._transactions.fail_step(step, self._message, error)
+            raise
+        finally:
+            self._transactions.end_step(step)

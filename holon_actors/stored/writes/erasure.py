@@ -1,0 +1,153 @@
+"""Erases what a deleted key has left beside its own rows: the replies of ids, and dead letters.
+
+The ids stay, so that a late duplicate does not take effect again. A dead letter stays listed.
+
+This comes directly before the write of the `delete`, while the key has no write in flight. So all
+that it finds is older than the deletion, and a crash leaves nothing to finish. Each row is replaced
+by a compare-and-set of its own, as it may expire or be replayed meanwhile.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import Any
+
+from holon_actors.errors import ConfigError, Rejected
+from holon_actors.persistence.codec import dump_error, values
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import (
+    DEAD_LETTERS,
+    DeadLetter,
+    Head,
+    JobInput,
+    Name,
+    Stored,
+    Submitted,
+    UsedId,
+    keys,
+)
+from holon_actors.storage.store import Range, Row, Write
+
+_KEYS_MAX = 128  # So many deleted keys share their reads.
+_NOTHING = values.dump(None)
+
+
+def erase_row(key: bytes, value: bytes) -> bytes | None:
+    """Return the row of an id or a dead letter without the user's data, or None if it has none."""
+    if key.startswith(DEAD_LETTERS):
+        letter = DeadLetter.of(value)
+        return None if letter.is_erased else _erase_letter(letter).packed()
+    used = UsedId.of(value)
+    if used.reply in (None, _NOTHING):
+        return None
+    return replace(used, reply=None, is_applied=True, is_erased=True).packed()
+
+
+def _erase_letter(letter: DeadLetter) -> DeadLetter:
+    if letter.kind == "job":
+        job = Head.of(Submitted.of(letter.content).head)
+        head = Head(job.id, job.nonce, job.flow, job.version, job.any_version, [], job.created_at)
+        sender = [letter.type, letter.key]
+        content = Submitted(head.packed(), JobInput(_NOTHING).packed(), sender).packed()
+    else:
+        message = Stored.of(letter.content)
+        content = Stored(_NOTHING, message.sent_at, message.sender).packed()
+    error = dump_error(Rejected("the key was deleted, which has erased this dead letter"))
+    return replace(letter, content=content, error=error, is_erased=True)
+
+
+class Erasure:
+    """Erases for the keys of one host. `start_task` runs work until the host ends."""
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        start_task: Callable[[Coroutine[Any, Any, None]], object],
+    ) -> None:
+        self._connection = connection.background
+        self._start_task = start_task
+        self._waiting: dict[asyncio.Future[None], Name] = {}
+        self._is_running = False
+        # Dead letters are in the order of their times. So each is read once, to learn its key.
+        self._letters: defaultdict[Name, list[bytes]] = defaultdict(list)
+        self._letter_count = 0
+        self._unread_letters = keys.under(DEAD_LETTERS)
+
+    def erase(self, name: Name) -> asyncio.Future[None]:
+        """Return a future that ends once the store has nothing to erase for a key."""
+        erased: asyncio.Future[None] = self._connection.loop.create_future()
+        self._waiting[erased] = name
+        if not self._is_running:
+            self._is_running = True
+            self._start_task(self._serve())
+        return erased
+
+    async def _serve(self) -> None:
+        try:
+            await asyncio.sleep(0)  # The keys of one iteration of the event loop share a read.
+            while batch := dict(islice(self._waiting.items(), _KEYS_MAX)):
+                await self._erase_all(batch)
+                for erased in batch:
+                    del self._waiting[erased]
+                    if not erased.done():
+                        erased.set_result(None)
+        finally:
+            self._is_running = False
+
+    async def _erase_all(self, batch: dict[asyncio.Future[None], Name]) -> None:
+        unread = self._unread_letters
+        first_rows = [
+            unread._replace(limit=1),
+            *[keys.under(name.ids, 1) for name in batch.values()],
+        ]
+        snapshot = await self._connection.read(first_rows, [Range(DEAD_LETTERS, unread.start)])
+        new_letters, *first_ids = snapshot.rows
+        is_outdated = snapshot.counts[0] != self._letter_count
+        if is_outdated or new_letters:
+            await self._read_letters(from_start=is_outdated)
+        work = [
+            self._erase_key(name, erased)
+            for (erased, name), ids in zip(batch.items(), first_ids, strict=True)
+            if ids or name in self._letters
+        ]
+        await asyncio.gather(*work)
+
+    async def _read_letters(self, *, from_start: bool) -> None:
+        if from_start:
+            self._letters.clear()
+            self._letter_count = 0
+            self._unread_letters = keys.under(DEAD_LETTERS)
+        async for rows in self._connection.scan_by_size(self._unread_letters):
+            self._letter_count += len(rows)
+            self._unread_letters = self._unread_letters._replace(start=rows[-1].key + b"\x00")
+            for row in rows:
+                try:
+                    letter = DeadLetter.of(row.value)
+                except ConfigError:
+                    continue  # A damaged row must not hold up the deletions of all keys.
+                self._letters[Name(letter.type, letter.key)].append(row.key)
+
+    async def _erase_key(self, name: Name, erased: asyncio.Future[None]) -> None:
+        ranges = [keys.under(name.ids), *map(keys.only, self._letters.pop(name, ()))]
+        for key_range in ranges:
+            async for rows in self._connection.scan_by_size(key_range):
+                if erased.done():  # The host has lost the key, whose later ids must stay whole.
+                    self._letter_count = -1
+                    return
+                await self._erase_rows(rows)
+
+    async def _erase_rows(self, rows: Sequence[Row]) -> None:
+        connection = self._connection
+        writes = []
+        for row in rows:
+            try:
+                value = erase_row(row.key, row.value)
+            except ConfigError:
+                continue
+            if value is not None:
+                writes.append(Write(row.key, row.stamp, connection.new_row_version(), value))
+        await asyncio.gather(*map(connection.write, writes))

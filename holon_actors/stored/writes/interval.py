@@ -1,0 +1,117 @@
+"""Makes the checkpoints of `save_every`. All keys share an interval, and so share few commits."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from holon_actors.stored.hosting.key_states import StoredStates
+    from holon_actors.stored.writes.key_state import StoredKey
+
+_SLICE_S = 0.005  # States are serialized for this long at a time, and then messages are handled.
+# A host that leaves with more unsaved keys saves them first, in groups of this size.
+_GROUP_KEYS = 1_000
+_GROUP_S = 2.0  # It stops waiting for the store if no key of a group is saved within this time.
+
+
+class Interval:
+    """The keys of one name that may have changed since their last checkpoint."""
+
+    def __init__(self, states: StoredStates, length_s: float | None) -> None:
+        self._states = states
+        self._length_s = length_s
+        self._changed: dict[StoredKey, None] = {}  # These wait for the end of the interval.
+        self._due: deque[StoredKey] = deque()  # The interval of these has ended.
+        self._timer: asyncio.TimerHandle | None = None
+
+    @property
+    def exists(self) -> bool:
+        """True if the class has `save_every`."""
+        return self._length_s is not None
+
+    def add(self, key: StoredKey) -> None:
+        """Have a key make a checkpoint at the end of the interval."""
+        self._changed[key] = None
+        if self._timer is None:
+            assert self._length_s is not None
+            system = self._states.system
+            self._timer = system.loop.call_later(self._length_s, self._end, context=system._context)
+
+    def discard(self, key: StoredKey) -> None:
+        """Forget a key that has no actor any more."""
+        self._changed.pop(key, None)
+
+    def close(self) -> None:
+        """Cancel the timer."""
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _end(self) -> None:
+        self._timer = None
+        is_flushing = bool(self._due)
+        self._make_all_due()
+        if not is_flushing:
+            self._flush_slice()
+
+    def _make_all_due(self) -> None:
+        self._due.extend(self._changed)
+        self._changed.clear()
+
+    def _flush_slice(self) -> None:
+        system = self._states.system
+        clock = self._states.clock
+        ends_at = clock() + _SLICE_S
+        while self._due and clock() < ends_at:
+            _flush(self._due.popleft())
+        if self._due:
+            system.loop.call_soon(self._flush_slice, context=system._context)
+
+    # --- a host that leaves ---
+
+    @property
+    def has_backlog(self) -> bool:
+        """True if so many keys have changes that their stops would starve their commits."""
+        return len(self._changed) + len(self._due) > _GROUP_KEYS
+
+    async def save_backlog(self, get_end: Callable[[], float]) -> None:
+        """Save the changed keys, unless the store is slow or the time of `get_end` comes."""
+        # The keys stay listed, so the interval saves them if this ends early.
+        backlog = [*self._due, *self._changed]
+        earlier_writes: list[asyncio.Future[Any]] = []
+        for start in range(0, len(backlog), _GROUP_KEYS):
+            # One group is serialized while the store commits the one before it.
+            writes = _flush_all(backlog[start : start + _GROUP_KEYS])
+            if not await self._wait_for(earlier_writes, get_end()):
+                return
+            earlier_writes = writes
+        await self._wait_for(earlier_writes, get_end())
+
+    async def _wait_for(self, writes: list[asyncio.Future[Any]], ends_at: float) -> bool:
+        """Wait for some writes. Return False if it is of no use to begin further ones."""
+        time_left_s = ends_at - self._states.clock()
+        if time_left_s <= 0 or self._states.connection.failure is not None:
+            return False
+        if not writes:
+            await asyncio.sleep(0)
+            return True
+        # Writes are committed in their order, so waiting for the last one saves many callbacks.
+        await asyncio.wait(writes[-1:], timeout=min(time_left_s, _GROUP_S))
+        return any(write.done() for write in writes)
+
+
+def _flush(key: StoredKey) -> None:
+    if key.instance is not None:
+        key.instance.transactions.flush()
+
+
+def _flush_all(keys: Iterable[StoredKey]) -> list[asyncio.Future[Any]]:
+    """Make the checkpoints of some keys, and return their writes."""
+    writes = []
+    for key in keys:
+        _flush(key)
+        if key.in_flight is not None:
+            writes.append(key.in_flight)
+    return writes

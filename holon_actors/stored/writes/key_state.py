@@ -1,0 +1,534 @@
+"""The state of one key on its host: the shell around `KeyWrites`, which sends the writes.
+
+It belongs to the key's slot, and not to an actor. So it outlives a restart and a stop, no time
+limit of a hook concerns it, and the key moves on only when it is saved.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.errors import ActorStopped, NodeUnreachable
+from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.reasons import FAILED
+from holon_actors.actors.keyed.addresses import make_address
+from holon_actors.actors.keyed.core.protocol import Fence
+from holon_actors.actors.keyed.key_states import Failure
+from holon_actors.actors.keyed.stored_messages import RAISED_BY_HOST
+from holon_actors.actors.keyed.waiting import Pending
+from holon_actors.persistence.errors import StoreUnavailable
+from holon_actors.persistence.rows import FailedWork, Name
+from holon_actors.storage.store import Row
+from holon_actors.stored.actor import StoredActor
+from holon_actors.stored.core.tables import KeyTables, Table
+from holon_actors.stored.core.writes import KeyWrites, StoredState
+from holon_actors.stored.inbox.alarm import Alarm
+from holon_actors.stored.inbox.inbox_reader import InboxReader
+from holon_actors.stored.inbox.wake import NUDGE_MARKER, Wake
+from holon_actors.stored.states.recorder import Recorder
+from holon_actors.stored.turns.ids import KeyIds
+from holon_actors.stored.turns.instance import Instance
+from holon_actors.stored.writes.conflicts import plan_write_again
+from holon_actors.stored.writes.loading import ReadRows
+
+if TYPE_CHECKING:
+    from holon_actors.stored.hosting.key_states import StoredStates
+
+_OUTPUTS_MAX = 10_000  # A key refuses asks while this many of its outputs wait for the store.
+_STUCK_S = 5.0  # It also refuses them once its write has been failing for this long.
+_NEEDLESS_WAKES_MAX = 3
+_GONE_BACK = (
+    "the store may have gone back in time and lost confirmed changes, as its server was replaced or"
+    " has restarted"
+)
+
+_logger = logging.getLogger("holon_actors.durable")
+
+
+class StoredKey:
+    """See `KeyState`. It has `writes` from the end of its load on."""
+
+    __slots__ = (
+        "_alarm",
+        "_expected_version",
+        "_failed_commits",
+        "_fence_timer",
+        "_is_looking",
+        "_loaded",
+        "_needless_wakes",
+        "_on_change",
+        "error",
+        "ids",
+        "in_flight",
+        "instance",
+        "is_loaded",
+        "is_ready",
+        "name",
+        "permit",
+        "reader",
+        "server",
+        "states",
+        "unsaved_since",
+        "writes",
+    )
+
+    writes: KeyWrites
+
+    def __init__(
+        self, states: StoredStates, key: str, permit: bytes, on_change: Callable[[], None]
+    ) -> None:
+        self.states = states
+        self.permit = permit  # The key of the row that each write requires.
+        self.name = Name(states.codec.name, key)
+        self.is_loaded = False
+        self.is_ready = False
+        self.error: BaseException | None = None
+        self.instance: Instance | None = None
+        self.reader: InboxReader | None = None
+        self.ids: KeyIds | None = None
+        self.server: object = None  # The store's server at the load: see `identify_server`.
+        # The write that the store has not answered, or the read that follows its rejection.
+        self.in_flight: asyncio.Future[Any] | None = None
+        # Since when the oldest checkpoint that is not confirmed has waited, or None.
+        self.unsaved_since: float | None = None
+        self._on_change: Callable[[], None] | None = on_change
+        self._loaded: Recorder | None = None  # A state that no actor has used.
+        self._alarm: Alarm | None = None
+        self._failed_commits = 0  # The connection's count at the start of the write in flight.
+        self._expected_version = 0  # The write in flight expects this row version.
+        self._needless_wakes = 0  # So many have found nothing due since the last write.
+        self._is_looking = False  # The key waits for its inbox, and has no actor.
+        self._fence_timer: asyncio.TimerHandle | None = None
+
+    @property
+    def address(self) -> Address:
+        """The address of the key."""
+        return make_address(self.states.host.hosting.name, self.name.key)
+
+    @property
+    def is_unsaved(self) -> bool:
+        """See `KeyState`."""
+        return self.unsaved_since is not None
+
+    def find_failure(self) -> Failure | None:
+        """See `KeyState`."""
+        if not self.is_loaded or self.writes.rows.head.failure is None:
+            return None
+        failed = FailedWork.of(self.writes.rows.head.failure)
+        kind = "reminder" if failed.key.startswith(self.name.reminders) else "message"
+        retry_in_s = failed.retry_at - self.states.connection.now()
+        return Failure(kind, failed.attempts, failed.error, self.states.clock() + retry_in_s)
+
+    def explain_wait(self) -> str | None:
+        """See `KeyState`."""
+        if self.is_ready and self.unsaved_since is None:
+            return None
+        doing = "its state is being saved" if self.is_loaded else "its state is being loaded"
+        failure = self.states.connection.why_unavailable
+        return doing if failure is None else f"{doing}, and {failure}"
+
+    # --- the load, and the actors ---
+
+    def end_load(self, read: ReadRows, stored_tables: dict[int, Table] | None = None) -> None:
+        """Decode the rows of the key, and let an actor start."""
+        codec = self.states.codec
+        has_tables = stored_tables is not None or codec.entry_codecs
+        tables = KeyTables(stored_tables or {}) if has_tables else None
+        try:
+            rows, stored = read.decode(self.name, self.states.connection)
+            loaded = Recorder(self, stored, rows, tables)
+        except Exception as error:  # noqa: BLE001  # The callers get it.
+            self.close(error)
+            return
+        data = loaded.data
+        self.writes = KeyWrites(rows, stored, data, codec.version, self.permit)
+        self.writes.tables = tables
+        if stored_tables:
+            rows.has_other_rows = True
+        if data is not stored.data:
+            stored_data = stored.data if stored.version else b""
+            self.writes.has_generated_default = codec.defaults.are_in(stored_data)
+        if loaded.must_store:
+            self.writes.keep_state(unless_deleted=False)
+        self._loaded = loaded
+        self.is_loaded = self.is_ready = True
+        if rows.is_changed:
+            self.write()
+        if read.first_messages:
+            # The next wake reads them, so that no overdue reminder overtakes them.
+            self._open_reader().inbox.note_notice(NUDGE_MARKER)
+        self._report_change()
+
+    def attach(self, actor: Actor) -> None:
+        """See `KeyState`."""
+        assert isinstance(actor, StoredActor)
+        previous = self.instance
+        if previous is not None:
+            previous.note_replaced()
+        instance = self.instance = Instance(actor, self, self.writes, self._take_state())
+        if self.error is not None:
+            instance.transactions.discard(self.error)
+        # A key that loads handles its first stored messages before any other.
+        has_unread = (
+            previous is None and self.reader is not None and self.reader.inbox.may_have_unread
+        )
+        if not (has_unread or self.has_due_work):
+            self.reset_alarm()
+            return
+        # Overdue reminders run before the messages that start the actor, such as a late bid. After
+        # a restart, the earlier wakes are still in the mailbox.
+        is_restart = previous is not None and previous.cell is instance.cell
+        for _ in range(1 if is_restart else max(1, self.writes.rows.count_due())):
+            instance.cell.post_accepted((Wake(), None, None))
+
+    def load_latest(self) -> Recorder:
+        """Return a new object for the state of the last checkpoint. Raises `StateUnreadable`."""
+        writes = self.writes
+        latest = StoredState(self.states.codec.version, writes.data)
+        return Recorder(self, latest, writes.rows, writes.tables)
+
+    def _take_state(self) -> Recorder:
+        loaded = self._loaded
+        self._loaded = None
+        if loaded is None:
+            writes = self.writes
+            loaded = self.load_latest()
+            # The same state may have other bytes now, as for a set with another order.
+            writes.data = loaded.data
+            if loaded.must_store:
+                writes.keep_state(unless_deleted=True)
+                self.write()
+        return loaded
+
+    def note_failed_start(self, error: BaseException) -> None:
+        """See `KeyState`."""
+        self.note_failed_hook(error)
+        if self.instance is not None:
+            self.instance.transactions.discard(ActorStopped(self.address, FAILED, error))
+        self._release_instance()
+
+    def note_failed_hook(self, error: BaseException) -> None:
+        """See `KeyState`."""
+        self.report_failure("started()", error)
+
+    def report_failure(self, subject: str, error: BaseException) -> None:
+        """Show the error of a message's class or of a hook to a test or a simulation."""
+        observer = self.states.observer
+        if observer is not None and isinstance(error, Exception):
+            observer.note_failure(self.name, subject, error)
+
+    def note_stop(self) -> None:
+        """See `KeyState`."""
+        # The last hooks may take long, so the changes under `save_every` do not wait for them.
+        if self.instance is not None and self.instance.transactions.saves_behind:
+            self.instance.transactions.flush()
+
+    def note_end(self) -> None:
+        """See `KeyState`."""
+        if self.instance is not None:
+            self.instance.note_end()
+        self._release_instance()
+
+    def _release_instance(self) -> None:
+        self.instance = None
+        self.states.interval.discard(self)
+        if self._alarm is not None:
+            self._alarm.cancel()
+
+    # --- work: reminders and stored messages ---
+
+    @property
+    def has_due_work(self) -> bool:
+        """See `KeyState`."""
+        return self.writes.rows.find_due() is not None
+
+    def needs_actor(self, held: Sequence[Pending]) -> bool | None:
+        """See `KeyState`."""
+        for pending in held:
+            if type(pending.message) is not Wake:
+                return True
+        wakes = [pending.message for pending in held]
+        if any(wake.marker for wake in wakes) or self.writes.rows.failed_message_key:
+            self._open_reader().note_held(wakes)
+        if self.has_due_work:
+            return True
+        if self.reader is None or not self.reader.is_worth_waiting:
+            return False
+        if not self._is_looking:
+            self._is_looking = True
+            self.states.start_task(self._look_into_inbox(self.reader))
+        return None
+
+    async def _look_into_inbox(self, reader: InboxReader) -> None:
+        await asyncio.sleep(0)  # An eager task must not report to the host during its question.
+        if self.instance is None:
+            await reader.wait_for_read()
+        self._is_looking = False
+        if self.instance is None:
+            self._report_change()
+        else:
+            reader.wake_if_due()
+
+    def take_nudge(self, nudge: Wake) -> None:
+        """See `KeyState`."""
+        reader = self.note_wake(nudge)
+        is_expected = reader is not None and reader.is_worth_waiting
+        if self.instance is not None and (is_expected or self.has_due_work):
+            self.instance.post_own_wake()
+
+    def take_poll(self, wake: Wake) -> bool:
+        """See `KeyState`."""
+        if wake.marker:
+            self.take_nudge(wake)
+        return bool(wake.marker)
+
+    def note_wake(self, wake: Wake) -> InboxReader | None:
+        """Read the inbox if a wake asks for that. Return the reader, if the key has one."""
+        if wake.marker or self.reader is not None or self.writes.rows.failed_message_key:
+            self._open_reader().note(wake)
+        return self.reader
+
+    def _open_reader(self) -> InboxReader:
+        if self.reader is None:
+            self.reader = InboxReader(self)
+        return self.reader
+
+    def open_ids(self) -> KeyIds:
+        """Return what the key knows of its ids."""
+        if self.ids is None:
+            self.ids = KeyIds(self)
+        return self.ids
+
+    def check_if_needless(self) -> None:
+        """Write the head if wakes keep coming for a reminder that the key does not have.
+
+        The store may have gone back in time, as after a failover, and only a write finds that out.
+        """
+        rows = self.writes.rows
+        if self.writes.is_saved and not (self.has_due_work or rows.failed_message_key):
+            self._needless_wakes += 1
+            if self._needless_wakes >= _NEEDLESS_WAKES_MAX:
+                rows.is_changed = True
+                self.write()
+
+    def report_damaged_message(self, error: Exception) -> None:
+        """Log a row of the inbox that cannot be read. It holds the key's messages up."""
+        _logger.error("%s cannot read its stored messages: %s", self.address, error)
+
+    def find_next_reminder_time(self) -> float | None:
+        """Return when the actor has to look at its reminders, or None if it need not."""
+        instance = self.instance
+        if instance is None or instance.stashed is not None or self.error is not None:
+            return None
+        staged = instance.transactions.staged.values()
+        times = [reminder.due for reminder in staged if reminder is not None]
+        wake_at = self.writes.rows.head.wake_at
+        return min(times if wake_at is None else [*times, wake_at], default=None)
+
+    @property
+    def waits_for_inbox(self) -> bool:
+        """True if a reminder or a retry is due, which cannot run before a read of the inbox."""
+        rows = self.writes.rows
+        wake_at = rows.head.wake_at
+        if self.reader is None or wake_at is None:
+            return False
+        return wake_at <= self.states.connection.now() and rows.find_runnable() is None
+
+    def set_alarm(self, due: float) -> None:
+        """Have the key get a wake no later than `due`, by the store's clock."""
+        if self.states.test_clock is not None:
+            return  # The polls of a test are exact.
+        if self._alarm is None:
+            self._alarm = Alarm(self)
+        self._alarm.set(due)
+
+    def reset_alarm(self) -> None:
+        """Set the alarm for the next reminder, if there is one."""
+        due = self.find_next_reminder_time()
+        if due is not None:
+            self.set_alarm(due)
+
+    # --- writing ---
+
+    def write(self) -> None:
+        """Confirm what the store has applied and write what has changed."""
+        writes = self.writes
+        if self.error is not None:
+            return
+        wake_at = writes.rows.head.wake_at
+        if wake_at is not None and self.instance is not None and self.instance.stashed is None:
+            self.set_alarm(wake_at)
+        if writes.is_in_flight:
+            return
+        states = self.states
+        if writes.rows.must_erase:
+            self._erase()
+            return
+        write = writes.advance()
+        if write is not None:
+            self.unsaved_since = states.clock()
+            self._needless_wakes = 0
+            self._expected_version = write.expected
+            self._failed_commits = states.connection.failed_commits
+            self.in_flight = states.background.write(write)
+            self.in_flight.add_done_callback(self._end_write, context=states.system._context)
+        elif self.unsaved_since is not None:
+            self.unsaved_since = None
+            if self.instance is None:
+                self._report_change()
+
+    def _erase(self) -> None:
+        states = self.states
+        self.writes.begin_erasure()
+        self.unsaved_since = states.clock()
+        self.in_flight = states.erasure.erase(self.name)
+        self.in_flight.add_done_callback(self._end_erasure, context=states.system._context)
+
+    def _end_erasure(self, _erased: object) -> None:
+        self.in_flight = None
+        self.writes.end_erasure()
+        self.write()
+
+    def _end_write(self, applied: asyncio.Future[bool]) -> None:
+        self.in_flight = None
+        if self.error is not None:
+            return
+        if applied.cancelled():
+            self._drop_changes("its write was given up")
+        elif not applied.result():
+            is_sure = self._failed_commits == self.states.connection.failed_commits
+            self.in_flight = self.states.start_task(self._resolve_conflict(is_sure=is_sure))
+        elif self.writes.rows.sent_notes is None or self._act_on_notes(applied):
+            self.states.counts.writes += 1
+            self.writes.note_applied()
+            self.write()
+
+    def _act_on_notes(self, applied: asyncio.Future[bool]) -> bool:
+        """Pass on the effects of an applied write. Return False if it ends only after its jobs."""
+        states = self.states
+        rows = self.writes.rows
+        notes = rows.sent_notes
+        assert notes is not None
+        rows.sent_notes = None
+        if states.connection.failure is None:
+            states.outage_bytes = 0
+        if notes.recipients:
+            states.outbox.nudge(notes.recipients)
+        if notes.newest_event is not None:
+            states.histories.note_write(self.name.key, notes.newest_event, notes.events)
+        if notes.leaves_garbage:
+            states.cleanup.start()
+        if notes.jobs:
+            jobs = [Row(row_key, rows.row_version, value) for row_key, value in notes.jobs]
+            self.in_flight = states.start_task(self._start_jobs(jobs, applied))
+        return not notes.jobs
+
+    async def _start_jobs(self, jobs: list[Row], applied: asyncio.Future[bool]) -> None:
+        """Hold the replies until the jobs exist, as a caller may use their ids at once."""
+        await asyncio.sleep(0)  # An eager task must not end before it is in `in_flight`.
+        await self.states.outbox.start_jobs(jobs)
+        self._end_write(applied)
+
+    async def _resolve_conflict(self, *, is_sure: bool) -> None:
+        await asyncio.sleep(0)  # An eager task must not end before it is in `in_flight`.
+        (permit,) = await self.states.background.get([self.permit])
+        if permit is None:
+            self.in_flight = None
+            self._give_up()
+            return
+        keeps_changes = await plan_write_again(self, self._expected_version, is_sure=is_sure)
+        self.in_flight = None
+        if not keeps_changes:
+            self._lose_conflict()
+            return
+        self.write()
+        if self.reader is not None:
+            self.reader.advance()
+            self.reader.wake_if_due()
+
+    def _lose_conflict(self) -> None:
+        states = self.states
+        states.counts.conflicts += 1
+        states.counts.last_conflict_at = states.clock()
+        has_same_server = self.server == states.store.identify_server()
+        self._drop_changes("another writer came first" if has_same_server else _GONE_BACK)
+
+    def _drop_changes(self, cause: str) -> None:
+        _logger.warning("%s drops its unsaved changes, and loads again: %s", self.address, cause)
+        self.close(ActorStopped(self.address, "restarted", RuntimeError(cause)))
+
+    def find_refusal(self) -> StoreUnavailable | None:
+        """Return the error for an ask that is not to be handled, as its reply would only wait."""
+        connection = self.states.connection
+        reason = connection.failure
+        since = self.unsaved_since
+        if reason is None or since is None or self.states.clock() - since < _STUCK_S:
+            if self.writes.count_outputs() < _OUTPUTS_MAX:
+                return None
+            reason = f"{_OUTPUTS_MAX:,} replies of {self.address} wait for it"
+        return StoreUnavailable(connection.store.name, reason)
+
+    # --- the end ---
+
+    def note_fence(self, fence: Fence) -> None:
+        """See `KeyState`. The key writes for as long as last hooks may run.
+
+        A host that is cut off may still have its permit, so its keys wait for their writes.
+        """
+        if self._fence_timer is not None or self.error is not None:
+            return
+        self.is_ready = False
+        if self.instance is not None:
+            # The cleanup of a killed handler may outlast the time in which this host may write.
+            self.instance.transactions.keep_changes()
+        if fence.cause == "cut-off":
+            return
+        system = self.states.system
+        delay_s = 0.0
+        if fence.hooks_end_at is not None:
+            delay_s = max(0.0, fence.hooks_end_at - self.states.host.lease_clock.now())
+        self._fence_timer = system.loop.call_later(delay_s, self._give_up, context=system._context)
+
+    def _give_up(self) -> None:
+        if self.is_unsaved:
+            self.states.note_loss()
+        error = NodeUnreachable(self.address, "its host has lost the key before it was saved")
+        setattr(error, RAISED_BY_HOST, True)
+        self.close(error)
+
+    def crash(self) -> None:
+        """Lose all that is not stored, and run no last hook, as a test demands."""
+        if self.instance is not None:
+            vars(self.instance.actor).update(stopped=lambda: None, restarting=lambda *_: None)
+        if self.is_loaded:
+            self.close(ActorStopped(self.address, "restarted"))
+
+    def close(self, error: BaseException) -> None:
+        """Write nothing more. What waits for the load or for a write gets `error`."""
+        if self.error is not None:
+            return
+        self.error = error
+        self.is_ready = False
+        self.unsaved_since = None
+        for work in (self.in_flight, self._fence_timer, self._alarm):
+            if work is not None:
+                work.cancel()
+        if self.instance is not None:
+            self.instance.transactions.discard(error)
+        if self.is_loaded:
+            self.writes.close(error)
+        self._report_change()
+
+    def forget(self) -> None:
+        """See `KeyState`."""
+        self._on_change = None
+        self.close(self.states.unloaded_error)
+        self._alarm = None
+
+    def _report_change(self) -> None:
+        if self._on_change is not None:
+            self._on_change()

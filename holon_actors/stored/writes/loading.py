@@ -1,0 +1,199 @@
+"""Reads the rows of the keys that are about to get an actor, many keys at a time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, NamedTuple
+
+from holon_actors.errors import ConfigError
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import EntityHead, Name, Reminder, entity_layouts, keys, unpack
+from holon_actors.storage.store import ABSENT, Range, Row, StoreFailure
+from holon_actors.stored.core.rows import KeyRows
+from holon_actors.stored.core.writes import StoredState
+from holon_actors.stored.states.stored_fields import find_links, may_have_links
+from holon_actors.stored.states.table_reading import read_table
+
+if TYPE_CHECKING:
+    from holon_actors.stored.hosting.key_states import StoredStates
+    from holon_actors.stored.writes.key_state import StoredKey
+
+_KEYS_MAX = 128  # One read has this many keys at most, as a state has up to 1 MB.
+_PART_KEYS = 8  # After a failure, the states of this many keys are read at a time.
+_SHARED_TABLE_BYTES = 64 << 10  # Tables up to this size share a read with those of other keys.
+
+
+class ReadRows(NamedTuple):
+    """The rows of one key, as of one moment. `heads` and `large_states` have one row or none."""
+
+    heads: Sequence[Row]
+    large_states: Sequence[Row] = ()
+    reminders: Sequence[Row] = ()
+    last_deleted_events: Sequence[Row] = ()
+    first_messages: Sequence[Row] = ()
+
+    def decode(self, name: Name, connection: StoreConnection) -> tuple[KeyRows, StoredState]:
+        """Return what the rows hold. Raises `ConfigError` if one is damaged."""
+        head = EntityHead.of(self.heads[0].value) if self.heads else EntityHead(*name)
+        data = self.large_states[0].value if self.large_states else head.state
+        row_version = self.heads[0].stamp if self.heads else ABSENT
+        reminders = [Reminder.of(row.value) for row in self.reminders]
+        removed = unpack(self.last_deleted_events[0].value)[0] if self.last_deleted_events else 0
+        new_version = connection.new_row_version
+        rows = KeyRows(head, row_version, reminders, new_version, connection.now, removed)
+        return rows, StoredState(head.version, data)
+
+
+async def read_keys(connection: StoreConnection, names: Sequence[Name]) -> list[ReadRows]:
+    """Return the rows of some keys of one name.
+
+    A key is read twice if it has a large state, reminders or counted crashes, or if the name has
+    removed any event or has any waiting message.
+    """
+    removals = keys.under(entity_layouts.LAST_DELETED_EVENTS + keys.text(names[0].type), 1)
+    markers = keys.under(entity_layouts.inbox_markers(names[0].type), 1)
+    head_ranges = [keys.only(name.head) for name in names]
+    *all_heads, has_removals, has_markers = (
+        await connection.read([*head_ranges, removals, markers])
+    ).rows
+    reads = [ReadRows(heads) for heads in all_heads]
+    incomplete = [
+        index
+        for index, read in enumerate(reads)
+        if has_removals or has_markers or _has_further_rows(read.heads)
+    ]
+    if incomplete:
+        rows = iter(await _read_whole_keys(connection, [names[index] for index in incomplete]))
+        for index in incomplete:
+            reads[index] = ReadRows(*islice(rows, len(ReadRows._fields)))
+    return reads
+
+
+async def _read_whole_keys(
+    connection: StoreConnection, names: Sequence[Name]
+) -> Sequence[Sequence[Row]]:
+    """Return the rows of all ranges of some keys.
+
+    Many large states may be too much for the server's `statement_timeout`. So a read that has
+    failed is not retried as it is, but in parts.
+    """
+    if len(names) > _PART_KEYS:
+        with suppress(StoreFailure, ConfigError):  # If the cause lasts, the first part reports it.
+            return (await connection.store.read(_list_all_ranges(names))).rows
+    rows: list[Sequence[Row]] = []
+    for start in range(0, len(names), _PART_KEYS):
+        rows += (await connection.read(_list_all_ranges(names[start : start + _PART_KEYS]))).rows
+    return rows
+
+
+def _has_further_rows(heads: Sequence[Row]) -> bool:
+    if not heads:
+        return False
+    try:
+        head = EntityHead.of(heads[0].value)
+    except ConfigError:
+        return False  # A damaged row fails only its own key, when that decodes it.
+    has_large_state = head.version > 0 and not head.state
+    return has_large_state or head.wake_at is not None or head.crashes > 0
+
+
+def _list_all_ranges(names: Sequence[Name]) -> list[Range]:
+    return [key_range for name in names for key_range in _list_ranges(name)]
+
+
+def _list_ranges(name: Name) -> tuple[Range, ...]:
+    return (
+        keys.only(name.head),
+        keys.only(name.large_state),
+        keys.under(name.reminders),
+        keys.only(name.last_deleted_event),
+        keys.under(name.inbox, 1),
+    )
+
+
+class _Overtaken(Exception):
+    """The key has been written between two reads of its load."""
+
+
+class Loader:
+    """The keys of one name that wait for their load."""
+
+    def __init__(self, states: StoredStates) -> None:
+        self._states = states
+        self._waiting: dict[StoredKey, None] = {}
+        self._task: asyncio.Task[None] | None = None
+
+    def add(self, key: StoredKey) -> None:
+        """Have a key loaded."""
+        self._waiting[key] = None
+        if self._task is None:
+            self._task = self._states.start_task(self._load_all())
+
+    async def _load_all(self) -> None:
+        try:
+            await asyncio.sleep(0)  # The keys of one iteration of the event loop share a read.
+            while self._waiting:
+                await self._load_next()
+        finally:
+            self._task = None
+
+    async def _load_next(self) -> None:
+        states = self._states
+        # After a failure, the keys that have come since get a time limit of their own.
+        waiting_count = len(self._waiting)
+        batch = list(islice(self._waiting, _KEYS_MAX))
+        try:
+            async with states.connection.time_limit():
+                await states.baseline.establish(states.connection)
+                reads = await read_keys(states.connection, [key.name for key in batch])
+        except Exception as error:  # noqa: BLE001  # The callers get it.
+            for key in list(islice(self._waiting, waiting_count)):
+                del self._waiting[key]
+                key.close(error)
+            return
+        server = states.store.identify_server()
+        for key, read in zip(batch, reads, strict=True):
+            del self._waiting[key]
+            key.server = server
+            if key.error is not None:
+                continue
+            state_rows = read.large_states or read.heads
+            if state_rows and may_have_links(state_rows[0].value):
+                key.in_flight = states.start_task(self._load_tables(key, read))
+            else:
+                key.end_load(read)
+
+    async def _load_tables(self, key: StoredKey, read: ReadRows) -> None:
+        """Read the entries of a key's `StoredDict`s, which holds up no other key."""
+        await asyncio.sleep(0)  # An eager task must not end before it is in `in_flight`.
+        tables = {}
+        try:
+            _, stored = read.decode(key.name, self._states.connection)
+            for link in find_links(stored.data).values():
+                is_small = link.byte_count <= _SHARED_TABLE_BYTES
+                read_page = partial(self._read_page, read.heads[0], is_small)
+                if link.size:
+                    tables[link.table_id] = await read_table(read_page, key.name, link)
+        except _Overtaken:
+            key.in_flight = None
+            self.add(key)
+        except Exception as error:  # noqa: BLE001  # The callers get it.
+            key.in_flight = None
+            key.close(error)
+        else:
+            key.in_flight = None
+            key.end_load(read, tables)
+
+    async def _read_page(self, head: Row, is_small: bool, page: Range) -> Sequence[Row]:
+        states = self._states
+        ranges = [keys.only(head.key), page]
+        async with states.connection.time_limit():
+            reading = states.reads.read(*ranges) if is_small else states.connection.read(ranges)
+            heads, rows = (await reading).rows
+        if not heads or heads[0].stamp != head.stamp:
+            raise _Overtaken
+        return rows

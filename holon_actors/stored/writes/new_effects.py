@@ -1,0 +1,137 @@
+"""Collects the *effects* of a stored actor's code: its messages, jobs and events.
+
+Nothing takes effect before the next checkpoint, so a failed handler leaves no trace. Values are
+serialized at once, so that an error names the line that caused it, and so that the handler may
+continue to change them.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.persistence.codec import values
+from holon_actors.persistence.rows import SEED_BYTES, JobSpan, Name, Seeds
+from holon_actors.persistence.submits.new_jobs import (
+    NewJob,
+    check_flow_name,
+    check_id,
+    flow_and_name,
+    make_key_tag,
+    new_job,
+)
+from holon_actors.typed_values.setting_checks import require
+
+# The effects of one turn have to fit into one commit, behind those of earlier turns.
+EFFECTS_BYTES_MAX = 512 << 20
+_ROW_BYTES = 200  # An effect takes about this much beside its own bytes.
+
+
+class NewMessage(NamedTuple):
+    """A message, and the version that the recipient's class has in this process."""
+
+    to: Name
+    data: bytes
+    version: int
+    trace: list[str] | None = None  # The effects of one checkpoint may come from several traces.
+    seed: bytes = b""
+
+
+class NewReminder(NamedTuple):
+    """A reminder that is due after `after_s`, or else `at` a time."""
+
+    data: bytes
+    after_s: float | None
+    at: float | None
+    every_s: float | None
+
+
+def make_reminder(
+    name: str, message: object, after: Duration | None, at: datetime | None, every: Duration | None
+) -> NewReminder:
+    """Check the arguments of `remind`. Raises `ConfigError` and `CodecError`."""
+    check_id("remind(name)", name)
+    if after is None and at is None and every is None:
+        raise ConfigError(f"remind({name!r}) needs a time: give after=, at= or every=")
+    if after is not None and at is not None:
+        raise ConfigError(f"remind({name!r}): give either after= or at=, not both")
+    every_s = None if every is None else seconds_of("remind(every)", every)
+    after_s = every_s if after is None else seconds_of("remind(after)", after, zero=True)
+    if at is not None:
+        unchecked: object = at
+        is_aware = isinstance(unchecked, datetime) and unchecked.utcoffset() is not None
+        require("remind(at)", at, is_aware, "a datetime with a time zone")
+        after_s = None
+    timestamp = None if at is None else at.timestamp()
+    return NewReminder(values.dump_command(message), after_s, timestamp, every_s)
+
+
+@dataclass(slots=True, eq=False, repr=False)
+class Effects:
+    """The effects since a checkpoint. `name_of` returns the name under which an engine has a
+    flow.
+    """
+
+    entity: Name
+    _rng: random.Random
+    _name_of: Callable[[object], str | None]
+    is_of_entity: bool  # The recipients get an `EntityRef` as the sender.
+    messages: list[NewMessage] = field(default_factory=list)
+    jobs: list[NewJob] = field(default_factory=list)
+    events: list[bytes] = field(default_factory=list)
+    seeds: Seeds | None = None  # The turn of an ask has none, and draws random bytes.
+    size: int = 0  # The bytes of the messages, jobs and events.
+
+    def send(self, to: Name, message: object, version: int, trace: list[str] | None = None) -> None:
+        """See `StoredActor.send`."""
+        data = values.dump_command(message)
+        self._count(len(data))
+        seed = b"" if self.seeds is None else self.seeds.derive_next("send", *to)
+        self.messages.append(NewMessage(to, data, version, trace, seed))
+
+    def emit(self, event: object) -> None:
+        """See `StoredActor.emit`."""
+        data = values.dump_for_callers(event, any_class=True)
+        self._count(len(data))
+        self.events.append(data)
+
+    def make_seed(self, *purpose: str) -> bytes:
+        """Return bytes that no other job or reminder has. See `rows.seeds`."""
+        if self.seeds is None:
+            return self._rng.randbytes(SEED_BYTES)
+        return self.seeds.derive_next(*purpose)
+
+    def submit(self, flow: Any, data: Any, job_id: str | None, *, notify: bool) -> str:
+        """See `StoredActor.submit`."""
+        if job_id is not None:
+            check_id("submit(id)", job_id)
+        _, flow_name = flow_and_name(flow, self._name_of(flow))
+        check_flow_name("submit(flow)", flow_name)
+        if job_id is None:
+            job_id = self.make_seed("submit", flow_name).hex()
+        if self.seeds is None:
+            nonce = self._rng.randbytes(SEED_BYTES)
+        else:
+            nonce = self.seeds.derive("job", flow_name, job_id)
+        job = new_job(job_id, nonce, flow, data, name=self._name_of(flow))
+        self._count(len(job.given.value))
+        job.head.note_submitting_key(self.entity, make_key_tag(*self.entity), notifies=notify)
+        if notify and job.head.span is not None and job.given.trace is not None:
+            state, baggage = job.given.trace[1:3]
+            job.head.span = [*JobSpan.of(job.head.span)._replace(state=state, baggage=baggage)]
+        self.jobs.append(job)
+        return job_id
+
+    def _count(self, value_bytes: int) -> None:
+        size = self.size + value_bytes + _ROW_BYTES
+        if size > EFFECTS_BYTES_MAX:
+            raise values.ValueTooLarge(
+                f"{self.entity.type} {self.entity.key!r}: the messages, jobs and events of one"
+                " handler exceed 512 MB; send a name in place of the content, or send in parts"
+            )
+        self.size = size
