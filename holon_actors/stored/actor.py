@@ -339,7 +339,7 @@ class StoredActor(Actor, Generic[S]):
         message = self._cell.open_current("stash")[0]
         guard = self._holon_guard
         if guard is not None and guard.work_turn is not None and guard.is_work(message):
-            guard.work_turn.is_stashed = True
+            guard.work_turn.note_stash()
             return
         if guard is not None and guard.id_turn is not None and message is guard.id_turn.ask.message:
             guard.id_turn.prepare_stash()

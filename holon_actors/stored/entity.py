@@ -32,11 +32,12 @@ _RESERVED_NAMES = {*_HOOKS, *_MEMBERS, "remind", "cancel_reminder"}
 class Entity(StoredActor[S], raises=Exception):
     """A `StoredActor` for which each handler is a fresh start. Only an engine can host it.
 
-    - Each exception is an answer, and keeps its class as that of a job does. It undoes the
+    - Each exception is an answer, and the caller gets it with its class. It undoes the
       handler's changes, and the next message gets a new instance, without a line in the log.
     - The constructor takes no key, and a context variable lasts for one handler.
+    - What `started` changes is stored with the first handler that succeeds.
     - `delete` takes effect at the end of the handler.
-    - Its references and each `sender` are `EntityRef`s. A reminder has the entity itself as that.
+    - Its references and each `sender` are `EntityRef`s. The `sender` of a reminder is the entity.
     - Its ids last for the `retention` of its engine.
 
     Example:
@@ -128,12 +129,13 @@ class Entity(StoredActor[S], raises=Exception):
         """Ask another entity, which gets this one as its `sender`. That is not undone if this
         handler fails, and is repeated if this handler is. See `EntityRef.ask`.
         """
-        from holon_actors.stored.callers.entity_asks import ask_entity  # noqa: PLC0415  # as there
+        # Imported here, as a program may define entities and call none.
+        from holon_actors.stored.callers.entity_asks import ask_entity  # noqa: PLC0415
 
         require("ask(ref)", ref, isinstance(ref, EntityRef), "a reference to an entity")
         return ask_entity(ref, message, timeout, id, [self._holon_stored_name, self.key])
 
-    # --- for the host ---
+    # --- for the host, whose `Instance` of this object is `_holon_guard` ---
 
     def _holon_wrap(self, handler: Handler) -> Handler:
         if self._has_started_hook:
@@ -184,6 +186,7 @@ def _to_entity_ref(ref: Any) -> EntityRef:
 def _call_in_own_context(hook: Callable[[], Any]) -> Any:
     context = copy_context()
     result = context.run(hook)
+    # The kernel needs a coroutine, and so does `steps_in`, which runs each step in the context.
     return _wait(steps_in(context, _wait(result))) if isawaitable(result) else result
 
 

@@ -6,6 +6,7 @@ because it was *bound* to one, or through a context variable, and passes each ca
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from dataclasses import dataclass
 from functools import cache
@@ -184,7 +185,7 @@ def refs_in(value: Any) -> Iterator[EntityRef]:
             yield value
         elif isinstance(value, dict):
             pending += [*value, *value.values()]
-        elif isinstance(value, list | tuple | set | frozenset):
+        elif isinstance(value, list | tuple | set | frozenset | deque):
             pending += value
         else:
             names = getattr(value, "__dataclass_fields__", None) or getattr(value, "__dict__", ())

@@ -128,15 +128,15 @@ async def follow_sends(ref: KeyRef, message: object, timeout: Any) -> Any:
     if sent is None:
         if not is_recent:
             return timeout
-        return await await_sends(ref, math.inf, message, timeout, is_brief=True)
+        return await _await_sends(ref, math.inf, message, timeout, is_brief=True)
     count = sent.count
-    timeout = await await_sends(ref, sent.until, message, timeout)
+    timeout = await _await_sends(ref, sent.until, message, timeout)
     if sent.count == count and len(sent.followed) < _REMEMBERED_MAX:
         sent.followed.add((recipient, id(ref._router)))
     return timeout
 
 
-async def await_sends(
+async def _await_sends(
     ref: KeyRef, until: float, message: object, timeout: Any, *, is_brief: bool = False
 ) -> Any:
     """Like `follow_sends`, for the stored messages up to a time. Raises as the ask itself would."""

@@ -1,4 +1,8 @@
-"""The caller's end of `EntityRef.ask`. `encoded_turn` is the host's."""
+"""The caller's end of `EntityRef.ask`. `turns/encoded_turn` is the host's.
+
+An ask without an id counts once through a *token*: a random key for the row in which the host
+stores its reply, if the handler has changed anything.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,7 @@ from typing import Any
 from holon_actors.actors.errors import AskDeadlock, AskTimeout, NodeUnreachable
 from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id
 from holon_actors.actors.keyed.router import KeyRef
-from holon_actors.actors.keyed.send_order import await_sends
+from holon_actors.actors.keyed.send_order import begin_send
 from holon_actors.actors.keyed.stored_messages import AskWithId, EncodedAsk
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.probe import Recorder, active_probe
@@ -88,7 +92,7 @@ class _EntityAsk:
         self._target = calls.bind_entity(self._ref._name)
 
     async def run_in_step(self, _class_name: str) -> Any:
-        calls = get_calls()
+        calls = get_calls(self._ref._engine)
         self._prepare(calls)
         try:
             reply = await calls.ask_in_step(self._target, self._encoded, self._timeout_s, self._id)
@@ -98,36 +102,41 @@ class _EntityAsk:
 
     async def run(self, calls: Calls) -> Any:
         asking = find_running_instance()
-        if asking is not None and asking.key.name == self._ref._name:
+        if (
+            asking is not None
+            and asking.key.name == self._ref._name
+            and asking.waits_for_this_code()
+        ):
             raise self._explain_deadlock()
         self._prepare(calls)
         target = self._target
-        if target._router.routes[target._shard] is None:
+        has_route = target._router.routes[target._shard] is not None
+        if not has_route:
             await self._check_hosted(calls)
         if self._id is None:
             connection = calls.caller.connection
             if not connection.knows_clock:
                 async with connection.time_limit():
-                    await connection.read([])
+                    await connection.read([])  # Each read shows the store's time.
             expires_at = connection.in_seconds(min(self._timeout_s + _TOKEN_S, _TOKEN_MAX_S))
-            self._encoded.token = entity_layouts.mark_until(
-                expires_at, connection.new_row_version()
-            )
+            row_version = connection.new_row_version()
+            self._encoded.token = entity_layouts.mark_until(expires_at, row_version)
         request = AskWithId(self._id or _NO_ID, self._encoded)
+        sent_at = 0.0 if asking is None else await self._follow_sends_of(asking)
         try:
-            timeout_s = self._timeout_s
-            if asking is not None:
-                timeout_s = await self._follow_sends_of(asking, timeout_s)
-            reply = await ask_with_id(target, request, timeout_s, None, self._waits_out)
+            reply = await ask_with_id(target, request, self._timeout_s, None, self._plan_repeat)
         except AskTimeout as error:
             raise self._explain_timeout(error) from None
         except NodeUnreachable:
             if target._router.is_closed:
                 raise self._explain_no_host() from None
             raise
+        if asking is not None and sent_at:
+            asking.note_followed(self._ref._name, sent_at)
         return self._read_reply(calls, reply)
 
-    def _waits_out(self, error: Exception) -> bool:
+    def _plan_repeat(self, error: Exception) -> bool:
+        """Note that an attempt has failed, and return whether a further one is of use."""
         self._encoded.is_repeated = True
         is_temporary = isinstance(error, (*INTERRUPTIONS, StoreUnavailable))
         return is_temporary and not self._target._router.is_closed
@@ -136,21 +145,24 @@ class _EntityAsk:
         if not await calls.has_host(self._target._router.name):
             raise self._explain_no_host()
 
-    async def _follow_sends_of(self, asking: Instance, timeout_s: float) -> float:
-        """Let the ask come after the messages that earlier handlers of its entity have sent."""
+    async def _follow_sends_of(self, asking: Instance) -> float:
+        """Let the ask come after the messages that earlier handlers of its entity have sent.
+
+        Return the time of the last one, or 0 if the ask need not wait.
+        """
         sent_at = asking.key.writes.rows.head.sent_at
-        name = self._ref._name
-        if not sent_at or asking.has_followed(name, sent_at):
-            return timeout_s
+        if not sent_at or asking.has_followed(self._ref._name, sent_at):
+            return 0.0
         await asking.wait_for_earlier_turns()
-        left_s: float = await await_sends(self._target, sent_at, self._encoded, timeout_s)
-        asking.note_followed(name, sent_at)
-        return left_s
+        end_send = begin_send((self._target._router.name, self._ref.key))
+        end_send(sent_at)  # They now count as sends of the running task.
+        return sent_at
 
     def _read_reply(self, calls: Calls, reply: bytes | list[bytes]) -> Any:
-        if isinstance(reply, list):
+        if isinstance(reply, list):  # The handler has raised.
             raise load_error(reply[0])
-        return load_with_refs(reply, calls.engine, by_name=not self._ref._version)
+        is_from_name = not self._ref._version  # Only a reference from a class has a version.
+        return load_with_refs(reply, calls.engine, by_name=is_from_name)
 
     def _explain_no_host(self) -> Exception:
         text = f"no running engine hosts the entity type {self._ref.type!r}"

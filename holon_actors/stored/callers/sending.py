@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from typing import Any, cast
 
 from holon_actors.actors.kernel.asks.loop_asks import start_on_system_loop
@@ -32,9 +33,8 @@ from holon_actors.stored.inbox.messages import digest_of, reused
 from holon_actors.telemetry.application_spans import innermost_span
 from holon_actors.util.current_engine import current_engine
 
-_DEFAULT_RETENTION_S = (
-    7 * 86_400.0
-)  # With this, the recipient's class decides how long an id lasts.
+# With this, the recipient's class decides how long an id lasts.
+_DEFAULT_RETENTION_S = 7 * 86_400.0
 
 
 def send_to_stored_ref(
@@ -90,12 +90,13 @@ def send_through_engine(
 ) -> Coroutine[Any, Any, None]:
     """See `StoredRef.send`, for a reference that uses an engine."""
     send = _Send(ref, message, send_id)
+    engine = ref._engine if isinstance(ref, EntityRef) else cast("UnboundRef", ref).own_engine
     recorder = active_probe.get()
     if connection is None and isinstance(recorder, Recorder):
         step_ref = EntityRef(*send.name)
         name = f"{step_ref.type}.send"
-        return send.run(lambda: recorder.step_for_key(name, step_ref, message, send.store_in_step))
-    engine = ref._engine if isinstance(ref, EntityRef) else cast("UnboundRef", ref).own_engine
+        store = partial(send.store_in_step, engine)
+        return send.run(lambda: recorder.step_for_key(name, step_ref, message, store))
     calls = get_calls(engine)
     if connection is not None and calls.caller.driver is None:
         return send.stage(calls, connection)
@@ -161,11 +162,11 @@ class _Send:
         async with connection.time_limit(self._id):
             await self._write(connection, self._id, self._describe_use(), retention_s)
 
-    async def store_in_step(self, class_name: str) -> None:
+    async def store_in_step(self, engine: object, class_name: str) -> None:
         """Like `store`, for the running step, which waits for the store without a limit."""
         step = current_step.get()
         assert step is not None
-        caller = get_calls().caller
+        caller = get_calls(engine).caller
         used = self._describe_use(step.job_id)
         if self._id is None:
             # No other message can have this id, and a deploy may change the other digests.

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from holon_actors.persistence.rows import (
+    FULL_WRITE_BYTES,
     RETRY_DELAYS_S,
     EntityHead,
     FailedWork,
@@ -26,6 +27,7 @@ from holon_actors.persistence.rows import (
     Stored,
     Submitted,
     Work,
+    keys,
     pack,
 )
 from holon_actors.storage.store import Write
@@ -110,6 +112,41 @@ class KeyRows(KeyBuffer):
             self._indexed = dict(self._indexed)
             self._indexed.pop(self.name.deleted_key, None)
         return super().write(permit)
+
+    def take_sent_notes(self) -> WriteNotes | None:
+        """Return the notes of the write in flight, once."""
+        notes = self.sent_notes
+        self.sent_notes = None
+        return notes
+
+    def note_other_rows(self) -> None:
+        """Note that the key uses further rows than those of its state."""
+        self.has_other_rows = True
+
+    def put_entries(
+        self, table_id: int, rows: Iterable[tuple[int, bytes | None]], count_max: int, size_max: int
+    ) -> None:
+        """Put or delete rows of a table, by their numbers. They are slower to write than their
+        bytes suggest, so `count_max` of them fill a write, and so do `size_max` bytes.
+        """
+        prefix = self.name.entries(table_id)
+        count = size = 0
+        for number, row in rows:
+            row_key = prefix + keys.number(number)
+            if row_key not in self._rows:
+                count += 1
+                size += len(row or b"")
+            self.put(row_key, row)
+        self.has_other_rows = True
+        self.unwritten_bytes += int(max(count / count_max, size / size_max) * FULL_WRITE_BYTES)
+
+    def touch(self) -> None:
+        """Have the head written, although it has not changed."""
+        self.is_changed = True
+
+    def end_erasure(self) -> None:
+        """Note that the store has nothing left to erase."""
+        self.must_erase = False
 
     def _index_ownerless_head(self) -> dict[bytes, bytes]:
         return {self.name.deleted_key: pack(self.head.key, self._now())}

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
-from holon_actors.persistence.rows import FULL_WRITE_BYTES, entity_layouts, keys, pack, unpack
+from holon_actors.persistence.rows import entity_layouts, pack, unpack
 from holon_actors.stored.core.rows import KeyRows
 
 # One checkpoint changes at most so much. The mailbox waits while as much is unsent.
@@ -54,6 +54,10 @@ class KeyTables:
         self.linked = stored
         self._stored = stored  # The store has these after the next write.
 
+    def link(self, linked: dict[int, Table]) -> None:
+        """Note the tables that the state of a new checkpoint links."""
+        self.linked = linked
+
     def change(self, rows: KeyRows, table: Table, changed: Mapping[int, bytes | None]) -> None:
         """Write the rows that have changed in a table, by their numbers. None deletes one."""
         if table.id in self._stored:
@@ -73,18 +77,7 @@ class KeyTables:
 
 
 def _put(rows: KeyRows, table: Table, changed: Iterable[tuple[int, bytes | None]]) -> None:
-    prefix = rows.name.entries(table.id)
-    count = size = 0
-    for number, row in changed:
-        row_key = prefix + keys.number(number)
-        if not rows.is_changed_since_write(row_key):
-            count += 1
-            size += len(row or b"")
-        rows.put(row_key, row)
-    rows.has_other_rows = True
-    # Entries are slower to write than their bytes suggest, so they fill a write sooner.
-    share = max(count / CHANGED_ENTRIES_MAX, size / CHANGED_BYTES_MAX)
-    rows.unwritten_bytes += int(share * FULL_WRITE_BYTES)
+    rows.put_entries(table.id, changed, CHANGED_ENTRIES_MAX, CHANGED_BYTES_MAX)
 
 
 def _drop(rows: KeyRows, table: Table) -> None:

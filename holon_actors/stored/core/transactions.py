@@ -24,7 +24,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 
-from holon_actors.persistence.rows import Reminder
+from holon_actors.persistence.rows import Reminder, Seeds
 from holon_actors.stored.core.writes import KeyWrites, Release
 
 if TYPE_CHECKING:
@@ -72,6 +72,22 @@ class Shell(Protocol):
         """Report that changes are dropped, as the state cannot be serialized."""
 
 
+class StrictTurn(Protocol):
+    """The turn of an ask with an id, a reminder or a stored message."""
+
+    @property
+    def on_checkpoint(self) -> Callable[[], None] | None:
+        """What adds the turn's own rows to a checkpoint, if it has any left to add."""
+
+    @property
+    def keeps_default(self) -> bool:
+        """True if those rows also need a state in the store that equals the default."""
+
+    @property
+    def seeds(self) -> Seeds | None:
+        """What the turn derives its random values from, if a repetition needs the same."""
+
+
 class Step(NamedTuple):
     """A running step of a concurrent method or a stream."""
 
@@ -84,6 +100,7 @@ class Transactions:
     """The turns, steps and outputs of one actor object."""
 
     __slots__ = (
+        "_awaits_first_turn",
         "_cause",
         "_deleted_data",
         "_ends_with_failure",
@@ -103,10 +120,9 @@ class Transactions:
         "error",
         "is_strict",
         "is_turn_open",
-        "keeps_default",
-        "on_checkpoint",
         "saves_behind",
         "staged",
+        "strict_turn",
     )
 
     def __init__(
@@ -116,9 +132,10 @@ class Transactions:
         *,
         saves_behind: bool,
         keep_events: int | None,
-        ends_with_failure: bool,
+        is_entity: bool,
     ) -> None:
-        self._ends_with_failure = ends_with_failure  # Even one without changes discards the object.
+        self._ends_with_failure = is_entity  # Even a failure without changes discards the object.
+        self._awaits_first_turn = is_entity  # What `started` has changed is a part of that turn.
         self.saves_behind = saves_behind  # The class has `save_every`.
         self.is_strict = not saves_behind  # Outputs wait, and a failure undoes its changes.
         self.is_turn_open = False
@@ -130,9 +147,7 @@ class Transactions:
         # After a `delete` that concerns the history: how many staged events came before it.
         self._erased_count: int | None = None
         self._staged_count = 0
-        # A strict turn sets this to add its own rows to its checkpoints.
-        self.on_checkpoint: Callable[[], None] | None = None
-        self.keeps_default = True  # Such a turn also stores a state that equals the default.
+        self.strict_turn: StrictTurn | None = None  # This is set while such a turn is open.
         self._keep_events = keep_events
         self._shell = shell
         self._writes = writes
@@ -150,7 +165,7 @@ class Transactions:
 
     def begin_turn(self) -> None:
         """Open a turn. Earlier changes get their checkpoint first, so that it cannot undo them."""
-        if self._is_dirty and not self._is_lazy:
+        if self._is_dirty and not (self._is_lazy or self._awaits_first_turn):
             self._checkpoint_or_drop()
         self.is_turn_open = True
         self._is_deleting = False
@@ -175,23 +190,23 @@ class Transactions:
         if self._is_checkpoint_due or self._uncovered:
             self._shell.flush_soon()
 
-    def begin_strict_turn(self) -> None:
+    def begin_strict_turn(self, turn: StrictTurn) -> None:
         """Open a strict turn, which directly follows a checkpoint."""
         self.is_strict = True
         self.is_turn_open = True
-        self.keeps_default = True
+        self.strict_turn = turn
         self._is_deleting = False
 
     def end_strict_turn(self) -> None:
         """End that turn with a checkpoint. It stays open if that raises."""
         self.checkpoint()
-        self.on_checkpoint = None
+        self.strict_turn = None
         self.is_turn_open = False
         self.is_strict = not self.saves_behind
 
     def fail_strict_turn(self, message: Any, error: BaseException) -> None:
         """End a strict turn whose handler has raised."""
-        self.on_checkpoint = None
+        self.strict_turn = None
         self.fail_turn(message, error)
         self.is_strict = not self.saves_behind
 
@@ -387,6 +402,7 @@ class Transactions:
         if self.error is None:
             data = self._shell.dump()
             writes = self._writes
+            turn = self.strict_turn if self.is_turn_open else None
             if writes.tables is not None:
                 self._shell.apply_entries()
             if data == self._deleted_data:
@@ -395,19 +411,19 @@ class Transactions:
                 writes.set_state(data)
             elif (self._staged_count or self._is_shown) and not self._is_deleting:
                 writes.keep_state(unless_deleted=False)
-            elif self.on_checkpoint is not None and self.is_turn_open and self.keeps_default:
+            elif turn is not None and turn.on_checkpoint is not None and turn.keeps_default:
                 writes.keep_state(unless_deleted=True)
             if self._deleted_data is not None:
                 self._deleted_data = None
                 self._shell.erase()
-            if self.on_checkpoint is not None and self.is_turn_open:
-                self.on_checkpoint()
+            if turn is not None and turn.on_checkpoint is not None:
+                turn.on_checkpoint()
             if self._staged_count:
                 self._apply_staged()
             if writes.rows.is_changed or writes.rows.must_erase:
                 self.change_count += 1
                 self._shell.write()
-        self._is_dirty = self._is_checkpoint_due = self._is_shown = False
+        self._is_dirty = self._is_checkpoint_due = self._is_shown = self._awaits_first_turn = False
         if self._uncovered is not None:
             self._pass_on_uncovered()
 
@@ -424,6 +440,8 @@ class Transactions:
     def flush(self, *, even_if_clean: bool = False) -> None:
         """Make a checkpoint of what may have changed: now, or at the end of the open turn."""
         if not (self._is_dirty or self._uncovered or even_if_clean):
+            return
+        if self._awaits_first_turn and not (self._uncovered or self._staged_count):
             return
         if not self.is_turn_open:
             self._checkpoint_or_drop()
@@ -443,7 +461,7 @@ class Transactions:
         try:
             self.checkpoint()
         except Exception as error:  # noqa: BLE001  # No handler is there to get it.
-            self._writes.was_unstorable = True
+            self._writes.note_unstorable()
             self._shell.report_unstorable(error)
             self._shell.restart(None, error)
             self.discard(error)

@@ -57,6 +57,12 @@ class WakeAttempts:
         backoff_s = min(_FIRST_BACKOFF_S * 2 ** min(failures, _DOUBLINGS_MAX), _BACKOFF_MAX_S)
         self._attempts[row_key] = _Attempt(failures + 1, now + backoff_s)
 
+    def find_next_retry(self, now: float) -> float:
+        """Return the next time at which the backoff of a failed wake ends, or infinity."""
+        attempts = list(self._attempts.values())  # A test asks from another thread.
+        times = (attempt.next_at for attempt in attempts if attempt.failures)
+        return min((time for time in times if time > now), default=math.inf)
+
     def list_rows(self) -> set[bytes]:
         """Return the keys of all rows that are remembered."""
         return set(self._attempts)

@@ -51,16 +51,24 @@ class KeyWrites:
     )
 
     def __init__(
-        self, rows: KeyRows, stored: StoredState, data: bytes, version: int, permit: bytes
+        self,
+        rows: KeyRows,
+        stored: StoredState,
+        data: bytes,
+        version: int,
+        permit: bytes,
+        *,
+        tables: KeyTables | None = None,
+        has_generated_default: bool = False,
     ) -> None:
         self.rows = rows
-        self.tables: KeyTables | None = None  # Only a key with a `StoredDict` has these.
+        self.tables = tables  # Only a key with a `StoredDict` has these.
         self.data = data  # The state as of the last checkpoint.
         self.is_in_flight = False
         self.error: BaseException | None = None  # Why the key writes nothing more.
         self.was_unstorable = False  # From then on, `save_every` makes a checkpoint of each turn.
         # `data` has a default that the store lacks, and that the next load would not give again.
-        self.has_generated_default = False
+        self.has_generated_default = has_generated_default
         self._version = version
         self._permit = permit
         # The version and the bytes in the store, in the write in flight, and in the next write.
@@ -81,6 +89,14 @@ class KeyWrites:
         """Return how many replies, errors and items wait for the store."""
         count = len(self._outputs or ()) + len(self._next_outputs or ())
         return count - self._notes - self._next_notes
+
+    def note_unstorable(self) -> None:
+        """Note that the state could not be serialized."""
+        self.was_unstorable = True
+
+    def note_reloaded(self, data: bytes) -> None:
+        """Note the bytes that the state of the last checkpoint has in a new actor object."""
+        self.data = data
 
     def keep_state(self, *, unless_deleted: bool) -> None:
         """Have the store get `data` if it lacks that, so that no later default replaces it."""
@@ -149,13 +165,14 @@ class KeyWrites:
 
     def end_erasure(self) -> None:
         """Note that the store has nothing left to erase. `advance` has to follow."""
-        self.is_in_flight = self.rows.must_erase = False
+        self.is_in_flight = False
+        self.rows.end_erasure()
 
     def note_applied(self) -> None:
         """Note that the store has applied the write in flight. `advance` has to follow."""
         self.is_in_flight = False
         self._stored = self._in_flight
-        self.rows.sent = None
+        self.rows.sent = None  # A method would cost each write a call.
 
     def is_based_on(self, stored: StoredState) -> bool:
         """Return whether the store has the state that the write in flight was to replace."""

@@ -3,6 +3,9 @@
 The engine is a client of their hosts, unless its own actor system is one. In a durable function an
 ask or a send is a *step*, whose result is recorded. It has the step's idempotency key as its id, so
 it counts once, however often the step runs.
+
+A caller that is no member of a cluster reaches the hosts over *lanes*, which keep the order of its
+messages. A running step holds one of its engine's *slots*, which limit the steps at one time.
 """
 
 from __future__ import annotations
@@ -87,7 +90,7 @@ class Caller(Protocol):
 
 
 class Calls:
-    """The calls of one engine. The references in replies and events are bound to `engine`."""
+    """The calls of one engine. Each `EntityRef` in a reply or an event is bound to `engine`."""
 
     def __init__(self, engine: object, caller: Caller) -> None:
         self.engine = engine
@@ -101,7 +104,11 @@ class Calls:
     # --- finding the host ---
 
     def bind(self, cls: type[Actor] | str, key: str) -> KeyRef:
-        """Return the reference for a call that is no step. Raises `ConfigError`."""
+        """Return the reference for a call that is no step. Raises `ConfigError`.
+
+        It uses the first of these that exists: the host in an open test, a system here that reaches
+        the name by itself, lanes from the engine's system, or a client of the engine's own.
+        """
         name = cls if isinstance(cls, str) else check_name("ref", cls)
         if isinstance(active_probe.get(), Recorder):
             raise ConfigError(
@@ -150,7 +157,7 @@ class Calls:
         return self._client
 
     async def has_host(self, name: str) -> bool:
-        """Return False if the store lists no host of a name, and is available."""
+        """Return True if the store lists a host of a name, or is unavailable."""
         driver = self.caller.driver
         if driver is not None:
             return driver.hosts.find_system(name) is not None
@@ -181,11 +188,11 @@ class Calls:
         checked = self._host_checks.get(name)
         if checked is not None and now < checked.until:
             return
-        was_reported = checked is not None and not checked.has_host
-        self._host_checks[name] = _HostCheck(now + _HOST_CHECK_S, not was_reported)
+        had_host = checked is None or checked.has_host
+        self._host_checks[name] = _HostCheck(now + _HOST_CHECK_S, had_host)
         has_host = await self.has_host(name)
         self._host_checks[name] = _HostCheck(now + _HOST_CHECK_S, has_host)
-        if not (has_host or was_reported):
+        if had_host and not has_host:
             _logger.warning(
                 "no running engine hosts the entity type %r, so its messages wait in the store:"
                 " start `holon worker` with its file",
@@ -211,16 +218,18 @@ class Calls:
     def ask_in_step(
         self, ref: KeyRef, message: object, timeout: Duration | None, ask_id: str | None
     ) -> Awaitable[Any]:
-        """Ask for the running step, and wait wherever a stored message would."""
+        """Ask for the running step, and wait for a host, the store or a deploy."""
         step = current_step.get()
         assert step is not None
         assert step.key is not None
+        # The seed gives a repeated handler the same job ids. The user's id may be used again later.
         request = AskWithId(step.key, message, step.job_id, seed=step.key)
         if ask_id is not None:
             request = AskWithId(ask_id, message, step.job_id)
         waits_out = _Patience(ref, step.job_id).waits_out
         timeout = math.inf if timeout is None else timeout
-        return self.caller.without_slot(ask_with_id(ref, request, timeout, None, waits_out))
+        asking = ask_with_id(ref, request, timeout, None, waits_out)
+        return get_calls().caller.without_slot(asking)  # The step may be of another engine.
 
     # --- histories ---
 
@@ -273,7 +282,7 @@ class _HostCheck(NamedTuple):
 
 
 class _Patience:
-    """Lets the ask of one step wait wherever a stored message would."""
+    """Lets the ask of one step wait for a host, the store or a deploy."""
 
     def __init__(self, ref: KeyRef, job_id: str) -> None:
         self._ref = ref

@@ -69,6 +69,11 @@ class DrivenHosts:
             await _run_on(states.system.loop, _poll(states))
         return Idle(math.inf, timers=[entity_layouts.timers(s.codec.name) for s in running])
 
+    def find_next_retry(self) -> float:
+        """Return in how many seconds a key that could not start is tried again, or infinity."""
+        waits = (states.waker.find_next_retry() for states in self._list_running())
+        return min(waits, default=math.inf)
+
     @property
     def is_busy(self) -> bool:
         """True while a key starts, runs an ordinary handler, saves or stops."""

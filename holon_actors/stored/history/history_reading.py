@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Iterator
-from typing import Any
+from typing import Any, cast
 
 from holon_actors.actors.errors import ActorStopped, AskTimeout, MailboxFull, NodeUnreachable
 from holon_actors.actors.kernel.asks.loop_asks import start_on_system_loop
@@ -224,8 +224,4 @@ class _Followers:
 
 
 def _open_followers(ref: KeyRef) -> _Followers:
-    router = ref._router
-    followers = router.followers
-    if not isinstance(followers, _Followers):
-        followers = router.followers = _Followers()
-    return followers
+    return cast("_Followers", ref._router.open_followers(_Followers))

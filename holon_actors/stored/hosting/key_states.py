@@ -107,6 +107,14 @@ class StoredStates:
         if self.test_hosts is not None:
             self.test_hosts.add(self)
 
+    def count_in_outage(self, size: int) -> None:
+        """Count the bytes of an effect that has to wait in memory, as the store has failed."""
+        self.outage_bytes += size
+
+    def end_outage(self) -> None:
+        """Note that the store is available."""
+        self.outage_bytes = 0
+
     def _open_store(self) -> SharedStore:
         """Return the store of another name on this host if that is the same, or else a new one."""
         address = self.host.hosting.store if self.test_hosts is None else self.test_hosts.store

@@ -2,7 +2,13 @@
 
 One wake runs one reminder, or stored messages for a short time. The next wake goes behind the
 actor's unread messages, so a backlog delays no ask for long. A wake gets its reply when the changes
-are stored. `core.rows` explains the search for a handler that kills the process.
+are stored.
+
+- A *wake* is a message of Holon's that has a key look for work. One with a *marker* says that the
+  inbox may have new messages, and a *nudge* is such a wake from their sender.
+- The *page* is the part of the inbox that is in memory.
+- A *suspect* is a key whose hosts keep crashing. It stores a *blame* for its work before it runs
+  that, and removes it afterwards. So the blames count the crashes during that work.
 """
 
 from __future__ import annotations
@@ -39,7 +45,7 @@ async def handle_wake(instance: Instance, handler: Handler, wake: Wake, reply: A
     if reply is not None:
         instance.cell.take_over_reply()
         if not wake.marker:
-            key.check_if_needless()
+            key.check_if_needless()  # Wakes that keep finding nothing show a restored store.
     try:
         if key.states.allows_work:
             await _WakeHandling(instance, handler).run(wake)
@@ -55,7 +61,7 @@ async def handle_wake(instance: Instance, handler: Handler, wake: Wake, reply: A
 async def handle_await_sends(
     instance: Instance, handler: Handler, request: AwaitSends, reply: Any
 ) -> None:
-    """Run stored messages as a nudge would, and reply whether the caller has to ask again."""
+    """Run stored messages as a nudge would, and reply None, or else a time to ask for again."""
     key = instance.key
     instance.cell.take_over_reply()
     now = key.states.connection.in_seconds(0)
@@ -110,11 +116,12 @@ class _WakeHandling:
             self._end_stash_if_over(wake)
         reader = self._key.note_wake(wake)
         if reader is None:
-            work = self._find_due()
+            work = self._checkpoint_and_find_due()
             if work is not None:
                 await self._run_work(work)
             return
-        # The start has posted its own wake. A further slice would only delay the first ask.
+        # The actor's start has posted a wake for the markers that came before it. To run work for
+        # each of those too would only delay the first ask.
         if not (wake.marker and reader.was_held(wake)):
             await reader.wait_for_read()
             await self._run_slice()
@@ -127,13 +134,13 @@ class _WakeHandling:
         stashed = instance.stashed
         assert stashed is not None
         if wake is stashed.wake:
-            instance.stashed = None
+            instance.end_stash()
         elif stashed.work.reminder is not None:
             return
         elif not self._key.writes.rows.is_current(stashed.work):
-            instance.stashed = None  # An operator has dropped it.
+            instance.end_stash()  # An operator has dropped it.
         elif self._key.states.clock() - stashed.since >= _STASH_S:
-            instance.stashed = None
+            instance.end_stash()
             text = "it was stashed for five minutes, and has held up all later stored messages"
             WorkTurn(instance, stashed.work).give_up(Rejected(text), attempts=1)
 
@@ -143,7 +150,7 @@ class _WakeHandling:
         states = self._key.states
         behaviour = cell.behaviour
         ends_at = states.clock() + _SLICE_S
-        work = self._find_due()
+        work = self._checkpoint_and_find_due()
         while work is not None:
             await self._run_work(work)
             now = states.clock()
@@ -152,7 +159,7 @@ class _WakeHandling:
             is_over |= self._key.writes.rows.unwritten_bytes >= FULL_WRITE_BYTES
             if is_over or cell.is_interrupted(behaviour) or not states.host.has_lease():
                 return
-            work = self._find_due()
+            work = self._checkpoint_and_find_due()
 
     async def _run_work(self, work: Work) -> None:
         rows = self._key.writes.rows
@@ -173,7 +180,7 @@ class _WakeHandling:
                 return
         await WorkTurn(self._instance, work).run(self._handler)
 
-    def _find_due(self) -> Work | None:
+    def _checkpoint_and_find_due(self) -> Work | None:
         """Make a checkpoint, whose changes may replace a reminder, and return the due work."""
         instance = self._instance
         transactions = instance.transactions
@@ -188,7 +195,7 @@ class _WakeHandling:
 
     def _is_still_due(self, work: Work) -> bool:
         """Return whether some work is still the next after a wait, in which other code may run."""
-        due = self._find_due()
+        due = self._checkpoint_and_find_due()
         return due is not None and due.key == work.key and self._key.writes.rows.is_current(work)
 
     def _knows_id(self, work: Work) -> bool:

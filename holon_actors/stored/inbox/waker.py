@@ -99,6 +99,11 @@ class Waker:
         await self._poll(ALL_SHARDS, 0.0)
         self._states.cleanup.start_if_due()
 
+    def find_next_retry(self) -> float:
+        """Return in how many seconds a key that could not start gets its next wake."""
+        now = self._states.clock()
+        return self._attempts.find_next_retry(now) - now
+
     async def _wake(self, key: str, wake: Wake) -> bool:
         """Send a wake, and return whether what it has done is stored."""
         self.open_wakes += 1
@@ -213,13 +218,13 @@ class Waker:
                 elif not row_key.startswith(self._markers):
                     due_at = keys.time_of(row_key[len(self._index) :])
                     reminder = max(reminder, Delay(now - due_at, key))
-                counts.latest_reminder = max(counts.latest_reminder, reminder)
-                counts.oldest_message = max(counts.oldest_message, message)
+                counts.set_delays(
+                    max(counts.latest_reminder, reminder), max(counts.oldest_message, message)
+                )
             if self._attempts.is_due(row_key, states.clock()):
                 await self._start_wake(row_key, key)
         if reports_delay:
-            counts.latest_reminder = reminder
-            counts.oldest_message = message
+            counts.set_delays(reminder, message)
         self._attempts.forget(vanished_rows)
 
     async def _scan(self, due_rows: Range) -> AsyncIterator[tuple[bytes, str, float | None]]:

@@ -11,7 +11,6 @@ import time
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from holon_transports.codec.stored import Carried
 from holon_transports.errors import CodecError
 
 from holon_actors.persistence.codec import values
@@ -123,7 +122,7 @@ class Recorder:
             links = self.dicts.links
         data = codec.dump(state, self._unknown, max_bytes=inf, links=links)
         if self.dicts is not None:
-            self.dicts.other_objects = codec.list_objects(state)
+            self.dicts.note_other_objects(codec.list_objects(state))
         # The state's attributes that are no fields, as of the last encoding.
         self._attributes = codec.attributes.values_in(state) if codec.attributes.exist else None
         return data
@@ -133,7 +132,7 @@ class Recorder:
         self._unknown = {}
         self._kept_tables = None
         if self.dicts is not None:
-            self.dicts.carried = Carried()
+            self.dicts.forget_carried()
         self.data = self._begin_with(self._actor.state)
         if self.dicts is not None:
             self._default_share = self.dicts.measure_staged()
@@ -166,7 +165,7 @@ class Recorder:
         if codec.attributes.exist:
             self._check_attributes(state, data)
         if dicts is not None and dicts.may_carry:
-            dicts.other_objects = codec.list_objects(state)
+            dicts.note_other_objects(codec.list_objects(state))
         if data != self.data:
             self.data = data
             self._reads = 0
@@ -218,7 +217,7 @@ class Recorder:
         """Stage the changed entries, and return the links."""
         other_objects = []
         if dicts.carried or type(self._unknown) is not dict:
-            dicts.may_carry = True
+            dicts.note_carrying()
             self._codec.check_dump(Loaded(state, {}))  # A cycle would have no end of objects.
             other_objects = self._codec.list_objects(state)
             self._unknown = self._codec.share_carried(other_objects, self._unknown, dicts.carried)

@@ -165,6 +165,18 @@ class StateDicts:
         # By the id of the dict: all that have been in the state since the last checkpoint.
         self._stagings: dict[int, _Staging] = {}
 
+    def note_other_objects(self, objects: list[Any]) -> None:
+        """Note the objects that the state's other fields have at an encoding."""
+        self.other_objects = objects
+
+    def note_carrying(self) -> None:
+        """Note that the state has stored fields that its classes lack."""
+        self.may_carry = True
+
+    def forget_carried(self) -> None:
+        """Note that `delete` has replaced the state."""
+        self.carried = Carried()
+
     def open_dict(self, codec: EntryCodec, link: Link) -> StoredDict[Any, Any]:
         """Return the dict for a link of the state that is being loaded."""
         table = self._tables.linked[link.table_id] if link.size else Table(_NO_TABLE)
@@ -298,7 +310,7 @@ class StateDicts:
             if table.id != _NO_TABLE:
                 linked[table.id] = table
         if linked != tables.linked:
-            tables.linked = linked
+            tables.link(linked)
         if len(self._stagings) > len(self._by_field):
             # A dict that has left the state gets a new table if it comes back.
             self._stagings = {id(staging.entries): staging for staging in self._by_field.values()}

@@ -82,7 +82,10 @@ def _open_effects(instance: Instance) -> Effects:
         is_of_entity = instance.actor._holon_is_entity
         effects = Effects(key.name, key.states.connection.rng, name_of, is_of_entity)
     # A step that passes the turn has a checkpoint without the position of the seeds.
-    effects.seeds = instance.seeds if transactions.is_turn_open else None
+    turn = transactions.strict_turn if transactions.is_turn_open else None
+    seeds = None if turn is None else turn.seeds
+    if seeds is not effects.seeds:
+        effects.use_seeds(seeds)
     return effects
 
 
@@ -99,7 +102,8 @@ def _check_room(instance: Instance, effects: Effects) -> None:
         raise StoreUnavailable(states.connection.store.name, reason)
     failure = states.connection.failure
     if failure is None:
-        states.outage_bytes = 0
+        if states.outage_bytes:
+            states.end_outage()
         return
     count = _count_events(instance, effects) + len(effects.messages) + len(effects.jobs)
     notes = instance.key.writes.rows.notes
@@ -113,7 +117,7 @@ def _check_room(instance: Instance, effects: Effects) -> None:
 def _stage(instance: Instance, effects: Effects, size: int | None) -> None:
     states = instance.key.states
     if size is not None and states.connection.failure is not None:
-        states.outage_bytes += size + _ROW_BYTES
+        states.count_in_outage(size + _ROW_BYTES)
     is_starting = instance.cell.state in (State.STARTING, State.RESTARTING)
     instance.transactions.stage_effects(effects, is_starting=is_starting)
     if is_starting:

@@ -52,7 +52,8 @@ class EncodedTurn(IdTurn):
         """See `IdTurn.handle`."""
         ask = self.ask
         key = self._instance.key
-        if not key.states.host.ownership.waits_for_callers:
+        is_shutdown_late = not key.states.host.ownership.waits_for_callers
+        if is_shutdown_late:
             # The shutdown would cut this handler off. The caller repeats the ask elsewhere.
             self._refuse(ActorStopped(key.address, STOPPED))
             return None
@@ -70,10 +71,14 @@ class EncodedTurn(IdTurn):
             handler = partial(span.call, handler)
         return super().handle(handler)
 
+    # --- see `IdTurn`, which has the part of an ask with an id ---
+
     def _is_use_known(self) -> bool:
+        """Return whether no read is needed to tell a duplicate. A first attempt has no row."""
         return not self._encoded.is_repeated if self._encoded.token else super()._is_use_known()
 
     async def _look_up(self) -> None:
+        """Read the row of the id or the token."""
         if not self._encoded.token:
             await super()._look_up()
             return
@@ -84,6 +89,7 @@ class EncodedTurn(IdTurn):
         self._token_use = UsedId.of(rows[0].value) if rows else None
 
     def _answer_if_duplicate(self) -> bool:
+        """Give the stored reply, and return True, if an earlier attempt has taken effect."""
         if not self._encoded.token:
             return super()._answer_if_duplicate()
         if self._token_use is not None:
@@ -91,18 +97,22 @@ class EncodedTurn(IdTurn):
         return self._token_use is not None
 
     def _load_reply(self, data: bytes) -> bytes:
+        """Return a stored reply as it is, since the caller decodes it."""
         return data
 
     def _copy_reply(self, _result: Any) -> bytes | None:
+        """Return the bytes of the handler's result, which share nothing with the state."""
         return self._reply_data
 
     def _store_id(self) -> None:
+        """Add the row of the id or the token to a checkpoint."""
         if not self._encoded.token:
             super()._store_id()
             return
         instance = self._instance
         writes = instance.key.writes
-        if writes.data is not self._data_before or instance.transactions.has_staged:
+        has_changed = writes.data is not self._data_before or instance.transactions.has_staged
+        if has_changed:
             reply = self._reply_data
             used = UsedId(b"", reply, None, True, is_interrupted=reply is None)
             writes.rows.put(self._encoded.token, used.packed())
@@ -112,6 +122,7 @@ class EncodedTurn(IdTurn):
         return self._reply_data
 
     def _fail(self, error: BaseException) -> None:
+        """End the turn. The kernel needs the decoded message to look the error up."""
         self._instance.note_failed_encoded(self.ask.message)
         super()._fail(error)
 

@@ -46,7 +46,7 @@ class KeyIds:
         self._key = key
         self._has_waited_in_vain = False  # A short outage fails no ask. A long one delays only one.
         # A write that is repeated on another writer's rows would miss that one's ids.
-        key.writes.rows.has_other_rows = True
+        key.writes.rows.note_other_rows()
 
     async def look_up(self, id_keys: list[bytes]) -> None:
         """Make some ids known, while the key handles no message. Raises `StoreUnavailable`."""
@@ -78,7 +78,7 @@ class KeyIds:
 
 
 class IdTurn:
-    """One attempt of an ask with an id."""
+    """One attempt of an ask with an id. See `StrictTurn`."""
 
     __slots__ = (
         "_digest",
@@ -92,6 +92,9 @@ class IdTurn:
         "_request_digest",
         "_sender",
         "ask",
+        "keeps_default",
+        "on_checkpoint",
+        "seeds",
     )
 
     def __init__(self, instance: Instance, ask: AskWithId, sender: Any, reply: Any) -> None:
@@ -106,6 +109,9 @@ class IdTurn:
         self._digest = self._request_digest = b""
         self._reply_data: bytes | None = None
         self._expires_at: float | None = None  # This is set once a checkpoint has the id.
+        self.keeps_default = True
+        self.on_checkpoint: Callable[[], None] | None = None
+        self.seeds = Seeds(ask.seed.encode()) if ask.seed else None
 
     def handle(self, handler: Handler) -> Awaitable[None] | None:
         """Answer a duplicate, or else call the handler. Return what is left to await."""
@@ -165,12 +171,9 @@ class IdTurn:
             self._refuse(transactions.error)
             return None
         instance.cell.replace_current(message, self._sender, self._reply)
-        instance.id_turn = self
-        transactions.begin_strict_turn()
-        transactions.on_checkpoint = self._store_id
-        transactions.keeps_default = self._has_callers_id
-        if self.ask.seed:
-            instance.seeds = Seeds(self.ask.seed.encode())
+        self.on_checkpoint = self._store_id
+        self.keeps_default = self._has_callers_id
+        transactions.begin_strict_turn(self)
         try:
             result = handler(message, self._sender)
             if result is not None and hasattr(result, "__await__"):
@@ -243,24 +246,24 @@ class IdTurn:
         else:
             self._ids.put(self._id_key, used, self._expires_at)
         if self._reply_data is not None:
-            self._instance.transactions.on_checkpoint = None
+            self.on_checkpoint = None
 
     def _finish(self, result: Any) -> None:
         instance = self._instance
         has_replied = instance.cell.has_replied  # by `reply`, `stash` or `unhandled`
         if has_replied:
-            instance.transactions.on_checkpoint = None
+            self.on_checkpoint = None
         else:
             self.set_reply(result)
         instance.transactions.end_strict_turn()
-        instance.id_turn = instance.seeds = None
+        self.on_checkpoint = None  # The cycle would keep this object until the next collection.
         if not has_replied:
             self._answer(self._copy_reply(result))
 
     def _fail(self, error: BaseException) -> None:
         copy_contents(error)
         self._instance.transactions.fail_strict_turn(self.ask.message, error)
-        self._instance.id_turn = self._instance.seeds = None
+        self.on_checkpoint = None
 
     def encode_early_reply(self, value: Any) -> Any:
         """Return what the caller gets for the value of `reply`, after `set_reply`."""

@@ -15,6 +15,7 @@ from inspect import isawaitable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorError, ActorStopped
+from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.behaviours import Handler
 from holon_actors.actors.kernel.cells.state import State
@@ -27,7 +28,7 @@ from holon_actors.actors.kernel.running import get_task_origin
 from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.errors import StateUnreadable, StoreUnavailable
-from holon_actors.persistence.rows import FULL_WRITE_BYTES, Name, Reminder, Seeds
+from holon_actors.persistence.rows import FULL_WRITE_BYTES, Name, Reminder
 from holon_actors.stored.core.transactions import Transactions
 from holon_actors.stored.core.writes import KeyWrites, Release
 from holon_actors.stored.inbox.wake import Wake
@@ -72,13 +73,10 @@ class Instance:
         "actor",
         "cell",
         "dump",
-        "id_turn",
         "key",
-        "seeds",
         "stashed",
         "transactions",
         "turn_token",
-        "work_turn",
     )
 
     def __init__(
@@ -92,11 +90,8 @@ class Instance:
             writes,
             saves_behind=actor._save_every_s is not None,
             keep_events=actor._holon_keep_events,
-            ends_with_failure=actor._holon_is_entity,
+            is_entity=actor._holon_is_entity,
         )
-        self.work_turn: WorkTurn | None = None
-        self.id_turn: IdTurn | None = None
-        self.seeds: Seeds | None = None  # These are of the open turn.
         self.stashed: StashedWork | None = None  # No work runs until this has come back.
         self.turn_token: object = None  # A new object for each async handler.
         self._own_wakes: OwnSource | None = None
@@ -133,6 +128,28 @@ class Instance:
         return surroundings.get_resources(method)
 
     # --- turns ---
+
+    @property
+    def work_turn(self) -> WorkTurn | None:
+        """The open turn, if it is that of a reminder or a stored message."""
+        turn = self.transactions.strict_turn
+        return turn if isinstance(turn, WorkTurn) else None
+
+    @property
+    def id_turn(self) -> IdTurn | None:
+        """The open turn, if it is that of an ask with an id."""
+        turn = self.transactions.strict_turn
+        return turn if isinstance(turn, IdTurn) else None
+
+    def stash_work(self, stashed: StashedWork) -> None:
+        """Put a wake into the actor's stash, in place of the work whose turn has just ended."""
+        self.stashed = stashed
+        self.cell.replace_current(stashed.wake)
+        Actor.stash(self.actor)
+
+    def end_stash(self) -> None:
+        """Let work run again."""
+        self.stashed = None
 
     def handle(self, handler: Handler, message: Any, sender: Any) -> Any:
         """Call a handler as a turn."""
@@ -187,6 +204,10 @@ class Instance:
         """Let the running code, and the tasks that it starts, count as the open turn."""
         self.turn_token = object()
         token_of_turn.set(self.turn_token)
+
+    def waits_for_this_code(self) -> bool:
+        """Return whether the running code is part of a hook or of the open turn."""
+        return self.cell.state is not State.RUNNING or token_of_turn.get() is self.turn_token
 
     async def _finish_later(self, result: Awaitable[Any], message: Any, reply: Any) -> Any:
         # This is `mark_turn`, written out to save a call for each message.
@@ -331,11 +352,12 @@ class Instance:
         """See `StoredActor.reply`."""
         transactions = self.transactions
         hold = transactions.hold
-        if self.id_turn is not None:
-            self.id_turn.set_reply(value)
+        id_turn = self.id_turn
+        if id_turn is not None:
+            id_turn.set_reply(value)
         self._note_reply(value)
-        if self.id_turn is not None:
-            value = self.id_turn.encode_early_reply(value)
+        if id_turn is not None:
+            value = id_turn.encode_early_reply(value)
         if transactions.is_strict:
             transactions.checkpoint()
             hold = transactions.hold_result
@@ -348,7 +370,7 @@ class Instance:
         is_beside_turn = not is_of_turn or get_task_origin(self.cell) is not None
         turn = None if is_beside_turn else self.work_turn
         if turn is not None and self.transactions.has_changes():
-            turn.has_saved_changes = True
+            turn.note_saved_changes()
         release = partial(settle, saved)
         self.transactions.save(release, is_beside_turn=is_beside_turn)
         if turn is not None and turn.has_saved_changes:
@@ -474,9 +496,7 @@ class Instance:
         failure = error
         cls = self.cell.actor_class
         if cls._holon_is_entity and isinstance(error, Exception):
-            # This is no failure of the actor, so it is neither logged nor counted.
-            self.cell.lifecycle.await_decision()
-            self.cell.failures.restart(error, message, 0.0)
+            self._replace_entity(message, error)
             return
         if not isinstance(error, Exception) or is_declared_error(cls, message, error):
             failure = RuntimeError(
@@ -485,6 +505,15 @@ class Instance:
             )
             failure.__cause__ = error
         self.cell.failures.fail_after_handler(failure, (message, None, None))
+
+    def _replace_entity(self, message: Any, error: Exception) -> None:
+        """End an entity whose handler has raised. That is neither logged nor counted."""
+        if self.actor._has_started_hook and not self.cell.depth:
+            self.show_stored_state()
+            Actor.stop(self.actor)  # The hook must not run before a message needs it.
+        else:
+            self.cell.lifecycle.await_decision()
+            self.cell.failures.restart(error, message, 0.0)
 
     def report_failure(self, message: Any, error: BaseException) -> None:
         """See `Shell`."""

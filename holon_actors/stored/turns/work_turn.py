@@ -7,11 +7,11 @@ saved changes is therefore never run again: an exception or a crash makes a dead
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.errors import MessageUnhandled
-from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.cells.behaviours import Handler
 from holon_actors.actors.kernel.handlers import is_declared_error
 from holon_actors.actors.keyed.stored_ref import UnboundRef
@@ -19,7 +19,7 @@ from holon_actors.errors import Rejected
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.persistence.codec import dump_error, error_text
 from holon_actors.persistence.errors import PoisonMessage
-from holon_actors.persistence.rows import SendId, Work
+from holon_actors.persistence.rows import Seeds, SendId, Work
 from holon_actors.persistence.rows.crash_limits import CRASHES_TO_ISOLATE, POISON_BLAMES
 from holon_actors.stored.entity_ref import EntityRef
 from holon_actors.stored.handler_checks import explain_no_transaction
@@ -54,23 +54,29 @@ class StashedWork(NamedTuple):
 
 
 class WorkTurn:
-    """One attempt to handle a reminder or a stored message."""
+    """One attempt to handle a reminder or a stored message. See `StrictTurn`."""
 
     __slots__ = (
         "_counts",
         "_instance",
+        "_is_stashed",
         "_key",
         "has_saved_changes",
-        "is_stashed",
         "message",
+        "on_checkpoint",
+        "seeds",
         "work",
     )
+
+    keeps_default = True
 
     def __init__(self, instance: Instance, work: Work) -> None:
         self.work = work
         self.message: Any = None
-        self.is_stashed = False  # The handler has called `stash`.
         self.has_saved_changes = False  # The handler has called `save` after a change.
+        self.on_checkpoint: Callable[[], None] | None = None
+        self.seeds: Seeds | None = None
+        self._is_stashed = False
         self._instance = instance
         self._key = instance.key
         counts = instance.key.states.counts
@@ -88,10 +94,9 @@ class WorkTurn:
         if not self._load_message():
             return
         instance.cell.replace_current(self.message)  # For the handler, it is a `tell`.
-        instance.work_turn = self
-        instance.seeds = rows.open_seeds(self.work)
-        instance.transactions.begin_strict_turn()
-        instance.transactions.on_checkpoint = self._store_progress
+        self.seeds = rows.open_seeds(self.work)
+        self.on_checkpoint = self._store_progress
+        instance.transactions.begin_strict_turn(self)
         try:
             tracer = instance.cell.system._tracer
             if tracer is None:
@@ -107,7 +112,15 @@ class WorkTurn:
                 raise
             self._supervise(error)
         finally:
-            instance.work_turn = instance.seeds = None
+            self.on_checkpoint = None  # The cycle would keep this object until the next collection.
+
+    def note_stash(self) -> None:
+        """Note that the handler has called `stash`."""
+        self._is_stashed = True
+
+    def note_saved_changes(self) -> None:
+        """Note that the handler calls `save` after a change."""
+        self.has_saved_changes = True
 
     def _load_message(self) -> bool:
         """Decode the message. Return False if this attempt has failed."""
@@ -133,15 +146,13 @@ class WorkTurn:
             await result
         if transactions.error is not None:
             raise transactions.error
-        if not self.is_stashed:
-            transactions.on_checkpoint = self._end_as_handled
+        if not self._is_stashed:
+            self.on_checkpoint = self._end_as_handled
         transactions.end_strict_turn()
-        if self.is_stashed:
+        if self._is_stashed:
             reader = self._key.reader
             since = self._key.states.clock() if reader is None else reader.note_stash(self.work.key)
-            instance.stashed = StashedWork(self.work, Wake(), since)
-            instance.cell.replace_current(instance.stashed.wake)
-            Actor.stash(instance.actor)
+            instance.stash_work(StashedWork(self.work, Wake(), since))
 
     def _make_sender(self) -> UnboundRef | EntityRef | None:
         stored = self.work.stored
@@ -157,7 +168,7 @@ class WorkTurn:
 
     def _store_progress(self) -> None:
         """Keep the next run of this work from repeating what `save` or `stash` stores."""
-        seeds = self._instance.seeds
+        seeds = self.seeds
         rows = self._key.writes.rows
         if not rows.is_current(self.work):
             return
@@ -165,7 +176,7 @@ class WorkTurn:
             rows.set_position(self.work.key, seeds.position)
         if self.has_saved_changes and self.work.reminder is None:
             # A handler that stashes its message asks for a further run.
-            rows.mark_saved_changes(self.work.key, has_saved=not self.is_stashed)
+            rows.mark_saved_changes(self.work.key, has_saved=not self._is_stashed)
 
     def _end_as_handled(self) -> None:
         self._key.writes.rows.end_work(self.work)

@@ -133,8 +133,15 @@ class StoredKey:
 
     # --- the load, and the actors ---
 
-    def end_load(self, read: ReadRows, stored_tables: dict[int, Table] | None = None) -> None:
-        """Decode the rows of the key, and let an actor start."""
+    def note_loading_tables(self, task: asyncio.Task[None] | None) -> None:
+        """Note the task that reads the entries of the key's `StoredDict`s, or None at its end."""
+        self.in_flight = task
+
+    def end_load(
+        self, read: ReadRows, server: object, stored_tables: dict[int, Table] | None = None
+    ) -> None:
+        """Decode the rows of the key, and let an actor start. `server` has given them."""
+        self.server = server
         codec = self.states.codec
         has_tables = stored_tables is not None or codec.entry_codecs
         tables = KeyTables(stored_tables or {}) if has_tables else None
@@ -145,13 +152,19 @@ class StoredKey:
             self.close(error)
             return
         data = loaded.data
-        self.writes = KeyWrites(rows, stored, data, codec.version, self.permit)
-        self.writes.tables = tables
+        stored_data = stored.data if stored.version else b""
+        is_generated = data is not stored.data and codec.defaults.are_in(stored_data)
+        self.writes = KeyWrites(
+            rows,
+            stored,
+            data,
+            codec.version,
+            self.permit,
+            tables=tables,
+            has_generated_default=is_generated,
+        )
         if stored_tables:
-            rows.has_other_rows = True
-        if data is not stored.data:
-            stored_data = stored.data if stored.version else b""
-            self.writes.has_generated_default = codec.defaults.are_in(stored_data)
+            rows.note_other_rows()
         if loaded.must_store:
             self.writes.keep_state(unless_deleted=False)
         self._loaded = loaded
@@ -198,7 +211,7 @@ class StoredKey:
             writes = self.writes
             loaded = self.load_latest()
             # The same state may have other bytes now, as for a set with another order.
-            writes.data = loaded.data
+            writes.note_reloaded(loaded.data)
             if loaded.must_store:
                 writes.keep_state(unless_deleted=True)
                 self.write()
@@ -312,7 +325,7 @@ class StoredKey:
         if self.writes.is_saved and not (self.has_due_work or rows.failed_message_key):
             self._needless_wakes += 1
             if self._needless_wakes >= _NEEDLESS_WAKES_MAX:
-                rows.is_changed = True
+                rows.touch()
                 self.write()
 
     def report_damaged_message(self, error: Exception) -> None:
@@ -403,7 +416,7 @@ class StoredKey:
             is_sure = self._failed_commits == self.states.connection.failed_commits
             self.in_flight = self.states.start_task(self._resolve_conflict(is_sure=is_sure))
         elif self.writes.rows.sent_notes is None or self._act_on_notes(applied):
-            self.states.counts.writes += 1
+            self.states.counts.writes += 1  # A method would cost each write a call.
             self.writes.note_applied()
             self.write()
 
@@ -411,11 +424,10 @@ class StoredKey:
         """Pass on the effects of an applied write. Return False if it ends only after its jobs."""
         states = self.states
         rows = self.writes.rows
-        notes = rows.sent_notes
+        notes = rows.take_sent_notes()
         assert notes is not None
-        rows.sent_notes = None
-        if states.connection.failure is None:
-            states.outage_bytes = 0
+        if states.outage_bytes and states.connection.failure is None:
+            states.end_outage()
         if notes.recipients:
             states.outbox.nudge(notes.recipients)
         if notes.newest_event is not None:
@@ -452,8 +464,7 @@ class StoredKey:
 
     def _lose_conflict(self) -> None:
         states = self.states
-        states.counts.conflicts += 1
-        states.counts.last_conflict_at = states.clock()
+        states.counts.note_conflict(states.clock())
         has_same_server = self.server == states.store.identify_server()
         self._drop_changes("another writer came first" if has_same_server else _GONE_BACK)
 

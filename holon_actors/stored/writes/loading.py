@@ -158,16 +158,15 @@ class Loader:
         server = states.store.identify_server()
         for key, read in zip(batch, reads, strict=True):
             del self._waiting[key]
-            key.server = server
             if key.error is not None:
                 continue
             state_rows = read.large_states or read.heads
             if state_rows and may_have_links(state_rows[0].value):
-                key.in_flight = states.start_task(self._load_tables(key, read))
+                key.note_loading_tables(states.start_task(self._load_tables(key, read, server)))
             else:
-                key.end_load(read)
+                key.end_load(read, server)
 
-    async def _load_tables(self, key: StoredKey, read: ReadRows) -> None:
+    async def _load_tables(self, key: StoredKey, read: ReadRows, server: object) -> None:
         """Read the entries of a key's `StoredDict`s, which holds up no other key."""
         await asyncio.sleep(0)  # An eager task must not end before it is in `in_flight`.
         tables = {}
@@ -179,14 +178,14 @@ class Loader:
                 if link.size:
                     tables[link.table_id] = await read_table(read_page, key.name, link)
         except _Overtaken:
-            key.in_flight = None
+            key.note_loading_tables(None)
             self.add(key)
         except Exception as error:  # noqa: BLE001  # The callers get it.
-            key.in_flight = None
+            key.note_loading_tables(None)
             key.close(error)
         else:
-            key.in_flight = None
-            key.end_load(read, tables)
+            key.note_loading_tables(None)
+            key.end_load(read, server, tables)
 
     async def _read_page(self, head: Row, is_small: bool, page: Range) -> Sequence[Row]:
         states = self._states

@@ -87,6 +87,10 @@ class Effects:
     seeds: Seeds | None = None  # The turn of an ask has none, and draws random bytes.
     size: int = 0  # The bytes of the messages, jobs and events.
 
+    def use_seeds(self, seeds: Seeds | None) -> None:
+        """Derive the random values of further effects from some seeds, or else draw them."""
+        self.seeds = seeds
+
     def send(self, to: Name, message: object, version: int, trace: list[str] | None = None) -> None:
         """See `StoredActor.send`."""
         data = values.dump_command(message)

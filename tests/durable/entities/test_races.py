@@ -3,6 +3,7 @@
 import asyncio
 import enum
 import gc
+from collections import deque
 from unittest.mock import create_autospec
 
 import pytest
@@ -325,3 +326,24 @@ async def test_a_send_to_the_mock_of_a_reference_can_be_awaited():
     ref = create_autospec(EntityRef, instance=True)
     await ref.send(Deposit(1))
     ref.send.assert_awaited_once_with(Deposit(1))
+
+
+@simulated
+async def test_a_task_can_ask_its_entity_while_a_later_handler_waits(world):
+    tasks = []
+
+    async def ask_later():
+        await asyncio.sleep(1)
+        return await Account.ref("ada").ask(Deposit(1))
+
+    account = (await host_of(world)).ref(Account, "ada")
+    await account.ask(action(lambda self: tasks.append(asyncio.create_task(ask_later()))))
+    await account.ask(action(lambda self: asyncio.sleep(2)))
+    assert await tasks[0] == 1
+
+
+@simulated
+async def test_the_references_in_a_deque_of_a_reply_can_be_asked(world):
+    await host_of(world)
+    reply = await world.client.ref(Account, "ada").ask(action(lambda _: deque([Account.ref("b")])))
+    assert await reply[0].ask(Deposit(1)) == 1

@@ -111,6 +111,30 @@ async def test_the_send_of_a_job_counts_once_although_the_job_is_replayed(world)
     assert await submitted == ["once"]
 
 
+class Sheet(Entity[Notes]):
+    def receive(self, message, sender):
+        if message is not None:
+            self.state.texts.append(message)
+        return self.state.texts
+
+
+@pytest.mark.parametrize(
+    ("cls", "write", "read"), [(Pad, Pad.write("a"), Pad.read()), (Sheet, "a", None)]
+)
+async def test_a_job_calls_the_store_of_a_references_own_engine(cls, write, read):
+    async with DurableEngine(":memory:", entities=[cls]) as other:
+        ref = other.ref(cls, "k")
+
+        @durable
+        async def job():
+            await ref.send(write)
+            return await ref.ask(read)
+
+        async with DurableEngine(":memory:", [job], entities=[cls]) as engine:
+            assert await engine.execute(job) == ["a"]
+            assert await engine.ref(cls, "k").ask(read) == []
+
+
 # --- the order of sends and asks ---
 
 
@@ -162,9 +186,6 @@ async def test_a_system_goes_on_after_its_engine_and_hosts_the_name_again(tmp_pa
 
 
 async def test_only_an_engine_hosts_an_entity():
-    class Sheet(Entity[Notes]):
-        pass
-
     async with ActorSystem() as system:
         with pytest.raises(TypeError, match="DurableEngine"):
             system.cluster.host(Sheet, store=":memory:")
