@@ -3,7 +3,7 @@
 It is one statement, so it is atomic with any client, both inside and outside of a transaction.
 
 Besides the tables and functions it creates the view `holon_jobs`, which lets people query jobs in
-SQL. The view decodes the index rows by which Holon lists its jobs (see `durable.rows.keys`). The
+SQL. The view decodes the index rows by which Holon lists its jobs (see `rows.keys`). The
 key of such a row is the letter `l`, then the job's status, flow, time and id. Its value has the
 job's id and a random nonce, in MessagePack. The view calls no function of the store, so it can be
 restored from a dump that has only the tables.

@@ -64,10 +64,11 @@ class Entity(StoredActor[S], raises=Exception):
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
         for route in cls._holon_routes.values():
-            if route.is_stream or route.concurrent:
+            is_cancellable = getattr(vars(cls).get(route.name), "cancellable", False)
+            if route.is_stream or route.concurrent or is_cancellable:
                 raise ConfigError(
                     f"@handler {cls.__name__}.{route.name}: an entity stores one reply for each"
-                    " message, so it has no `yield` and no concurrent=; use a StoredActor"
+                    " message, so it has no `yield`, concurrent= or cancellable=; use a StoredActor"
                 )
 
     def __init__(self) -> None:

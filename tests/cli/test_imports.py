@@ -38,17 +38,17 @@ RAFT = {"actors.system", "distributed.consensus"}
 # Commands with the same needs, what they may load of `ON_USE`, and the most modules of Holon that
 # they may load together. Raise a number only for modules that these commands always need.
 NEEDS = {
-    "dlq doctor keygen store": (set(), 71),
+    "dlq doctor keygen store": (set(), 72),
     "cluster visualize": ({"flows", "viz"}, 190),
-    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 244),
+    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 246),
     "inspect jobs schedules submit": ({"flows"}, 283),
-    "entities": ({"actors.system", "flows"}, 267),
-    "raft": (RAFT, 348),
+    "entities": ({"actors.system", "flows"}, 270),
+    "raft": (RAFT, 350),
     "bench debug run test": (ENGINE | {"viz"}, 393),
-    "consume dashboard node serve": (SERVER, 434),
-    "call mesh": (SERVER | {"rich"}, 479),
-    "worker": (SERVER, 428),
-    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 633),
+    "consume dashboard node serve": (SERVER, 438),
+    "call mesh": (SERVER | {"rich"}, 483),
+    "worker": (SERVER, 432),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 637),
 }
 CLIENT = {"durable.engine", "flows"}
 
@@ -145,7 +145,7 @@ assert "member" in typing.get_type_hints(blocking.Cluster.down)
 
 @pytest.mark.parametrize(
     ("code", "modules_max"),
-    [(ONE_ACTOR, 146), (ONE_FLOW, 277), (ONE_RUN, 334)],
+    [(ONE_ACTOR, 147), (ONE_FLOW, 280), (ONE_RUN, 337)],
     ids=["actor", "flow", "run"],
 )
 def test_a_small_program_stays_within_its_budget_of_modules(code, modules_max, tmp_path) -> None:

@@ -47,7 +47,8 @@ def test_a_list_of_the_modules_of_a_package_is_complete():
 def test_the_files_in_the_map_of_a_package_exist():
     for package, text in package_maps("Where to make a change:").items():
         for name in re.findall(r"`([\w/]+(?:\.py|/))`", text):
-            assert (package / name).exists() or (REPOSITORY / name).exists(), (package, name)
+            roots = (package, REPOSITORY / "holon_actors", REPOSITORY)
+            assert any((root / name).exists() for root in roots), (package, name)
 
 
 def test_the_functions_in_the_argument_for_keyed_actors_exist():

@@ -83,6 +83,11 @@ class RosterSync:
         else:
             self._wants_read = True
 
+    @property
+    def is_parked(self) -> bool:
+        """True while a simulation skips the reads."""
+        return self._is_parked
+
     def unpark(self) -> None:
         """Renew the lease again, if a simulation has been skipping the reads."""
         if self._is_parked:

@@ -155,9 +155,12 @@ class Waker:
     async def _poll_while_in_charge(self) -> None:
         system = self._states.system
         ownership = self._states.host.ownership
-        idle = Idle(
-            _POLL_S, _CLOCK_BEATS * system.heartbeat, [self._index, entity_layouts.ID_EXPIRIES]
-        )
+        timers = [
+            self._index,
+            entity_layouts.ID_EXPIRIES,
+            entity_layouts.MARKS,
+            entity_layouts.OUTBOX,
+        ]
         if not ownership.accepting & _POLLING_SHARD:
             return
         is_due = asyncio.Event()
@@ -173,6 +176,8 @@ class Waker:
                 await self._states.store.apply_staged_calls()
                 await self._poll_all_shards()
                 self._states.cleanup.start_if_due()
+                max_idle_s = _CLOCK_BEATS * system.heartbeat if ownership.hosts else math.inf
+                idle = Idle(_POLL_S, max_idle_s, timers)
                 await idling.sleep(self._connection.store, idle, system.clock() - began_at, is_due)
 
     async def _poll_all_shards(self) -> None:

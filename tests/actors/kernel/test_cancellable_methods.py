@@ -294,7 +294,7 @@ def test_the_option_must_be_a_bool():
 
 
 def test_an_entity_cannot_have_the_option():
-    with pytest.raises(ConfigError, match="for actors, not for entities"):
+    with pytest.raises(ConfigError, match="or cancellable="):
         type("Mistaken", (Entity,), {"wait": handler(cancellable=True)(do_nothing)})
 
 

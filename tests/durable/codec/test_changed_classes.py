@@ -29,11 +29,11 @@ from holon_actors import (
     register_message,
 )
 from holon_actors.actors.kernel.handler_messages import converted
-from holon_actors.durable import stored
 from holon_actors.durable.admin import check_jobs
 from holon_actors.persistence.codec import request_digest, value_digest, values, wire_digest
 from holon_actors.persistence.errors import StateUnreadable
 from holon_actors.persistence.rows import Name
+from holon_actors.stored.states import class_codecs
 from holon_actors.stored.states.codec import StateCodec
 from tests.durable.kit import durable, simulated
 from tests.support.soak import runs
@@ -117,7 +117,7 @@ def make_class(name: str, kind: str, version: Version) -> type:
 
 
 def make_codec(state_class: type) -> StateCodec:
-    return stored.make_codec(types.new_class("Shop", (Entity[state_class],)))
+    return class_codecs.make_codec(types.new_class("Shop", (Entity[state_class],)))
 
 
 def make_outer_codec(cls: type) -> tuple[StateCodec, type]:

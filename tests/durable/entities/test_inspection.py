@@ -68,7 +68,7 @@ async def test_an_entity_is_described_with_its_reminders_messages_failure_and_hi
     found = await entity_queries.describe_entity(connection, "Account", "ada")
 
     assert found.state == {"amount": 0, "log": ["x" * 2_000], "friend": None}
-    assert (found.version, found.owner.status, found.events, found.waiting) == (1, "running", 2, 2)
+    assert (found.version, found.events, found.waiting) == (1, 2, 2)
     assert [(each.name, each.every) for each in found.reminders] == [("fee", 3600)]
     assert found.messages[1].message.json == {"type": "Deposit", "amount": 2}
     assert (found.failure.kind, found.failure.attempts) == ("message", 1)

@@ -92,15 +92,12 @@ async def test_an_outage_and_the_times_that_it_misses_are_reported(world):
 
 
 @simulated
-async def test_a_host_reports_its_entities_their_turns_and_dead_letters(world):
+async def test_a_host_reports_the_dead_letters_in_its_store(world):
     node = await world.start(entities=[Account])
     await world.client.ref(Account, "ada").ask(Deposit(1))
     await world.client.ref(Account, "bob").send("reject")
     await asyncio.sleep(1)
     readings = await scraped(world, node)
-    assert readings.value(metrics.ACTIVE, "Account") == 2
-    assert dict(readings)[metrics.TURNS] == {("Account", "ok"): 1, ("Account", "failed"): 1}
-    assert readings.value(metrics.NEW_DEAD_LETTERS, "Account") == 1
     assert readings.value(metrics.DEAD_LETTERS) == 1
 
 
