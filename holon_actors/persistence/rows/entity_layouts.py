@@ -1,13 +1,11 @@
-"""The keys and the rows of entities, in format 1. See `keys` and `layouts` for those of jobs.
+"""The keys and the rows of stored actors, in format 1. See `keys` and `layouts` for those of jobs.
 
-Stored actors have these rows too, without an owner: see `holon_actors.stored`.
-
-An entity is an actor whose state is in the store, and is named by a type and a key. An *ask* is a
+These rows call each stored actor an *entity*, which is named by a type and a key. An *ask* is a
 message whose caller waits for the reply. A *send* is stored in the entity's inbox, with a *marker*
 row by which polling engines notice it. A *turn* handles one message, and commits all its effects in
 one write. The first byte of a key shows what its row is for:
 
-H TYPE KEY            the entity's row: owner and state. It guards every turn's write
+H TYPE KEY            the entity's row, with its state. It guards every turn's write
 S TYPE KEY            a state that is too large to be in the entity's row
 M TYPE KEY TABLE N    the entries of a stored actor's `StoredDict`, see `stored.core.tables`
 G M TYPE KEY TABLE    the mark of such a table, while its rows are being deleted
@@ -19,15 +17,15 @@ I TYPE KEY TIME ...   the inbox: stored messages
 W TYPE TIME ...       timer rows of reminders and retries, and (at time 0) inbox markers
 K TYPE KEY ID         the ids of asks and sends, with their replies
 X TIME ...            when those expire
-A TIME ...            asks and sends without an id, until their caller has timed out; crashes
+A TIME ...            asks and sends without an id, until their caller has timed out
 J TIME ...            the outbox: jobs that turns have submitted, and that are not created yet
-O ENGINE TYPE KEY     rows that exist only because an engine has activated their entity
+O ENGINE TYPE KEY     the empty rows of entities that an owner has only read
 T TYPE KEY            the empty rows of keys that a stored actor has deleted, with the time of that
 D TIME ...            dead letters
 
-An entity's *owner* or *host* is the engine that has it in memory, and an engine's *lease* is the
-row that shows that it is alive. A row *guards* a write if the write is applied only while that row
-is unchanged. A *digest* is a hash of a message.
+An *owner* is an engine up to 0.15.0 that has had the entity in memory. Later hosts write none. A
+row *guards* a write if the write is applied only while that row is unchanged. A *digest* is a hash
+of a message.
 
 A *wire name* is the name by which other processes and stored data know a class.
 """
@@ -191,11 +189,6 @@ def is_left_by_commands(before: int, after: int) -> bool:
     return 0 < (after - before) % _VERSIONS <= _COMMANDS_MAX * _COMMAND_STEP
 
 
-def blames_of_ask(token: bytes) -> bytes:
-    """Return the key of the number of crashes that an ask is blamed for."""
-    return token + b"!"
-
-
 def id_expiry(key: bytes, expires_at: float) -> bytes:
     """Return the key of the expiry row that gets the id's row `key` deleted at `expires_at`."""
     return ID_EXPIRIES + keys.time(expires_at) + key
@@ -257,7 +250,7 @@ class FailedWork(NamedTuple):
 
 @dataclass(slots=True)
 class EntityHead(Layout):
-    """An entity's owner and state."""
+    """An entity's state, and what its host has to know at a load."""
 
     type: str
     key: str
@@ -270,10 +263,10 @@ class EntityHead(Layout):
     sent_at: float = 0.0
     wake_at: float | None = None  # The time of the first reminder, or of the retry of `failure`.
     failure: list[Any] | None = None  # a `FailedWork`
-    # How many owners in a row have crashed before they got past the entity's stored work.
+    # How many hosts in a row have crashed before they got past the entity's stored work.
     crashes: int = 0
     blamed: list[Any] | None = None  # the key of a message or reminder, and its number of crashes
-    wanted: list[Any] | None = None  # What is required of the next owner: see `placement.Wanted`.
+    wanted: list[Any] | None = None  # What an owner has required of the next one.
     # By the key of a message or reminder that has saved a part of its work: its `Seeds.position`.
     positions: dict[bytes, int] | None = None
     # The keys of the messages whose handlers have saved changes, and have not ended.
