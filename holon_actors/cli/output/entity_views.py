@@ -68,7 +68,7 @@ def list_data(entities: Sequence[admin.EntityInfo]) -> list[dict[str, Any]]:
 
 def details_data(entity: admin.EntityDetails) -> dict[str, Any]:
     """Return an entity with its messages in the form that `holon entities ask` takes."""
-    data = fields_of(entity) | {"owner": None}  # See `list_data`.
+    data: dict[str, Any] = fields_of(entity) | {"owner": None}  # See `list_data`.
     data["reminders"] = [
         fields_of(reminder) | {"message": reminder.message.json} for reminder in entity.reminders
     ]
