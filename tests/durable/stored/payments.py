@@ -22,6 +22,7 @@ COMMANDS = ("drop", "prune")
 KEPT_EVENTS = 5
 # A simulated commit arrives some seconds late at most, so a row of this age is safe to prune.
 PRUNED_AGE_S = 12
+_ANSWERED_WITHIN_S = 300  # All faults are over by then.
 
 
 @dataclass
@@ -135,9 +136,13 @@ class Payments:
     # --- callers ---
 
     async def ask_until_answered(self, ref, message, entry):
+        ends_at = self.sim.time() + _ANSWERED_WITHIN_S
         while True:
-            with suppress(*EXPECTED_ERRORS):
+            try:
                 return await ref.ask(message, timeout=3, id=entry)
+            except EXPECTED_ERRORS as error:
+                last_error = error
+            assert self.sim.time() < ends_at, f"{entry} gets no answer: {last_error}"
             await asyncio.sleep(0.5)
 
     async def pay_until_over(self):
