@@ -7,6 +7,7 @@ import pytest
 
 from holon_actors import AskTimeout
 from holon_actors.actors.keyed import repeated_asks
+from holon_actors.actors.keyed.core.ownership import Ownership
 from holon_actors.actors.keyed.core.store_lease import StoreLease
 from holon_actors.actors.keyed.lanes.server import LaneServer
 from holon_actors.durable import CodecError
@@ -19,7 +20,7 @@ from holon_actors.stored.for_engines import calls, hosting
 from holon_actors.stored.turns.encoded_turn import EncodedTurn
 from holon_actors.stored.turns.instance import Instance
 from holon_actors.stored.turns.work_turn import WorkTurn
-from tests.durable.stored import book_hosts
+from tests.durable.stored import book_hosts, test_engine_restarts
 from tests.durable.stored.book_calls import Books
 from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found
@@ -194,3 +195,9 @@ def test_the_bug_is_found(bug, monkeypatch):
     patch, with_bug, symptom = BUGS[bug]
     monkeypatch.setattr(*patch)
     assert_found(with_bug, (AssertionError, AskTimeout, CodecError), symptom, **OPTIONS)
+
+
+def test_an_example_finds_a_stopped_engine_that_forgets_its_callers(monkeypatch):
+    monkeypatch.setattr(Ownership, "take_over_callers", does_nothing)
+    with pytest.raises(AskTimeout):
+        test_engine_restarts.test_a_member_of_the_cluster_reaches_the_next_engine(pause_s=0)

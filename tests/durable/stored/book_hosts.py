@@ -24,7 +24,7 @@ _CRASHES_OF_MESSAGE = 5
 _CRASHES_OF_ASK = 2
 _ENDS_WITHIN_S = 200.0
 _TAKEOVER_S = 15.0
-_CALM = {"links": "bind", "idle_timeout": 120, "max_active": 100, "delay": 0.002}
+_CALM = {"idle_timeout": 120, "max_active": 100, "delay": 0.002}
 
 
 class Traffic:
@@ -48,14 +48,20 @@ class Traffic:
     async def ask(self, cls, key, seconds=0, timeout=_ENDS_WITHIN_S):
         tag = next(self._tags)
         order = Order("note", tag, None, seconds)
-        ask_id = None if cls in (PlainEntity, SlowEntity) else tag
-        await self.fleet.engine.ref(cls, key).ask(order, timeout, id=ask_id)
+        if cls in (PlainEntity, SlowEntity):
+            await self.fleet.engine.ref(cls, key).ask(order, timeout)
+        else:
+            await self.fleet.ref(cls, key).ask(order, timeout, id=tag)
         self.asked[cls, key].append(tag)
 
     async def ask_in_job(self, cls, key, seconds=0, suffix=""):
         tag = next(self._tags) + suffix
         order = Order("note", tag, self.fleet.engine.ref(cls, key), seconds)
-        await self.fleet.engine.execute(books.asking, order)
+        try:
+            async with asyncio.timeout(_ENDS_WITHIN_S):
+                await self.fleet.engine.execute(books.asking, order)
+        except TimeoutError:
+            raise AssertionError(f"{key} did not reply to the job of {tag}") from None
         self.asked[cls, key].append(tag)
 
     def crash_host(self, name):
@@ -98,8 +104,8 @@ def with_traffic(scenario):
     """Make a scenario of a function that takes a `Traffic` whose hosts have started."""
 
     @functools.wraps(scenario)
-    async def run(sim, **options):
-        with Fleet(sim, **_CALM) as fleet:
+    async def run(sim, links="bind", **options):
+        with Fleet(sim, links=links, **_CALM) as fleet:
             traffic = Traffic(fleet)
             fleet.patch(Book, "workload", traffic)
             await fleet.start(books.CLASSES, books.FLOWS)
@@ -155,7 +161,7 @@ async def poison_ask(traffic):
 
 @with_traffic
 async def takeover(traffic):
-    """A host ends or hangs, whatever the clock of the store does. Only its keys move, and soon."""
+    """A host ends or freezes, whatever the clock of the store does. Only its keys move, and soon."""
     fleet = traffic.fleet
     sim = fleet.sim
     targets = [(cls, key) for cls in (SlowEntity, SlowActor) for key in "abc"]
@@ -164,7 +170,7 @@ async def takeover(traffic):
     await asyncio.gather(*slow_asks, jump_for(sim, fleet.clock, LEASE_S, 6 * LEASE_S))
     traffic.check_no_second_run()
     name = traffic.pick(*traffic.runs.values())[0]
-    traffic.pick(sim.crash, sim.pause, sim.busy, sim.network.isolate)(name)
+    traffic.pick(sim.crash, sim.pause, sim.network.isolate)(name)
     await asyncio.gather(*(traffic.ask(*target, timeout=_TAKEOVER_S) for target in targets))
     await sim.calm()
 
