@@ -161,7 +161,7 @@ async def poison_ask(traffic):
 
 @with_traffic
 async def takeover(traffic):
-    """A host ends or freezes, whatever the clock of the store does. Only its keys move, and soon."""
+    """A host ends or freezes, whatever the clock of the store does. Only it loses keys."""
     fleet = traffic.fleet
     sim = fleet.sim
     targets = [(cls, key) for cls in (SlowEntity, SlowActor) for key in "abc"]
