@@ -87,7 +87,7 @@ class Entity(StoredActor[S], raises=Exception):
 
     if TYPE_CHECKING:
 
-        def receive(self, message: Any, sender: EntityRef | None, /) -> Any:  # type: ignore[override]
+        def receive(self, message: Any, sender: EntityRef | None, /) -> Any:
             """See `Actor.receive`."""
 
     def restarting(self, error: BaseException, message: Any) -> Any:

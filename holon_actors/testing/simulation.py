@@ -23,6 +23,7 @@ import warnings
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Literal, Self, TypeAlias, TypeVar
 
+from holon_actors.actors.keyed.send_order import isolate_sends
 from holon_actors.actors.system import ActorSystem
 from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.sources import ScheduledChoices
@@ -163,7 +164,7 @@ class Simulation:
         self.begin()
         error: BaseException | None = None
         # A collection between the scenario and the shutdown would change the steps of the latter.
-        with collection_pause:
+        with collection_pause, isolate_sends():
             try:
                 return self.step(scenario)
             except BaseException as raised:

@@ -15,13 +15,13 @@ PARTS = {path.parent.name for path in (ROOT / "holon_actors/durable").glob("*/__
 FOR_TOOLS = {DURABLE, f"{DURABLE}.admin", f"{DURABLE}.client"}
 ALLOWED = {
     "": {DURABLE},
-    "actors": {DURABLE},  # A stored actor's reference needs it for types, and to read a history.
+    "persistence": {DURABLE},  # Only the compiler of jobs can check a submitted flow.
     "blocking": FOR_TOOLS,
     "cli": FOR_TOOLS | {f"{DURABLE}.testing", f"{DURABLE}.worker_engine"},
-    # An agent stores the results of its tools, and Celery's worker consumes jobs.
-    "integrations": FOR_TOOLS | {f"{DURABLE}.codec", f"{DURABLE}.consumer"},
+    # Celery's worker consumes jobs.
+    "integrations": FOR_TOOLS | {f"{DURABLE}.consumer"},
     "viz": FOR_TOOLS | {f"{DURABLE}.testing"},  # the debugger runs a job on a store in memory
-    "testing": FOR_TOOLS | {f"{DURABLE}.{part}" for part in ("connection", "stored", "testing")},
+    "testing": FOR_TOOLS | {f"{DURABLE}.testing"},
     "serving": {DURABLE, f"{DURABLE}.served"},
 }
 
@@ -87,6 +87,6 @@ def test_the_files_of_jobs_have_no_import_cycle(imports):
     graph = {
         name: modules - {f"{DURABLE}.{part_of(name)}"}
         for name, modules in imports.items()
-        if name.startswith(DURABLE) and part_of(name) not in ("entities", "replay", "stored")
+        if name.startswith(DURABLE) and part_of(name) != "replay"
     }
     assert len([*TopologicalSorter(graph).static_order()]) > 50

@@ -13,14 +13,15 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from holon_actors.actors.errors import AskTimeout
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, ExtensibleLimit, parse_timeout
 from holon_actors.actors.kernel.message import UntracedMessage
-from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends
+from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, ListStates
 
 if TYPE_CHECKING:
     from holon_actors.actors.keyed.router import KeyRef
@@ -102,6 +103,23 @@ def begin_send(recipient: Recipient) -> Callable[[float], None]:
     return end_send
 
 
+@contextmanager
+def isolate_sends() -> Iterator[None]:
+    """Hide the earlier sends of this process from a simulation, which they would make differ."""
+    names = names_with_sends.copy()
+    recent = _recent.copy()
+    names_with_sends.clear()
+    _recent.clear()
+    token = _task_sends.set(None)
+    try:
+        yield
+    finally:
+        _task_sends.reset(token)
+        names_with_sends.update(names)
+        _recent.clear()
+        _recent.update(recent)
+
+
 def _find_open_sends(ref: KeyRef) -> Sent | None:
     """Return the sends of the running task that an ask of a key has to wait for."""
     sends = _task_sends.get()
@@ -120,7 +138,7 @@ def has_open_sends(ref: KeyRef) -> bool:
 
 async def follow_sends(ref: KeyRef, message: object, timeout: Any) -> Any:
     """Wait for the sends that an ask comes after, and return what is left of its timeout."""
-    if isinstance(message, UntracedMessage):
+    if isinstance(message, UntracedMessage | ListStates):
         return timeout  # Holon's own requests keep no order.
     recipient = (ref._router.name, ref._key)
     sent = _find_open_sends(ref)

@@ -176,7 +176,8 @@ class Waker:
                 await self._states.store.apply_staged_calls()
                 await self._poll_all_shards()
                 self._states.cleanup.start_if_due()
-                max_idle_s = _CLOCK_BEATS * system.heartbeat if ownership.hosts else math.inf
+                is_at_rest = not (ownership.hosts or self._states.host.slots)
+                max_idle_s = math.inf if is_at_rest else _CLOCK_BEATS * system.heartbeat
                 idle = Idle(_POLL_S, max_idle_s, timers)
                 await idling.sleep(self._connection.store, idle, system.clock() - began_at, is_due)
 

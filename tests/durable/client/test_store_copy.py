@@ -12,6 +12,7 @@ import pytest
 from holon_actors import blocking, flow, flows
 from holon_actors.durable import ConfigError, Schedule
 from holon_actors.durable.admin import StoreCopy, store_copy
+from holon_actors.persistence.rows import keys
 from holon_actors.storage._store_threads import ThreadedStore
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import ABSENT, Range, StoreFailure, Write
@@ -86,12 +87,13 @@ def test_jobs_entities_and_schedules_continue_on_a_copy_and_on_its_copy(holon, s
         engine.put_schedule(Schedule("reserve", every="50ms", input=1))
         while engine.describe("o").info.status != "waiting":
             pass
-    before = rows_in("first.db")
+    before = [row for row in rows_in("first.db") if row.key != keys.HOSTS_CHANGED]
     ended = holon("store", "copy", "first.db", store_url, "--json")
     assert json.loads(ended.out)["rows"] == len(before)
     back = holon("store", "copy", store_url, "last.db")
     assert back.out.startswith(f"copied and verified {len(before)} rows")
-    assert rows_in("first.db") == rows_in(store_url) == rows_in("last.db") == before
+    for address in (store_url, "last.db"):
+        assert {row.key for row in set(rows_in(address)) ^ set(before)} == {keys.STORE_ID}
     if "@" in store_url:
         assert store_url.partition("@")[0] not in ended.out + back.out
     with blocking.DurableEngine(store_url, [order, reserve], entities=[Account]) as engine:

@@ -9,10 +9,8 @@ from typing import Any
 from unittest import mock
 
 from holon_actors import Rejected, StoredActor, handler
-from holon_actors.persistence.connection import connect
+from holon_actors.durable import admin
 from holon_actors.storage.store import StoreFailure
-from holon_actors.stored.queries import entity_queries
-from holon_actors.stored.queries.dead_letters import list_dead_letters
 from holon_actors.testing import Simulation
 
 
@@ -161,11 +159,16 @@ class Bank:
         return dict(self.sim.store().table.rows)
 
     def connect(self):
+        # The previous release imports this file too, and has these modules elsewhere.
+        from holon_actors.persistence.connection import connect
+
         return connect(self.sim.store())
 
     async def read_stored(self, cls, key="ada"):
         """Return what `holon entities show` would."""
-        return await entity_queries.describe_entity(self.connect(), cls._holon_stored_name, key)
+        return await admin.entity_queries.describe_entity(
+            self.connect(), cls._holon_stored_name, key
+        )
 
     async def read_cents(self, cls, key="ada"):
         state = (await self.read_stored(cls, key)).state
@@ -175,7 +178,7 @@ class Bank:
         return sum(key.startswith(prefix) for key in self.sim.store().table.rows)
 
     async def list_dead_letters(self):
-        return await list_dead_letters(self.connect(), None)
+        return await admin.dead_letters.list_dead_letters(self.connect(), None)
 
 
 def simulated(test):

@@ -15,6 +15,7 @@ from holon_actors import (
     Entity,
     Rejected,
     StoredActor,
+    blocking,
     flows,
     handler,
     needs,
@@ -22,6 +23,7 @@ from holon_actors import (
 )
 from holon_actors.durable import KeyReused
 from holon_actors.stored.queries.dead_letters import list_dead_letters
+from holon_actors.testing import Simulation
 from tests.durable.kit import durable, simulated
 
 
@@ -278,3 +280,19 @@ async def test_one_of_two_hosts_without_a_link_keeps_the_name_and_the_other_take
     await world.stop(first)
     for key in keys:
         assert await world.engines[second].ref(Pad, key).ask(Pad.read(), timeout=60) == ["a"]
+
+
+# --- simulations ---
+
+
+def test_a_simulation_does_not_depend_on_the_earlier_sends_of_its_process():
+    async def scenario(sim):
+        async with DurableEngine(sim.store(), entities=[Pad]) as engine:
+            await engine.ref(Pad, "0").ask(Pad.read())
+        return sim.time()
+
+    before = Simulation(seed=1).run(scenario)
+    with blocking.DurableEngine(":memory:", entities=[Pad]) as engine:
+        for key in range(40):
+            engine.ref(Pad, str(key)).send(Pad.write("a"))
+    assert Simulation(seed=1).run(scenario) == before

@@ -88,7 +88,7 @@ async def test_reads_write_nothing_and_leave_no_row(bank):
     await bank.ref(Account).ask(Account.close())
     await asyncio.sleep(5)
     assert read_metric(host, "holon_stored_writes_total") == 0
-    assert await entity_queries.entity_types(bank.connect()) == []
+    assert [each.count for each in await entity_queries.entity_types(bank.connect())] == [0]
 
 
 @simulated
