@@ -1,15 +1,19 @@
 """Where a host of stored actors listens, and what that shows other hosts of its process.
 
-A host without `bind` listens on a private socket file, and locks a second file beside it. A lock
-that is free proves that the process has ended. A missing file proves nothing.
+A host without `bind` listens on a private socket file. Each host locks a file in the runtime
+directory. A lock that is free proves that the process has ended. A missing file proves nothing.
 
-A host with `bind` has no such proof. That its address refuses connections is a strong sign, unless
-a proxy stands in between.
+A copy of that file, as in an image of the disk, is free while its host still runs. So a host with
+`bind`, which may share its store with such a clone, writes into the file which one it has locked.
+
+A host on another machine has no such proof. That its address refuses connections is a strong sign,
+unless a proxy stands in between.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import ipaddress
 import os
 import socket
@@ -25,7 +29,7 @@ from holon_transports import TransportError
 from holon_actors.actors.keyed.core.entries import Entry
 from holon_actors.actors.keyed.options import Hosting
 from holon_actors.actors.remote.endpoints import endpoint_url
-from holon_actors.actors.runtime_folder import RuntimeFolderRefused
+from holon_actors.actors.runtime_folder import RuntimeFolderRefused, runtime_folder
 from holon_actors.errors import ConfigError
 from holon_actors.util.forks import register_at_fork
 from holon_actors.util.loops.loop_clock import is_simulated
@@ -38,6 +42,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 _LOCK_SUFFIX = ".lock"
+_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")  # Only Linux has this.
 _WILDCARDS = ("0.0.0.0", "::", "*")  # noqa: S104  # These are only compared.
 _LOOKUP_BEATS = 5  # A new pod's name may take a while to resolve, so the lookup is repeated.
 
@@ -56,13 +61,17 @@ class OwnSocket:
         self.endpoint = system.endpoint or ""
         self.interface = ""
         self._file: Path | None = None
+        self._lock: Path | None = None
         self._unlock: weakref.finalize[[int], OwnSocket] | None = None
         self._lookup: asyncio.Task[None] | None = None
         _local_hosts[self.address, system.incarnation] = system
-        if system.endpoint is None:
-            # A host that cannot listen still serves, and dials the others.
-            with suppress(OSError, RuntimeFolderRefused, TransportError):
+        # A host that cannot listen or lock still serves, and dials the others.
+        with suppress(OSError, RuntimeFolderRefused, TransportError):
+            if system.endpoint is None:
                 self._listen_privately()
+            elif not is_simulated(system.loop) and _BOOT_ID.exists():
+                directory = runtime_folder(create=True)
+                self._take_lock(directory / _name_bound_lock(self.address, system.incarnation))
         if self.endpoint and self._file is None:
             self._find_interface()
 
@@ -77,11 +86,17 @@ class OwnSocket:
         self.endpoint = system._remote.bind(socket_endpoint())
         self._file = _find_socket_file(self.endpoint)
         if self._file is not None:
-            descriptor = os.open(_name_lock(self._file), os.O_RDONLY | os.O_CREAT, 0o600)
-            self._unlock = weakref.finalize(self, os.close, descriptor)
-            # The exit may still run the last hooks, and frees the lock by itself.
-            self._unlock.atexit = False
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            self._take_lock(_name_lock(self._file))
+
+    def _take_lock(self, lock: Path) -> None:
+        descriptor = os.open(lock, os.O_WRONLY | os.O_CREAT, 0o600)
+        self._lock = lock
+        self._unlock = weakref.finalize(self, os.close, descriptor)
+        # The exit may still run the last hooks, and frees the lock by itself.
+        self._unlock.atexit = False
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        if self._file is None:
+            os.write(descriptor, _identify_file(descriptor))
 
     def _find_interface(self) -> None:
         advertised = urlsplit(endpoint_url(self.endpoint))
@@ -120,31 +135,31 @@ class OwnSocket:
         _local_hosts.pop((self.address, self._system.incarnation), None)
         if self._lookup is not None:
             self._lookup.cancel()
-        if self._file is not None and not may_have_entry:
-            _name_lock(self._file).unlink(missing_ok=True)
+        if self._lock is not None and not may_have_entry:
+            self._lock.unlink(missing_ok=True)
         if self._unlock is not None:
             self._unlock()
 
 
 def has_ended(entry: Entry) -> bool:
-    """Return whether the lock of a host without `bind` shows that it has ended."""
-    file = None if entry.has_bind else _find_socket_file(entry.endpoint)
+    """Return whether the lock of a host shows that it has ended."""
+    file = _find_lock(entry)
     if file is None:
         return False
     try:
-        with _name_lock(file).open("rb") as lock:
+        with file.open("rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            return not entry.has_bind or lock.read() == _identify_file(lock.fileno())
     except OSError:
         return False
-    return True
 
 
 def remove_lock(entry: Entry) -> None:
     """Remove the lock file of a host that has ended, and that the store no longer lists."""
-    file = _find_socket_file(entry.endpoint)
+    file = _find_lock(entry)
     if file is not None and has_ended(entry):
         with suppress(OSError):
-            _name_lock(file).unlink()
+            file.unlink()
 
 
 def has_stopped_loop(entry: Entry) -> bool:
@@ -206,3 +221,24 @@ def _find_socket_file(endpoint: str) -> Path | None:
 
 def _name_lock(socket_file: Path) -> Path:
     return socket_file.with_name(socket_file.name + _LOCK_SUFFIX)
+
+
+def _name_bound_lock(address: str, incarnation: int) -> str:
+    digest = hashlib.blake2b(f"{address} {incarnation}".encode(), digest_size=16)
+    return digest.hexdigest() + _LOCK_SUFFIX
+
+
+def _find_lock(entry: Entry) -> Path | None:
+    if not entry.has_bind:
+        socket_file = _find_socket_file(entry.endpoint)
+        return None if socket_file is None else _name_lock(socket_file)
+    try:
+        return runtime_folder() / _name_bound_lock(entry.address, entry.process)
+    except (OSError, ConfigError):  # The directory is not safe, or this is Windows.
+        return None
+
+
+def _identify_file(descriptor: int) -> bytes:
+    """Return bytes that differ for each copy of an open file, here or on another machine."""
+    status = os.fstat(descriptor)
+    return b"%d %d %b" % (status.st_dev, status.st_ino, _BOOT_ID.read_bytes())

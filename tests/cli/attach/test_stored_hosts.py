@@ -100,7 +100,7 @@ def test_the_store_leads_to_the_keys_before_and_after_a_takeover(holon, start, s
     assert read_json(holon("ask", "--store", store, KEY, LOCATE, "--json")) == "second"
     *_, last_line = holon("attach", "--store", store, stdin="keyed\n").out.splitlines()
     assert last_line.startswith(f"Meter: first ({hosts[0]['address']}) was taken over")
-    assert ("its address refuses" if bind else "its process has ended") in last_line
+    assert "its process has ended" in last_line
 
 
 def test_a_host_without_bind_passes_an_ask_on_and_is_shown_beside_one_with_bind(

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import multiprocessing
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import pytest
 
 from holon_actors import ActorSystem, AskTimeout, ClusterClient, ConfigError, blocking, handler
 from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.keyed import own_socket
 from holon_actors.actors.keyed.core.entries import Entry
 from holon_actors.storage.addresses import store_at
 from holon_actors.stored.hosting.roster_rows import read_entries
@@ -79,12 +81,17 @@ def count_takeovers(system):
     return dict(hosts.roster.takeover_counts)
 
 
-@pytest.mark.parametrize(("bind", "trouble"), [("", "ended"), (LOOPBACK, "refusing")])
+@pytest.mark.parametrize(
+    ("bind", "trouble"), [("", "ended"), (LOOPBACK, "ended"), (LOOPBACK, "refusing")]
+)
 async def test_a_killed_host_is_known_by_its_lock_or_by_its_socket(
     start, store, runtime, bind, trouble
 ):
     first = start("first", store, bind)
     assert await asyncio.to_thread(first.add, "ada", 0) == ("first", 0)
+    if trouble == "refusing":  # Another machine has no lock file of that host.
+        (lock,) = runtime.rglob("*.lock")
+        lock.unlink()
     async with ActorSystem("second") as second, ClusterClient(store=store) as client:
         second.cluster.host(Meter, store=store)
         for caller in (second.cluster, client):
@@ -96,6 +103,31 @@ async def test_a_killed_host_is_known_by_its_lock_or_by_its_socket(
     assert not list(runtime.rglob("*.lock"))
     with closing(store_at(store)) as opened:
         assert await read_entries(opened) == []
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="a host with bind needs the id of the boot")
+async def test_only_the_very_file_that_a_host_has_locked_proves_its_end(
+    start, tmp_path, runtime, monkeypatch
+):
+    host = start("first", tmp_path / "bank.db", LOOPBACK)
+    await asyncio.to_thread(host.add, "ada", 0)
+    with closing(store_at(tmp_path / "bank.db")) as opened:
+        (entry,) = await read_entries(opened)
+    assert not own_socket.has_ended(entry)
+
+    sockets = [file.name for file in runtime.rglob("*.sock")]
+    with monkeypatch.context() as clone:
+        shutil.copytree(runtime / "holon", tmp_path / "holon", ignore=lambda *_: sockets)
+        clone.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+        assert not own_socket.has_ended(entry)
+
+    host.kill()
+    assert own_socket.has_ended(entry)
+
+    # An image of the whole disk keeps the file's number, and runs on another kernel.
+    (tmp_path / "boot_id").write_text("another boot")
+    monkeypatch.setattr(own_socket, "_BOOT_ID", tmp_path / "boot_id")
+    assert not own_socket.has_ended(entry)
 
 
 def test_a_lost_socket_file_costs_a_host_no_change(start, tmp_path, runtime):
