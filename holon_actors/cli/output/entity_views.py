@@ -17,6 +17,7 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.durable import admin
 from holon_actors.jobs import JobInfo
+from holon_actors.stored.queries.entries import EntryInfo
 from holon_actors.typed_values.json_walker import fields_of
 
 _MESSAGE_CHARS = 200
@@ -69,6 +70,7 @@ def list_data(entities: Sequence[admin.EntityInfo]) -> list[dict[str, Any]]:
 def details_data(entity: admin.EntityDetails) -> dict[str, Any]:
     """Return an entity with its messages in the form that `holon entities ask` takes."""
     data: dict[str, Any] = fields_of(entity) | {"owner": None}  # See `list_data`.
+    data["dicts"] = {field: link.size for field, link in entity.dicts.items()}
     data["reminders"] = [
         fields_of(reminder) | {"message": reminder.message.json} for reminder in entity.reminders
     ]
@@ -98,11 +100,13 @@ def details_text(entity: admin.EntityDetails, jobs: Sequence[JobInfo], width: in
             f"{entity.unerased_events:,} events and {entity.unerased_entries:,} entries, which a"
             " running host removes"
         )
+    sizes = [f"{link.size:,} in {field}" for field, link in entity.dicts.items()]
     values = {
         "type": entity.type,
         "key": entity.key,
         "version": entity.version or None,
         "state": json_line(entity.state) if entity.version else no_state_text,
+        "entries": ", ".join(sizes) or None,
         "unerased": unerased_text,
         "events": f"up to number {entity.events}" if entity.events else 0,
         "waiting": entity.waiting or None,
@@ -155,6 +159,14 @@ def dropped_text(dropped: Sequence[admin.Dropped]) -> str:
         if entry.next_due is not None:
             lines.append(f"  next due: {time_text(entry.next_due)}")
     return "\n".join(map(visible, lines))
+
+
+def entries_text(entries: Sequence[EntryInfo]) -> str:
+    """Return a line with the number, the key and the value of each entry."""
+    lines = [
+        f"{entry.number}  {json_line(entry.key)}: {json_line(entry.value)}" for entry in entries
+    ]
+    return "\n".join(map(visible, lines)) or "(no entries)"
 
 
 def event_line(event: admin.Event) -> str:

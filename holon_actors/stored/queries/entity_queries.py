@@ -37,12 +37,12 @@ from holon_actors.storage.store import Range, Row, Snapshot
 from holon_actors.stored.actor import StoredActor
 from holon_actors.stored.history.event_rows import read_events
 from holon_actors.stored.inbox.messages import message_of
+from holon_actors.stored.queries.entries import find_entries
 from holon_actors.stored.queries.hosts import HostSummary, find_hosts
 from holon_actors.stored.states.baseline import Baseline
 from holon_actors.stored.states.class_codecs import make_codec
 from holon_actors.stored.states.codec import StateCodec
-from holon_actors.stored.states.revalidation import loaded_form
-from holon_actors.stored.states.stored_fields import find_links, plain_state
+from holon_actors.stored.states.stored_fields import Link, find_links, find_shown_links, plain_state
 from holon_actors.stored.states.table_reading import WholeState, read_whole_state
 
 Kind = Literal["message", "reminder", "event", "reply"]
@@ -208,9 +208,12 @@ class WaitingMessage:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """The failed attempts of the "message" or "reminder" that holds back the later ones."""
+    """The failed attempts of the "message" or "reminder" that holds back the later ones. `id` is
+    that of the message, or the name of the reminder.
+    """
 
     kind: str
+    id: str
     attempts: int
     retry_at: float
     error: str
@@ -220,6 +223,7 @@ class Failure:
 class EntityDetails:
     """One entity. `state` is None if none is stored. `messages` are the first of `waiting`.
 
+    `dicts` has the `StoredDict`s of the state by field, without the hidden ones.
     `unerased_events` and `unerased_entries` count the deleted ones that the store still has.
     """
 
@@ -227,6 +231,7 @@ class EntityDetails:
     key: str
     version: int
     state: Any
+    dicts: dict[str, Link]
     events: int
     reminders: list[ReminderInfo]
     waiting: int
@@ -241,6 +246,14 @@ class EntityDetails:
         is_unerased = self.unerased_events or self.unerased_entries
         has_work = self.reminders or self.waiting
         return bool(self.version or self.events or has_work or is_unerased)
+
+    def get_dict(self, field_name: str) -> Link:
+        """Return one of `dicts`. Raises `ConfigError`."""
+        if field_name not in self.dicts:
+            choices = f"it has {', '.join(self.dicts)}" if self.dicts else "it has none"
+            name = Name(self.type, self.key)
+            raise ConfigError(f"{name} has no StoredDict {field_name!r} to show: {choices}")
+        return self.dicts[field_name]
 
 
 @dataclass(frozen=True, slots=True)
@@ -377,9 +390,16 @@ async def list_entities(
 
 
 async def describe_entity(
-    connection: StoreConnection, entity_type: str, key: str, limit: int = 20
+    connection: StoreConnection,
+    entity_type: str,
+    key: str,
+    limit: int = 20,
+    *,
+    with_entries: bool = True,
 ) -> EntityDetails:
-    """Return an entity as of one moment, with at most `limit` of its waiting messages."""
+    """Return an entity as of one moment, with at most `limit` of its waiting messages. Its state
+    has the first entries of each `StoredDict` if `with_entries`, and else only their number.
+    """
     name = Name(entity_type, key)
     entity_rows = [keys.only(name.head), keys.only(name.large_state), keys.under(name.reminders)]
     ranges = [*entity_rows, keys.under(name.inbox, limit)]
@@ -389,20 +409,13 @@ async def describe_entity(
     reminders = sorted(
         (Reminder.of(row.value) for row in reminder_rows), key=lambda reminder: reminder.due
     )
-    failure = None
-    if head.failure is not None:
-        failed = FailedWork.of(head.failure)
-        kind = "reminder" if failed.key.startswith(name.reminders) else "message"
-        failure = Failure(kind, failed.attempts, failed.retry_at, failed.error)
-    state = None
-    if head.version:
-        data = large[0].value if large else head.state
-        state = await _describe_state(connection, name, data)
+    data = large[0].value if large else head.state
     unerased_events, unerased_entries = await _count_unerased(connection, name)
     return EntityDetails(
         *name,
         version=head.version,
-        state=state,
+        state=await _describe_state(connection, name, data, with_entries) if head.version else None,
+        dicts=find_shown_links(data),
         events=head.events,
         reminders=[
             ReminderInfo(reminder.name, reminder.due, reminder.every_s, plain_of(reminder.data))
@@ -410,7 +423,7 @@ async def describe_entity(
         ],
         waiting=snapshot.counts[0],
         messages=[_waiting(name, row) for row in inbox],
-        failure=failure,
+        failure=_describe_failure(name, head, reminder_rows),
         unerased_events=unerased_events,
         unerased_entries=unerased_entries,
     )
@@ -430,27 +443,32 @@ async def _count_unerased(connection: StoreConnection, name: Name) -> tuple[int,
     return event_count, sum(entry_counts)
 
 
-async def _describe_state(connection: StoreConnection, name: Name, data: bytes) -> Any:
-    entries = {}
+def _describe_failure(name: Name, head: EntityHead, reminders: Sequence[Row]) -> Failure | None:
+    if head.failure is None:
+        return None
+    row_key, attempts, retry_at, error = FailedWork.of(head.failure)
+    if not row_key.startswith(name.reminders):
+        return Failure("message", row_key[len(name.inbox) :].hex(), attempts, retry_at, error)
+    names = {row.key: Reminder.of(row.value).name for row in reminders}
+    return Failure("reminder", names.get(row_key, ""), attempts, retry_at, error)
+
+
+async def _describe_state(
+    connection: StoreConnection, name: Name, data: bytes, with_entries: bool
+) -> Any:
+    dicts: dict[str, Any] = {}
+    for field_name, link in find_links(data).items():
+        if with_entries:
+            page = await find_entries(connection, name, link, _SHOWN_ENTRIES)
+            dicts[field_name] = {str(entry.key): entry.value for entry in page.entries}
+            if link.size > len(page.entries):
+                dicts[field_name]["..."] = f"{link.size - len(page.entries):,} more entries"
+        else:
+            dicts[field_name] = f"<StoredDict of {link.size:,} entries>"
     try:
-        for field_name, link in find_links(data).items():
-            first_rows = keys.under(name.entries(link.table_id), _SHOWN_ENTRIES)
-            (rows,) = (await _read(connection, [first_rows])).rows
-            entries[field_name] = _describe_entries(rows, link.size)
-        return plain_state(data, entries)
+        return plain_state(data, dicts)
     except CodecError as error:
         return f"<{error}>"
-
-
-def _describe_entries(rows: Sequence[Row], size: int) -> dict[str, Any]:
-    entries = {}
-    for row in rows:
-        _, key, _, value = unpack(row.value)[:4]
-        plain_key = loaded_form(key, values.load_for_operator)
-        entries[str(plain_key)] = loaded_form(value, values.load_for_operator)
-    if size > len(rows):
-        entries["..."] = f"{size - len(rows):,} more entries"
-    return entries
 
 
 def _waiting(name: Name, row: Row) -> WaitingMessage:

@@ -89,6 +89,13 @@ def find_links(data: bytes) -> dict[str, Link]:
     return {}
 
 
+def find_shown_links(data: bytes) -> dict[str, Link]:
+    """Like `find_links`, without the hidden fields."""
+    links = find_links(data)
+    fields = fields_and_notes(data)[0] if links else {}
+    return {name: link for name, link in links.items() if not _is_hidden(fields[name].checksum)}
+
+
 class Mismatch(Fields):
     """The stored fields that a state's class lacks, and how else the two have differed.
 

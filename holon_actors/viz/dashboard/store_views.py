@@ -30,6 +30,7 @@ from holon_actors.durable.admin import (
     ErrorSurvey,
     Head,
     Plain,
+    Search,
     Window,
     find_jobs,
     find_overdue_work,
@@ -46,16 +47,21 @@ from holon_actors.durable.client import (
     check_flow_name,
     check_id,
     fork_job,
+    make_key_tag,
     needs_force,
 )
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.rows import Name
 from holon_actors.storage.store import Store, StoreFailure
 from holon_actors.stored.queries import dead_letters, entity_queries
+from holon_actors.stored.queries.entries import find_entries
 from holon_actors.viz.dashboard.many_jobs import change_many_jobs, is_for_many_jobs
 from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown, without_quoted_values
 
 PAGE = 50  # the rows in one page of a list
+_JOBS_OF_KEY = 10  # The page of a key lists so many of its newest jobs.
+_ENTRY_CHARS = 20_000  # A longer key or value of an entry is cut off.
 
 _OVERDUE_S = 30.0  # A message or a reminder needs attention once it has been due for this long.
 
@@ -70,12 +76,6 @@ _RETENTION_S = 7 * 86_400.0
 
 
 # --- views of entities and dead letters ---
-
-
-async def _types(jobs: JobStore, _query: Query, _: bool) -> Data:
-    """Return the entity types."""
-    types = await entity_queries.entity_types(jobs.connection, COUNT_MAX)
-    return {"types": list(map(asdict, types)), "count_max": COUNT_MAX}
 
 
 async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
@@ -98,7 +98,9 @@ async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
     entity_type = query.get("type", "")
     key = query.get("key", "")
     before = _number(query, "after")
-    entity = await entity_queries.describe_entity(connection, entity_type, key)
+    entity = await entity_queries.describe_entity(connection, entity_type, key, with_entries=False)
+    of_key = JobFilter(tag=make_key_tag(entity_type, key))
+    submitted = await find_jobs(jobs, Search(filter=of_key, limit=_JOBS_OF_KEY))
     last = entity.events if before is None else max(min(before - 1, entity.events), 0)
     first = max(last - PAGE, 0)
     history = await entity_queries.read_history(connection, entity_type, key, first, last - first)
@@ -109,7 +111,8 @@ async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
         for reminder in entity.reminders
     ]
     messages = [
-        {"sent_at": sent.sent_at, "sender": sent.sender} | _message(sent.message, with_values)
+        {"id": sent.id, "sent_at": sent.sent_at, "sender": sent.sender}
+        | _message(sent.message, with_values)
         for sent in entity.messages
     ]
     events = [
@@ -120,6 +123,10 @@ async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
         "exists": entity.exists,
         "version": entity.version,
         "state": json_text(entity.state) if with_values and entity.version else None,
+        "dicts": {field: link.size for field, link in entity.dicts.items()},
+        "unerased": entity.unerased_events + entity.unerased_entries,
+        "jobs": await job_views.summaries(jobs, submitted.heads, with_values=False),
+        "jobs_tag": of_key.tag,
         "failure": None if entity.failure is None else asdict(entity.failure),
         "reminders": reminders,
         "waiting": entity.waiting,
@@ -128,6 +135,26 @@ async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
         "history": events,
         "next": first + 1 if first else None,
     }
+
+
+async def _entries(jobs: JobStore, query: Query, with_values: bool) -> Data:
+    """Return a page of the entries in a `field` of an entity whose keys contain the text `find`."""
+    if not with_values:
+        raise ValueError("entries are shown only with control rights")
+    name = Name(query.get("type", ""), query.get("key", ""))
+    entity = await entity_queries.describe_entity(jobs.connection, *name, 1, with_entries=False)
+    link = entity.get_dict(query.get("field", ""))
+    after = _number(query, "after")
+    page = await find_entries(jobs.connection, name, link, PAGE, query.get("find", ""), after)
+    entries = [
+        {
+            "number": entry.number,
+            "key": json_text(entry.key, _ENTRY_CHARS),
+            "value": json_text(entry.value, _ENTRY_CHARS),
+        }
+        for entry in page.entries
+    ]
+    return {"entries": entries, "next": page.next}
 
 
 async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
@@ -193,6 +220,7 @@ class _Views:
 
     async def _summary(self) -> Data:
         overdue = await find_overdue_work(self._jobs.connection, _OVERDUE_S)
+        types = await entity_queries.entity_types(self._jobs.connection, COUNT_MAX)
         summary = await job_views.summary(self._jobs)
         causes = await self._errors.alerts()
         # The summary looks only at the newest jobs, and a long job may fail after those.
@@ -200,6 +228,7 @@ class _Views:
         summary["failed"] += [job for job in self._errors.lone_failures if job["flow"] not in flows]
         return summary | {
             "causes": causes,
+            "types": list(map(asdict, types)),
             "overdue": list(map(asdict, overdue)),
             "identity": identify_copy(self._store).place.hex(),
         }
@@ -324,9 +353,9 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
     "step": _step,
     "engines": lambda jobs, *_: job_views.engines(jobs),
     "schedules": _schedules,
-    "types": _types,
     "entities": _entities,
     "entity": _entity,
+    "entries": _entries,
     "letters": _letters,
 }
 

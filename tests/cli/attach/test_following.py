@@ -68,8 +68,8 @@ async def test_another_host_answers_for_the_keys_once_the_attached_one_is_killed
 
     async def wait_for_hosts(names):
         while True:
-            async with session.get(f"{json.loads(line)['address']}/api/keyed/names") as response:
-                entries = (await response.json()).get("names", [])
+            async with session.get(f"{json.loads(line)['address']}/api/facts") as response:
+                entries = ((await response.json()).get("keyed") or {}).get("names", [])
             if [host["node"] for entry in entries for host in entry["hosts"]] == names:
                 return
             await asyncio.sleep(0.2)

@@ -20,6 +20,17 @@ ROOT = Path(__file__).parents[3]
 AXE = Path(os.environ.get("HOLON_AXE", ROOT / ".venv" / "axe-core" / "axe.min.js"))
 
 
+# With these, the browser contacts no host of its own accord.
+_FLAGS = [
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+]
+
+
 def missing() -> str | None:
     """Return what is not installed, or None."""
     if shutil.which("chromium") is None:
@@ -42,7 +53,7 @@ async def opened(
 
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(
-            executable_path=shutil.which("chromium"), args=["--no-sandbox"]
+            executable_path=shutil.which("chromium"), args=_FLAGS
         )
         options = {"viewport": {"width": width, "height": height}, "reduced_motion": "reduce"}
         page = await (await browser.new_context(**{**options, **context})).new_page()

@@ -70,8 +70,8 @@ async def test_an_operator_finds_a_hot_key_and_sees_its_state_only_with_a_token(
         await sees(page, "None is stored", "#view")
         assert "nobody" not in shop._keyed.names["Account"].host.slots
 
-        await page.get_by_role("link", name="Entities").click()
-        await sees(page, "1 host", "#view")
+        await page.get_by_role("link", name="Keys", exact=True).click()
+        await sees(page, "Stored keys", "#view")
 
 
 async def test_a_store_alone_shows_the_hosts_of_a_stored_actor(shop, tmp_path):
@@ -79,9 +79,9 @@ async def test_a_store_alone_shows_the_hosts_of_a_stored_actor(shop, tmp_path):
     shop.cluster.host(Account, store=store)
     await shop.cluster.ref(Account, "ada").ask(Account.add(1), 60)
     async with Dashboard(store=store) as dashboard, opened() as page:
-        await page.goto(f"{dashboard.address}/#/store/entities")
-        await sees(page, "1 host", "#view")
-        await page.goto(f"{dashboard.address}/#/store/entities/Account/ada")
+        await page.goto(f"{dashboard.address}/#/keys")
+        await sees(page, "listed", "#view")
+        await page.goto(f"{dashboard.address}/#/keys/Account/ada")
         await sees(page, "Version of the state", "#view")
         await sees(page, "Nothing needs attention")
 
@@ -96,9 +96,8 @@ async def test_events_and_messages_stay_text_and_hide_their_hidden_fields(shop, 
         await page.get_by_label("Token").fill(TOKEN)
         await page.keyboard.press("Enter")
         texts_by_route = {
-            f"store/entities/Guestbook/{key}": "History (up to number 3)",
-            "store/entities/Archive/all": "Waiting messages (1)",
-            f"keys/Guestbook/{key}": "Stored state",
+            f"keys/Guestbook/{key}": "History (up to number 3)",
+            "keys/Archive/all": "Waiting messages (1)",
             "store/dead-letters": "Rejected",
         }
         for route, text in texts_by_route.items():

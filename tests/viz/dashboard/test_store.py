@@ -167,9 +167,8 @@ async def test_an_entity_has_its_state_reminders_and_history_in_pages(page, engi
     for number in range(55):
         await engine.ref(Cart, "ada").ask(Add(str(number)))
         await engine.ref(Cart, f"c{number:02}").ask(Add("pen"))
-    assert [(each["type"], each["count"]) for each in (await page.get("types"))["types"]] == [
-        ("Cart", 57)
-    ]
+    types = (await page.facts())["durable"]["types"]
+    assert [(each["type"], each["count"]) for each in types] == [("Cart", 57)]
     first = await page.get("entities", type="Cart", prefix="c")
     rest = await page.get("entities", type="Cart", prefix="c", after=first["next"])
     assert (len(first["entities"]), len(rest["entities"]), rest["next"]) == (50, 5, None)

@@ -158,7 +158,7 @@ async def test_an_operator_replays_a_dead_letter_after_an_outage(tmp_path, monke
         await press(page, "Replay")
         await confirm(page, "Replay")
         await page.get_by_text("There are no dead letters.").wait_for()
-        for name in ("Entities", "Cart", HOSTILE):
+        for name in ("Keys", "Cart", HOSTILE):
             await page.get_by_role("link", name=name, exact=True).click()
         await shows(page, "gift for lamp")
         assert await page.evaluate("document.documentElement.scrollWidth <= innerWidth")

@@ -29,6 +29,7 @@ const CHECKS = [
 ];
 
 export function keyedAlerts({ keyed, store, system }) {
+  if (!keyed) return [];
   const alerts = CHECKS.flatMap((check) => alertsOfNames(keyed.names, check));
   // A store shows by itself whether work waits for a host.
   const deserted = store ? [] : (keyed.deserted ?? []);
@@ -46,10 +47,11 @@ export function keyedAlerts({ keyed, store, system }) {
   return alerts;
 }
 
-// Such as: a message of "ada" has failed 3 times.
+// Such as: a message of "ada" has failed 3 times. The page of a key passes no `key`.
 export function describeFailure({ key, kind, attempts }) {
   const subject = kind === "start" ? "the start" : `a ${kind}`;
-  return `${subject} of ${quoted(key)} has failed ${plural(attempts, "time")}`;
+  const ofKey = key ? ` of ${quoted(key)}` : "";
+  return `${subject}${ofKey} has failed ${plural(attempts, "time")}`;
 }
 
 function quoted(key) {

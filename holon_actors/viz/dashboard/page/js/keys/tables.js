@@ -4,10 +4,9 @@
 
 import { h } from "../dom.js";
 import { count, duration, escapeControls, plural, rate } from "../format.js";
-import { href } from "../router.js";
-import { storeTable } from "../store/elements.js";
+import { entityLink, storeTable } from "../store/elements.js";
 import { numeric } from "../tables.js";
-import { badge, link, quiet } from "../widgets.js";
+import { badge, quiet } from "../widgets.js";
 
 const HOST_COLUMNS = ["Host", "Lease", ...["Actors", "Shards", "Moving", "Clients"].map(numeric)];
 const STORED_COLUMNS = [
@@ -18,12 +17,8 @@ const STORED_COLUMNS = [
   "Followers",
 ].map(numeric);
 
-export function keyText(key) {
-  return h("code", { class: "key-text" }, escapeControls(key));
-}
-
 function keyLink(name, key) {
-  return link(href(["keys", name, key]), keyText(key));
+  return entityLink(name, key, key);
 }
 
 export function nodeText({ node, address }) {
@@ -46,6 +41,15 @@ export function nameTables(entry) {
 
 export function section(title, table) {
   return table ? [h("h3", {}, title), table] : [];
+}
+
+// The hosts that the store lists, for a name of which no survey knows any.
+export function listedHostsTable({ type, hosts }) {
+  const rows = hosts.map((host) => [
+    nodeText({ node: host.engine ?? host.system, address: host.address }),
+    badge(host.status, host.status === "expired" ? "bad" : ""),
+  ]);
+  return storeTable(`Hosts of ${type}`, ["Host", "Status"], rows, "The store lists no host.");
 }
 
 function hostsTable({ name, hosts }) {

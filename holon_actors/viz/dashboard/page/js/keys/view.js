@@ -1,27 +1,24 @@
-// The Keys view, which shows all names of keyed actors, one name with its busiest keys, or one key.
-// ../views.js explains the exports, and keyed_api.py the responses.
+// The Keys view, which shows all names of keyed and stored actors, one name, or one key (key.js).
+// ../views.js explains the exports.
+//
+// It has two sources, and needs only one of them: the store, and a survey (see survey.js).
 
-import { get, poll } from "../api.js";
+import { poll } from "../api.js";
 import { h } from "../dom.js";
 import { count, escapeControlsInLines } from "../format.js";
-import { href, navigate } from "../router.js";
-import { selectField } from "../store/elements.js";
-import { failureNote, remindersOf, stateBlock } from "../store/entities.js";
+import { href, navigate, replaceUrl } from "../router.js";
+import { atLeast, entityLink, searchField, selectField, storeTable } from "../store/elements.js";
 import { patch, PolledRegion } from "../store/polled_region.js";
-import { link, panel, properties, quiet } from "../widgets.js";
-import { describeFailure, keyedAlerts } from "./alerts.js";
-import {
-  busiestTable,
-  keyText,
-  nameTables,
-  nodeText,
-  section,
-  waitsTable,
-} from "./tables.js";
+import { numeric } from "../tables.js";
+import { link, pager, panel, properties, quiet, relativeTime } from "../widgets.js";
+import { keyedAlerts } from "./alerts.js";
+import { renderKey } from "./key.js";
+import { followSurvey, lookUpForm, silentNotes, unknownNameNote } from "./survey.js";
+import { busiestTable, listedHostsTable, nameTables } from "./tables.js";
 
-const POLL_S = 2;
-const KEY_LENGTH_MAX = 512;
+const REDRAW_S = 0.5; // What comes from the facts is drawn so often. That sends no request.
 const LIMITS = ["20", "50", "100"];
+const NO_SURVEY = { names: [], silent: [] };
 const PAGES = { "/keys": renderNames, "/keys/:name": renderName, "/keys/:name/:key": renderKey };
 
 export const title = "Keys";
@@ -29,171 +26,98 @@ export const routes = Object.keys(PAGES);
 export const alerts = keyedAlerts;
 
 export function isAvailable(facts) {
-  return Boolean(facts.keyed);
+  return Boolean(facts.keyed) || facts.store;
 }
 
-// A dashboard of a store alone opens with that store's views.
+// A dashboard of a store alone opens with that store's jobs.
 export function isFirst(facts) {
-  return facts.system;
+  return facts.system && Boolean(facts.keyed);
 }
 
 export function render(element, params, facts) {
   return PAGES[params.route](element, params, facts);
 }
 
-// Keeps the children of `container` up to date, at the pace that the server asks for. Returns a
-// function that stops that.
-function followSurvey(container, route, query, content) {
-  let pauseSeconds = POLL_S;
-  async function update() {
-    const survey = await get(`keyed/${route}`, query);
-    if (!container.isConnected) return; // The user has left, and `content` may start a poll.
-    // The server paces the survey of all names itself, and the alerts share its result.
-    if (route !== "names") pauseSeconds = survey.pause_s;
-    patch(container, content(survey), silentNotes(survey));
+function renderNames(element, params, facts) {
+  function draw() {
+    const survey = facts.keyed ?? NO_SURVEY;
+    const storedNames = (facts.durable?.types ?? []).map(({ type }) => type);
+    const names = [...new Set([...survey.names.map(({ name }) => name), ...storedNames])].sort();
+    const panels = names.map((name) => namePanel(link(href(["keys", name]), name), name, facts));
+    const isKnown = facts.complete && !facts.durable?.unreachable;
+    const none = quiet(isKnown ? "There are no keyed or stored actors." : "Waiting for data.");
+    patch(element, names.length ? panels : panel(title, null, none), silentNotes(survey));
   }
-  function showError(error) {
-    patch(container, h("p", { class: "panel bad", role: "alert" }, error.message));
+  return poll(draw, REDRAW_S);
+}
+
+// What the facts have about a name: its figures in the store, and its hosts with their problems.
+function namePanel(heading, name, { keyed, durable }) {
+  const entry = keyed?.names.find((candidate) => candidate.name === name);
+  const stored = durable?.types?.find(({ type }) => type === name);
+  const parts = [];
+  if (stored) {
+    const figures = [
+      ["Stored keys", atLeast(stored.count, durable.count_max)],
+      ["Stored messages that wait", atLeast(stored.waiting, durable.count_max)],
+    ];
+    parts.push(properties(figures));
   }
-  return poll(update, () => pauseSeconds, showError);
+  if (entry) parts.push(...nameTables(entry));
+  else parts.push(stored ? listedHostsTable(stored) : unknownNameNote(keyed ?? NO_SURVEY));
+  const element = panel(heading, lookUpForm(name), ...parts);
+  element.classList.add("key-name");
+  return element;
 }
 
-function silentNotes({ silent }) {
-  if (!silent.length) return null;
-  const notes = silent.map((member) => quiet(nodeText(member), ` is missing, as ${member.reason}`));
-  return panel("Nodes that have not replied", null, notes);
-}
-
-function unknownNameNote({ silent }) {
-  const members = silent.length ? "No member that has replied" : "No member";
-  return quiet(`${members} hosts or calls keyed actors of this name.`);
-}
-
-function renderNames(element) {
-  const body = h("div", { class: "stack" });
-  element.append(body);
-  return followSurvey(body, "names", {}, ({ names }) => {
-    if (!names.length) return panel(title, null, quiet("No member has reported keyed actors."));
-    return names.map((entry) => {
-      const to = href(["keys", entry.name]);
-      const tools = [link(to, "Busiest keys"), lookUpForm(entry.name)];
-      return panel(entry.name, tools, ...nameTables(entry));
-    });
-  });
-}
-
-function lookUpForm(name) {
-  const input = h("input", {
-    type: "search",
-    placeholder: "Key",
-    required: true,
-    oninput: () => input.setCustomValidity(""),
-    autocomplete: "off",
-    spellcheck: "false",
-    "aria-label": `Key of ${name}`,
-  });
-  function onsubmit(event) {
-    event.preventDefault();
-    const isValid = [...input.value].length <= KEY_LENGTH_MAX;
-    input.setCustomValidity(isValid ? "" : `A key has at most ${KEY_LENGTH_MAX} characters.`);
-    if (input.reportValidity()) navigate(href(["keys", name, input.value]));
-  }
-  const button = h("button", { type: "submit" }, "Look up");
-  return h("form", { class: "key-form", "data-key": `look up ${name}`, onsubmit }, input, button);
-}
-
-function renderName(element, { name, limit = LIMITS[0] }, facts) {
-  const body = h("div", { class: "stack" });
-  element.append(body);
+function renderName(element, params, facts) {
+  const { name, limit = LIMITS[0] } = params;
+  const summary = h("div", { class: "stack" });
+  element.append(summary);
+  const stopList = facts.store ? appendStoredKeys(element, params) : null;
+  const running = h("div", { class: "stack key-part" });
+  element.append(running);
   const options = LIMITS.map((option) => [option, `Up to ${option}`]);
   const chooseLimit = (chosen) => navigate(href(["keys", name], { limit: chosen }));
-  const panels = (entry, busiest) => [
-    panel(name, lookUpForm(name), ...nameTables(entry)),
-    panel("Busiest keys", selectField("Number of keys", options, limit, chooseLimit), busiest),
-  ];
-  // The hosts count messages for a second, and the facts have all else meanwhile.
-  const known = facts.keyed?.names.find((entry) => entry.name === name);
-  if (known) patch(body, panels(known, quiet("Counting messages.")));
-  return followSurvey(body, "name", { name, limit }, (survey) => {
+  const stopSummary = poll(() => patch(summary, namePanel(name, name, facts)), REDRAW_S);
+  const stopSurvey = followSurvey("name", { name, limit }, (survey) => {
     const [entry] = survey.names;
-    if (!entry) return panel(name, null, unknownNameNote(survey));
-    return panels(entry, busiestTable(entry));
-  });
-}
-
-function renderKey(element, { name, key }, facts) {
-  const running = h("div", { class: "stack" });
-  const stored = h("div", { class: "stack" });
-  element.append(running, stored);
-  const region = new PolledRegion(stored, "entity", storedPanels);
-  let hasShownStored = false;
-  function showStored(hosts) {
-    hasShownStored = true;
-    const stores = hosts.map((host) => host.stored?.store).filter(Boolean);
-    if (stores.length && facts.durable?.identity && !stores.includes(facts.durable.identity)) {
-      const text = `The hosts of ${name} use another store than ${facts.durable.store}.`;
-      patch(stored, panel("Stored state", null, h("p", { class: "store-note is-warn" }, text)));
-      return;
-    }
-    const note = quiet("To see stored states, start the dashboard with the hosts' --store.");
-    if (facts.store) region.start({ type: name, key });
-    else patch(stored, panel("Stored state", null, note));
-  }
-  const stop = followSurvey(running, "key", { name, key }, (survey) => {
-    // A plain keyed actor has no stored state, but a stored one may have had its name.
-    const isPlain = survey.names[0]?.hosts.some((host) => host.stored === null);
-    const isStored = survey.names[0]?.hosts.some((host) => host.stored);
-    const isDue = !hasShownStored && facts.complete;
-    if (isDue && (isStored || !isPlain)) showStored(survey.names[0]?.hosts ?? []);
-    const heading = [link(href(["keys", name]), name), " ", keyText(key)];
-    const details = survey.key ? keyDetails(survey) : [unknownNameNote(survey)];
-    return panel(heading, lookUpForm(name), ...details);
+    const tools = selectField("Number of keys", options, limit, chooseLimit);
+    const busiest = entry?.hosts.length ? panel("Busiest keys", tools, busiestTable(entry)) : null;
+    patch(running, busiest, silentNotes(survey));
   });
   return () => {
-    stop();
-    region.stop();
+    stopSummary();
+    stopList?.();
+    stopSurvey();
   };
 }
 
-function keyDetails({ key: report, silent }) {
-  const { host, actors, reason, waiting, failure } = report;
-  const isHostSilent = silent.some((member) => member.address === host?.address);
-  let absence = null;
-  if (isHostSilent) absence = "unknown, as its host has not replied";
-  else if (!actors.length) absence = reason ? "none" : "none; its next message starts one";
-  return [
-    failure ? failureOfKey(failure) : null,
-    properties([
-      ["Host", host ? nodeText(host) : "none"],
-      ["Actor", absence],
-      ["A new message would wait, as", waiting.length ? null : reason],
-    ]),
-    ...actors.flatMap(actorDetails),
-    ...section("Waiting messages", waitsTable(report.name, waiting)),
-  ];
-}
-
-function failureOfKey(failure) {
-  const summary = describeFailure(failure).replace(/^./, (letter) => letter.toUpperCase());
-  const error = escapeControlsInLines(failure.error);
-  return h("p", { class: "store-note is-bad" }, h("b", {}, `${summary}. `), error);
-}
-
-function actorDetails(actor) {
-  const pairs = [
-    ["Doing", actor.doing],
-    ["Unread messages", count(actor.unread)],
-    ["Path", h("code", {}, actor.path)],
-    ["Move", actor.is_moving ? "The key moves once this actor has stopped." : null],
-  ];
-  return section(`Actor on ${actor.node}`, properties(pairs));
-}
-
-function storedPanels(entity) {
-  const failure = entity.failure ? failureNote(entity.failure) : null;
-  const state = stateBlock(entity.state, entity.version);
-  return [
-    panel("Stored state", quiet(`as last saved in ${entity.store}`), failure, state),
-    panel("Reminders", null, remindersOf(entity)),
-  ];
+function appendStoredKeys(element, { name: type, prefix, after }) {
+  const body = h("div");
+  const columns = ["Key", numeric("Events"), "Next reminder or retry", "Error"];
+  function content({ entities, next }) {
+    const rows = entities.map((entity) => [
+      entityLink(type, entity.key, entity.key),
+      count(entity.events),
+      relativeTime(entity.wake_at),
+      entity.error ? h("span", { class: "bad" }, escapeControlsInLines(entity.error)) : null,
+    ]);
+    const firstPage = after ? href(["keys", type], { prefix }) : null;
+    const nextPage = next === null ? null : href(["keys", type], { prefix, after: next });
+    return [
+      storeTable("Stored keys", columns, rows, prefix ? "No key matches." : "None."),
+      pager(firstPage, nextPage, ["First page", "Next"]),
+    ];
+  }
+  const region = new PolledRegion(body, "entities", content);
+  region.start({ type, prefix, after });
+  const search = searchField("Key begins with", prefix, (text) => {
+    prefix = text;
+    after = null;
+    replaceUrl(href(["keys", type], { prefix }));
+    region.start({ type, prefix });
+  });
+  element.append(panel("Stored keys", search, body));
+  return () => region.stop();
 }

@@ -83,7 +83,7 @@ function overdueAlert({ type, key, kind, age_s: ageSeconds, error }) {
     level: "warn",
     title: `${type}: ${work} has been due for ${duration(ageSeconds)}`,
     text: error ?? `No host of ${type} runs, or the key is stuck.`,
-    href: href(["store", "entities", type, key]),
+    href: href(["keys", type, key]),
   };
 }
 

@@ -13,7 +13,7 @@ import { PolledRegion } from "./polled_region.js";
 export const title = "Dead letters";
 export const routes = ["/store/dead-letters"];
 
-const COLUMNS = ["Entity", "Failed", "Kind", "Message", numeric("Attempts"), "Error"];
+const COLUMNS = ["Key", "Failed", "Kind", "Message", numeric("Attempts"), "Error"];
 
 export function render(element, { after }) {
   const body = h("div");

@@ -16,8 +16,12 @@ export const jobsHref = (query) => href(["store", "jobs"], query);
 export const jobHref = (id, query) => href(["store", "jobs", id], query);
 export const jobLink = (id) => link(jobHref(id), h("code", {}, id));
 
+export function keyText(key) {
+  return h("code", { class: "key-text" }, escapeControls(key));
+}
+
 export function entityLink(type, key, text = `${type} ${key}`) {
-  return link(href(["store", "entities", type, key]), h("code", {}, escapeControls(text) || '""'));
+  return link(href(["keys", type, key]), keyText(text || '""'));
 }
 
 export function jobBadge({ status, stopping, retry_at: retryAt }) {

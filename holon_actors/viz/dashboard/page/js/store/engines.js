@@ -21,7 +21,7 @@ const COLUMNS = [
   "Started",
   numeric("Jobs"),
   "Flows",
-  "Entity types",
+  "Stored actors",
   "Schedules",
   "Labels",
 ];
@@ -50,7 +50,7 @@ function content({ engines }) {
     engine.schedules.join(", "),
     engine.labels.join(", "),
   ]);
-  const emptyText = "No engine is running. Jobs and entities wait in the store until one starts.";
+  const emptyText = "No engine is running. Jobs wait in the store until one starts.";
   return storeTable(title, COLUMNS, rows, emptyText);
 }
 

@@ -6,13 +6,12 @@
 import { storeAlerts } from "./advice.js";
 import * as deadLetters from "./dead_letters.js";
 import * as engines from "./engines.js";
-import * as entities from "./entities.js";
 import * as errors from "./errors.js";
 import * as jobs from "./jobs.js";
 import * as schedules from "./schedules.js";
 
 const isAvailable = (facts) => facts.store;
 
-const views = [{ ...jobs, alerts: storeAlerts }, errors, schedules, entities, deadLetters, engines];
+const views = [{ ...jobs, alerts: storeAlerts }, errors, schedules, deadLetters, engines];
 
 export const STORE_VIEWS = views.map((view) => ({ ...view, isAvailable }));
