@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.cluster import quorum
@@ -13,6 +12,7 @@ from holon_actors.actors.keyed.core.new_cluster import compute_findable_since
 from holon_actors.actors.remote.endpoints import endpoint_url
 
 if TYPE_CHECKING:
+    from holon_actors.actors.cluster.membership import Membership
     from holon_actors.actors.system import ActorSystem
 
 # A system that does not listen is a cluster of one, with this in place of an address.
@@ -35,14 +35,14 @@ class MemberReader:
 
     def read(self) -> Members:
         """Return the present members."""
-        cluster = self._system.cluster
-        if cluster._core is None:
+        membership = self._system.cluster._membership
+        if membership is None:
             return self._members
-        me = cluster._me
-        history = cluster._history
-        farewells = cluster._farewells
+        me = membership.me
+        history = membership.history
+        farewells = membership.farewells
         version = (
-            cluster._members_version,
+            membership.version,
             me,
             history.is_joining,
             history.joined_at,
@@ -52,7 +52,7 @@ class MemberReader:
         )
         if version != self._version:
             self._version = version
-            self._members = self._convert(me, cluster._list_states())
+            self._members = self._convert(membership)
         return self._members
 
     def find_state(self, address: str) -> MemberState | None:
@@ -71,20 +71,21 @@ class MemberReader:
         state = self._states.get(node.address)
         return node.address if state is None else f"{state.name}@{node.address}"
 
-    def _convert(self, me: MemberState, states: Sequence[MemberState]) -> Members:
-        cluster = self._system.cluster
+    def _convert(self, membership: Membership) -> Members:
+        me = membership.me
+        states = membership.list_states()
         self._states = {state.address: state for state in states}
-        non_voters = cluster._find_non_voters()
+        non_voters = membership.find_non_voters()
         present = [state for state in states if state.present]
         voters = [state for state in present if endpoint_url(state.address) not in non_voters]
         with_vote = quorum.voters(voters)
         voter_ids = tuple(NodeId(state.address, state.incarnation) for state in voters)
-        if cluster._is_voter:
-            lacking = cluster._history.list_lacking_seeds({state.address for state in present})
+        if membership.is_voter:
+            lacking = membership.history.list_lacking_seeds({state.address for state in present})
             self.lacking_seeds = [endpoint_url(address) for address in lacking]
-        findable_since = compute_findable_since(cluster._history)
+        findable_since = compute_findable_since(membership.history)
         # A node that has asked to join a cluster must not serve keys as a cluster of its own.
-        is_outside = cluster._history.is_joining and len(present) < 2
+        is_outside = membership.history.is_joining and len(present) < 2
         return Members(
             me=NodeId(me.address, me.incarnation),
             is_member=me.present and not is_outside,
@@ -92,5 +93,5 @@ class MemberReader:
             voters_with_vote=tuple(voter for voter in voter_ids if voter.address in with_vote),
             states={state.address: (state.incarnation, state.state) for state in states},
             findable_since=self._system._dispatcher.lease_clock.convert_to_latest(findable_since),
-            farewells=frozenset(map(NodeId._make, cluster._farewells.items())),
+            farewells=frozenset(map(NodeId._make, membership.farewells.items())),
         )

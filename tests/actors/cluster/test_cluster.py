@@ -17,7 +17,7 @@ from holon_actors.actors.cluster import (
     SelfDown,
     UnknownMember,
 )
-from holon_actors.actors.cluster.cluster import PATH, ClusterMessage
+from holon_actors.actors.cluster.membership import PATH, ClusterMessage
 from holon_actors.actors.kernel.address import Address
 from tests.actors.cluster.kit import (
     HEARTBEAT,

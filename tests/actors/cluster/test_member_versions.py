@@ -11,7 +11,7 @@ import holon_actors
 from holon_actors import ActorSystem
 from holon_actors.actors.admin._diagnostics import facts_of
 from holon_actors.actors.cluster import Member, MemberEvent, MemberJoined
-from holon_actors.actors.cluster.cluster import Cluster, ClusterMessage
+from holon_actors.actors.cluster.membership import ClusterMessage, Membership
 from holon_actors.testing import Simulation, eventually
 from tests.actors.cluster.kit import Idle
 from tests.support.soak import runs
@@ -23,7 +23,7 @@ def versions(system: ActorSystem) -> dict[str, str | None]:
 
 def start(sim: Simulation, name: str, version: str | None) -> ActorSystem:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("holon_actors.actors.cluster.cluster.__version__", version)
+        patch.setattr("holon_actors.actors.cluster.membership.__version__", version)
         return sim.node(name)
 
 
@@ -68,7 +68,7 @@ def test_the_version_changes_when_a_node_restarts_with_another(after: str | None
         sim.crash("b")
         await asyncio.sleep(1)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("holon_actors.actors.cluster.cluster.__version__", after)
+            patch.setattr("holon_actors.actors.cluster.membership.__version__", after)
             sim.restart("b")
             b = sim.node("b")
         await b.cluster.join(str(a.bind))
@@ -96,9 +96,9 @@ def test_a_member_keeps_its_version_when_it_leaves_and_rejoins() -> None:
 def test_versions_spread_although_the_seed_drops_them_as_the_first_release_does(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    take = Cluster._take
+    take = Membership._take
 
-    def take_as_released(self: Cluster, packed: ClusterMessage, sender: Any) -> None:
+    def take_as_released(self: Membership, packed: ClusterMessage, sender: Any) -> None:
         take(self, ClusterMessage(packed.body) if self._system.name == "old" else packed, sender)
 
     async def scenario(sim: Simulation) -> None:
@@ -109,10 +109,10 @@ def test_versions_spread_although_the_seed_drops_them_as_the_first_release_does(
         expected = {"old": None} | {name: f"1.{name}" for name in "abcd"}
         await eventually(lambda: all(versions(s) == expected for s in systems), within=5.0)
         assert set(versions(old).values()) == {None}
-        cores: list[Any] = [system.cluster._core for system in (old, *systems)]
+        cores: list[Any] = [system.cluster._membership._core for system in (old, *systems)]
         await eventually(lambda: len({core.digest for core in cores}) == 1, within=5.0)
 
-    monkeypatch.setattr(Cluster, "_take", take_as_released)
+    monkeypatch.setattr(Membership, "_take", take_as_released)
     Simulation(seed).run(scenario)
 
 

@@ -63,7 +63,7 @@ class Site:
         is_restart = self.sim.nodes.get(name) == "crashed"
         system = self.sim.restart(name) if is_restart else self.sim.node(name)
         # Membership has started with these frozen settings, so a changed copy would not reach it.
-        object.__setattr__(system.cluster._settings, "forget_after_s", FORGET_AFTER_S)
+        object.__setattr__(system.cluster._membership.settings, "forget_after_s", FORGET_AFTER_S)
         hosts_first = is_host and not is_restart and self.sim.draw("host before join", 3) == 0
         if hosts_first:
             system.cluster.host(Device, self.record, idle_timeout=self._idle_timeout)

@@ -87,7 +87,7 @@ class Site:
             self.sim.resume(name)
 
     def keeper_of(self, name):
-        roster = self.systems[name].cluster._roster_shell.core.roster
+        roster = self.systems[name].cluster._membership._roster_shell.core.roster
         return roster.rows[roster.me.keeper].name
 
     def subjects(self, kind, observers=None):

@@ -105,7 +105,7 @@ async def a_host_that_returns_brings_back_no_voter(sim):
         await site.systems[host].cluster.leave()
     else:
         # A shorter memory saves simulating the half hour after which a host doubts its voters.
-        core = site.systems[host].cluster._roster_shell.core
+        core = site.systems[host].cluster._membership._roster_shell.core
         core._settings = replace(core._settings, forget_after_s=20)
         await asyncio.sleep(1)
         pick(sim, "absence", (sim.network.isolate, sim.pause))(host)

@@ -285,8 +285,8 @@ async def test_the_actor_of_another_host_returns_to_its_group_with_the_link(site
 
 @simulated
 async def test_a_full_roster_rejects_a_host_with_a_warning(site):
-    cluster = site.boot("voter").cluster
-    cluster._settings = replace(cluster._settings, roster_max=2)
+    membership = site.boot("voter").cluster._membership
+    membership.settings = replace(membership.settings, roster_max=2)
     await site.boot("first").cluster.join("sim://voter", voter=False)
     with pytest.raises(ClusterUnreachable):
         await site.boot("second").cluster.join("sim://voter", voter=False)
