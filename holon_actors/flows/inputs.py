@@ -370,3 +370,16 @@ def _place(name: str, parameters: Parameters, values: Mapping[str, Any]) -> Call
 def _missing(parameters: Parameters, supplied: Any) -> list[str]:
     """Return the names of the required parameters that are not in `supplied`, in order."""
     return [n for n in parameters.inputs if n in parameters.required and n not in supplied]
+
+
+class ExternalInput:
+    """Marks the input of an HTTP or gRPC client, or of a broker's record, for `coerce_input`. It
+    loses the keys that its `TypedDict` does not declare, so a client cannot add any.
+    """
+
+    __slots__ = ("value",)
+    # `with_lists` finds the iterators in an object through this attribute.
+    __match_args__ = ("value",)
+
+    def __init__(self, value: Any) -> None:
+        self.value = value

@@ -29,7 +29,6 @@ from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.signatures.callables import without_partials
-from holon_actors.flows.signatures.result_type import check_job_result
 from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.flows.stages import is_durable
 from holon_actors.interprocess.module_places import PLACES
@@ -183,6 +182,9 @@ class Catalog:
         if entry.version in self._flows.get(name, ()):
             raise _name_taken(self._flows[name][entry.version], new_flow)
         if is_durable(new_flow):
+            # Imported here, as it loads the combinators, which stored actors do not need.
+            from holon_actors.flows.signatures.result_type import check_job_result  # noqa: PLC0415
+
             check_job_result(new_flow)
         allow_hinted_classes(new_flow)
         self.additions += 1

@@ -17,8 +17,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.persistence.codec import values
 from holon_actors.persistence.rows import Name
-from holon_actors.persistence.submits.new_jobs import check_id
-from holon_actors.typed_values.setting_checks import require
+from holon_actors.typed_values.setting_checks import check_id, require
 from holon_actors.util.async_marks import mark_as_async
 from holon_actors.util.current_engine import current_engine
 from holon_actors.util.values.deprecated_fields import get_field

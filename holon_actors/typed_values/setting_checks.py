@@ -18,6 +18,7 @@ from holon_actors.util.posix import IS_POSIX, needs_posix
 
 Duration = float | str | timedelta
 
+ID_MAX = 512  # The id of a job or a message, or a key, has at most this many characters.
 _SHOWN_MAX = 1_000  # An error shows at most this many characters of a value.
 
 
@@ -94,3 +95,15 @@ def require_posix(feature: str) -> None:
     """Raise `ConfigError` on Windows, for a feature that works only on Linux and macOS."""
     if not IS_POSIX:
         raise ConfigError(needs_posix(feature))
+
+
+def check_id(setting: str, text: object) -> None:
+    """Raise `ConfigError` unless this is a string of 1 to 512 characters."""
+    check_text(setting, text, ID_MAX)
+
+
+def check_text(setting: str, text: object, longest: int) -> None:
+    """Raise `ConfigError` unless this is a string of 1 to `longest` characters."""
+    is_valid = isinstance(text, str) and 0 < len(text) <= longest
+    excerpt = f"{text[:40]}..." if isinstance(text, str) and len(text) > longest else text
+    require(setting, excerpt, is_valid, f"a string of 1 to {longest} characters")

@@ -59,7 +59,9 @@ def load(package: str, name: str) -> object:
         value = import_module(f"{package}.{name}")
     else:
         module, _, original_name = homes[name].partition(":")
-        value = getattr(import_module(module), original_name or name)
+        attribute = original_name or name
+        # Like `from module import attribute`, this also loads a submodule of that name.
+        value = getattr(__import__(module, fromlist=[attribute]), attribute)
     setattr(sys.modules[package], name, value)
     return value
 

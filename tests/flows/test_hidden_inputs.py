@@ -10,7 +10,7 @@ from pydantic import BaseModel, Field, field_serializer, field_validator, model_
 from holon_actors import DurableEngine, Engine, FlowInputError, flow
 from holon_actors.durable.admin.job_values import record_secret_flows
 from holon_actors.flows.signatures.schema import masked_input, takes_secrets
-from holon_actors.persistence.codec import encode_input
+from holon_actors.persistence.codec.inputs import encode_input
 from holon_actors.persistence.plain_values import read_secret_flows, shown_input
 from holon_actors.util.tracebacks import traceback_text
 

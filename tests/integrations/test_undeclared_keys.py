@@ -13,8 +13,8 @@ from pydantic import BaseModel, ConfigDict, Field, with_config
 
 from holon_actors import Engine, FlowInputError, coerce_input, flow
 from holon_actors.cli.main import cli
+from holon_actors.flows.inputs import ExternalInput
 from holon_actors.flows.signatures.json_input import InputTypes
-from holon_actors.flows.signatures.schema import ExternalInput
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
 from tests.cli.conftest import runner

@@ -25,8 +25,7 @@ from holon_actors.cli.options.params import (
 from holon_actors.cli.options.verbs import Verb, VerbCommand, parse_verb
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.servers.served_flows import flow_to_call
-from holon_actors.flows.inputs import NamedInput
-from holon_actors.flows.signatures.schema import ExternalInput
+from holon_actors.flows.inputs import ExternalInput, NamedInput
 
 if TYPE_CHECKING:
     from holon_actors.durable import Schedule

@@ -41,8 +41,7 @@ from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow, as_caller
 from holon_actors.flows.combinators.keep_going import keep_going as with_failures
-from holon_actors.flows.inputs import NamedInput
-from holon_actors.flows.signatures.schema import ExternalInput
+from holon_actors.flows.inputs import ExternalInput, NamedInput
 
 if TYPE_CHECKING:
     from holon_actors.durable.client import SubmitOptions

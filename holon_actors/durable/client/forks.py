@@ -32,8 +32,8 @@ from holon_actors.persistence.rows import (
     pack,
     submit_changes,
 )
-from holon_actors.persistence.submits.new_jobs import NewJob, SubmitOptions, check_id
-from holon_actors.typed_values.setting_checks import require
+from holon_actors.persistence.submits.new_jobs import NewJob, SubmitOptions
+from holon_actors.typed_values.setting_checks import check_id, require
 
 _NAMES_SHOWN = 50
 

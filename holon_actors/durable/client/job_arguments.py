@@ -17,7 +17,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration
 from holon_actors.jobs import STATUSES
-from holon_actors.persistence.codec import encode_input, values
+from holon_actors.persistence.codec.inputs import encode_input, may_change_input
 from holon_actors.persistence.drivers import open_driver
 from holon_actors.persistence.rows import (
     IfQueued,
@@ -27,7 +27,6 @@ from holon_actors.persistence.submits.new_jobs import (
     SubmitOptions,
     Tags,
     check_flow_name,
-    check_id,
     check_tag,
     check_tags,
     flow_and_name,
@@ -35,7 +34,7 @@ from holon_actors.persistence.submits.new_jobs import (
     timestamp_of,
 )
 from holon_actors.runtime.execution import PriorityLevel
-from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.typed_values.setting_checks import check_id, check_one_of, require
 from holon_actors.util.user_errors import add_note
 from holon_actors.util.values.item_copies import IMMUTABLE, is_flat, snapshot
 
@@ -147,7 +146,7 @@ def _is_copied_as_bytes(flow: Flow[Any, Any] | None, data: Any) -> bool:
     is_simple = type(data) in IMMUTABLE or (type(data) is dict and is_flat(data))
     if is_simple or open_driver() is not None:
         return False
-    return flow is None or not values.may_change_input(flow)
+    return flow is None or not may_change_input(flow)
 
 
 def job_for(

@@ -20,7 +20,7 @@ from holon_actors.durable.replay.compiling import step_name
 from holon_actors.flows import flow
 from holon_actors.flows.calling.engine_hooks import internal
 from holon_actors.flows.decorator import to_flow
-from holon_actors.persistence.codec import plain_form
+from holon_actors.persistence.codec.inputs import plain_form
 from holon_actors.persistence.rows import JobRecord
 
 _NAME_START = "submit("

@@ -34,7 +34,7 @@ from holon_actors.durable.schedules.scheduled_jobs import (
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
-from holon_actors.persistence.codec import encode_input
+from holon_actors.persistence.codec.inputs import encode_input
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import (
     Head,

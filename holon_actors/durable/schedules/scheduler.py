@@ -40,7 +40,7 @@ from holon_actors.durable.schedules.scheduled_jobs import (
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.persistence.codec import encode_input
+from holon_actors.persistence.codec.inputs import encode_input
 from holon_actors.persistence.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.persistence.rows import (
     SCHEDULING,

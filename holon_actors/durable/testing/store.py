@@ -20,7 +20,7 @@ from holon_actors.durable.testing.timeline import Call, Timeline, duration_text,
 from holon_actors.flows.clock import whole_milliseconds
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import FINISHED
-from holon_actors.persistence.codec import values
+from holon_actors.persistence.codec.inputs import load_as_given
 from holon_actors.persistence.rows import Head, JobInput, JobRecord, keys
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Snapshot, Write
@@ -135,7 +135,7 @@ class ObservedStore:
         if head.nonce in self._inputs:
             data = self._inputs.pop(head.nonce)
         else:
-            data = None if stored is None else values.load_as_given(JobInput.of(stored).value)
+            data = None if stored is None else load_as_given(JobInput.of(stored).value)
         timeline = self._timeline
         timeline.submitted.append(Call(head.flow, data, head.id, timeline.now()))
         timeline.add(head.id, "job", f"job {head.flow} is submitted")

@@ -2,6 +2,7 @@
 
 A *digest* is a hash of a value, by which a replay recognizes the input of a step, and a submit the
 input of a job. Start with `values` for the bytes, and with `digests` for the hashes.
+`inputs` validates those of jobs. Import it as a module, so that other users do not load flows.
 """
 
 from holon_actors.persistence.codec import values
@@ -25,7 +26,7 @@ from holon_actors.persistence.codec.stored_errors import (
     short_inner_errors,
 )
 from holon_actors.persistence.codec.unions import choices_of, hints_by_field, hints_within
-from holon_actors.persistence.codec.values import ValueTooLarge, encode_input, plain_form
+from holon_actors.persistence.codec.values import ValueTooLarge
 
 __all__ = [
     "HANDLED",
@@ -35,7 +36,6 @@ __all__ = [
     "ValueTooLarge",
     "choices_of",
     "dump_error",
-    "encode_input",
     "error_text",
     "error_traceback",
     "hints_by_field",
@@ -44,7 +44,6 @@ __all__ = [
     "input_digest",
     "is_digested_whole",
     "load_error",
-    "plain_form",
     "request_digest",
     "short_inner_errors",
     "value_digest",

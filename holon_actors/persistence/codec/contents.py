@@ -46,8 +46,7 @@ from holon_transports.codec.stored import is_data, struct_of
 
 from holon_actors.actors.kernel.ref import ActorRef, WrappedRef, ordinary
 from holon_actors.flows import Flow
-from holon_actors.flows.inputs import CallArguments, NoInput
-from holon_actors.flows.signatures.schema import ExternalInput
+from holon_actors.flows.inputs import CallArguments, ExternalInput, NoInput
 from holon_actors.persistence.codec.histories import ITEMS_MIN, Histories, ItemReader
 from holon_actors.persistence.codec.packing import (
     PackedList,

@@ -20,12 +20,12 @@ from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.inputs import (
     Args,
     CallArguments,
+    ExternalInput,
     NamedInput,
     NoInput,
     Parameters,
     bind_input,
 )
-from holon_actors.flows.signatures.schema import ExternalInput
 from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.persistence.codec.contents import (
     NAMING_READER,

@@ -10,21 +10,20 @@ a stored object is unknown here, or has changed. Each passes a mode such as "all
 A value is *old* if release 0.14.0 or an earlier one has stored it. It is read as that release read
 it. A reader *by name* has not named the class of its actor, or the flow of its job.
 
-A class is *allowed* once a type hint has named it, and only then may its instances be stored. A
-*digest* is a hash of a value, by which a repeated submit is recognized.
+A class is *allowed* once a type hint has named it, and only then may its instances be stored.
+
+`inputs` reads what has to be validated: the inputs and events of jobs.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any, NamedTuple, cast
 
 from holon_transports import CodecError
 from holon_transports.codec.classes.changes import LOGGED, MESSAGE, RECORD, REPLY, Reading
-from holon_transports.codec.classes.plain_fields import use_own_names
-from holon_transports.codec.django_values import without_django_values
 from holon_transports.codec.registry import allowed_classes
 from holon_transports.codec.stored import (
     Carried,
@@ -41,25 +40,18 @@ from holon_transports.codec.stored import (
     is_classless,
     struct_name,
 )
-from holon_transports.errors import ClassChanged, UnknownClass
 
 from holon_actors.actors.kernel.address import KEYED_PREFIX
 from holon_actors.actors.kernel.ref import ActorRef, WrappedRef, ordinary
-from holon_actors.flows import Err, Flow, FlowInputError
+from holon_actors.flows import Err, Flow
 from holon_actors.flows.inputs import (
     NO_INPUT,
     Args,
     CallArguments,
+    ExternalInput,
     NamedInput,
-    NoInput,
     without_flow,
 )
-from holon_actors.flows.signatures.json_input import InputTypes
-from holon_actors.flows.signatures.plain_input import plain_input
-from holon_actors.flows.signatures.schema import ExternalInput, coerce_input, invalid_input
-from holon_actors.flows.signatures.text_input import read_named_texts
-from holon_actors.persistence.codec.digests import input_digest, union_digest, value_digest
-from holon_actors.persistence.codec.packing import DIGEST_SIZE
 from holon_actors.persistence.codec.stored_errors import (
     FORMAT,
     check_format,
@@ -67,19 +59,14 @@ from holon_actors.persistence.codec.stored_errors import (
     error_text,
     load_error,
 )
-from holon_actors.persistence.codec.unions import classes_in_unions, parameter_hints
 from holon_actors.serving.catalog import allow_classes, allow_hinted_classes
-from holon_actors.typed_values.hint_checks import adapter_of, check_of, has_secrets, runs_own_code
-from holon_actors.typed_values.json_fitting import MISFIT, Fitting
 from holon_actors.typed_values.json_values import (
-    ContentError,
     exact_json,
     exact_value,
     is_exact,
     without_marks,
 )
 from holon_actors.typed_values.json_walker import json_walker
-from holon_actors.typed_values.to_json import dump_json, in_order, plain
 from holon_actors.util.values.hidden_fields import Audience
 from holon_actors.util.wire_names import wire_named
 
@@ -97,9 +84,6 @@ _NEW = 8
 
 _OLD_READINGS = {new: new._replace(is_old=True) for new in (LOGGED, MESSAGE, RECORD, REPLY)}
 
-# This prefix marks the last digest of an input as the result of `union_digest`.
-_OF_UNIONS = b"unions/1"
-
 
 @wire_named("holon.ValueTooLarge")
 class ValueTooLarge(CodecError):
@@ -115,14 +99,14 @@ def allow_flow(flow: Flow[Any, Any]) -> None:
 
 def allow_type(hint: Any) -> None:
     """Allow the classes that a type hint names, directly or through their fields."""
-    allow_classes(_cached(_classes_in, hint))
+    allow_classes(make_once(_classes_in, hint))
 
 
 def _classes_in(hint: Any) -> list[type]:
     return allowed_classes([hint])
 
 
-def _cached(make: Callable[[Any], Any], hint: Any) -> Any:
+def make_once(make: Callable[[Any], Any], hint: Any) -> Any:
     """Return `make(hint)`, which runs only once for a hint that can be hashed."""
     try:
         hash(hint)
@@ -270,6 +254,11 @@ def is_validated(data: bytes) -> bool:
     return len(data) >= _HEADER_SIZE and bool(data[_FLAGS_AT] & _VALIDATED)
 
 
+def is_no_input(data: bytes) -> bool:
+    """Return whether the caller of a job has passed no input."""
+    return bool(data[_FLAGS_AT] & _NO_INPUT)
+
+
 def _dump(
     value: object,
     flags: int,
@@ -411,6 +400,21 @@ def _find_kind(data: bytes) -> str | None:
     return None if name is None else name.rpartition(".")[2]
 
 
+def load_logged(data: bytes) -> Any:
+    """Return the validated input of a job. Raises as `load` does."""
+    return _load(data, "all", LOGGED)
+
+
+def load_known(data: bytes) -> Any:
+    """Return a stored value, with a dict for each object whose class is unknown here."""
+    return _load(data, "known")
+
+
+def load_for_validation(data: bytes, classes: Classes) -> Any:
+    """Return a job's input or event, with the marks of exact JSON that validation converts."""
+    return _load(data, classes, RECORD if classes == "none" else LOGGED, exact=True)
+
+
 def check_job_event(data: bytes) -> None:
     """Raise `ClassChanged` if a job would be refused an event that it has not read yet."""
     _load(data, "known", LOGGED)
@@ -419,6 +423,11 @@ def check_job_event(data: bytes) -> None:
 def find_stored_classes(data: bytes) -> list[type]:
     """Return the classes of the objects in a stored value. Raises `UnknownClass`."""
     return find_classes(data[_HEADER_SIZE:])
+
+
+def list_class_names(data: bytes) -> list[str]:
+    """Return the names of the classes in a stored value."""
+    return class_names(data[_HEADER_SIZE:])
 
 
 def has_classes(data: bytes) -> bool:
@@ -460,6 +469,19 @@ def load_plain(data: bytes, *, allow_nan: bool = False, audience: Audience | Non
     return walk(_load(data, "text", audience=audience))
 
 
+def to_plain(value: Any, data: bytes) -> Any:
+    """Return `load_plain(data)`, for an input that was just encoded as `data`.
+
+    The plain form of an object is defined by its stored fields, and not by its own conversion to
+    JSON.
+    """
+    is_built_in = not has_classes(data) and not data[_FLAGS_AT] & _EXACT_JSON
+    # A call without arguments is stored with a class, but stands for None.
+    if is_built_in or value is None:
+        return _walk(value)  # A value of built-in types reads back as it is.
+    return load_plain(data)
+
+
 def load_for_caller(data: bytes) -> Any:
     """Return a stored value for a server to encode. An object whose class is unknown here is a dict
     without what that class hides. Raises `CodecError`.
@@ -473,6 +495,8 @@ def load_for_operator(data: bytes) -> Any:
 
 
 def _json_other(value: Any) -> Any:
+    from holon_actors.typed_values.to_json import in_order, plain  # noqa: PLC0415  # for a fast start
+
     if type(value) is set or type(value) is frozenset:
         return in_order(value)
     if isinstance(value, str):
@@ -485,281 +509,12 @@ def _json_other(value: Any) -> Any:
 
 def _json_key(key: Any) -> str:
     converted = _walk(key)
-    return converted if isinstance(converted, str) else dump_json(converted)
+    if isinstance(converted, str):
+        return converted
+    from holon_actors.typed_values.to_json import dump_json  # noqa: PLC0415  # for a fast start
+
+    return dump_json(converted)
 
 
 _walk = json_walker(convert_other=_json_other, convert_key=_json_key)
 _walk_keeping_nan = json_walker(convert_other=_json_other, convert_key=_json_key, keep_nan=True)
-
-
-def load_as(data: bytes, hint: Any) -> Any:
-    """Return a stored value, validated and converted for a type hint. JSON is converted to classes
-    and dates, but nothing else is converted to a bool, and no bool or string to a number.
-
-    Raises:
-        ValueError: the value is not valid for the hint, or is a `CodecError`.
-    """
-    if hint is Any or hint is object:
-        return _load(data, "known")
-    allow_type(hint)
-    validator: _Validator = _cached(_Validator, hint)
-    value = _load(data, "checked", LOGGED, exact=True)
-    if type(value) is hint:
-        return value
-    validator.check_scalars(data)
-    try:
-        return validator.convert(_prepare_dicts(hint, value, data))
-    except ValueError:  # The sender may have had another class with the same fields.
-        return validator.convert(_prepare_dicts(hint, _load(data, "none", exact=True), data))
-
-
-def _prepare_dicts(hint: Any, value: Any, data: bytes) -> Any:
-    """Return a loaded value whose dicts, which may stand for objects, are ready for validation."""
-    if not has_classes(data):
-        return value
-    rename = partial(use_own_names, hint=hint, is_checked=is_validated(data) and not is_old(data))
-    if type(value) is CallArguments:
-        named = {name: rename(argument) for name, argument in value.kwargs.items()}
-        return CallArguments(tuple(map(rename, value.args)), named)
-    return rename(value)
-
-
-class _Validator:
-    """The checks of one type hint."""
-
-    def __init__(self, hint: Any) -> None:
-        self._adapter = adapter_of(hint, any_class=True)
-        self._check = check_of(hint, keep_undeclared=True)
-        self._has_secrets = has_secrets(hint)
-
-    def convert(self, value: Any) -> Any:
-        """Return the value as the hint has it. Raises `ValueError`."""
-        try:
-            fitted = MISFIT
-            if self._adapter is not None:
-                fitted = Fitting().fit(self._adapter.core_schema, value)
-            if fitted is MISFIT:
-                fitted = without_marks(value)
-            return self._check(fitted)
-        except ValueError as error:
-            raise ValueError(invalid_input("", "", error).reason) from error
-        except Exception as error:  # A validator or a constructor may raise anything.
-            raise ValueError(f"{type(error).__name__}: {error}"[:200]) from error
-
-    def check_scalars(self, data: bytes) -> None:
-        """Raise `ValueError` if a bool or a number is expected where the value has another type."""
-        if self._adapter is None:
-            return
-        try:
-            self._adapter.validate_json(dump_json(load_plain(data)), strict=True)
-        except Exception as error:  # `convert` reports all other problems.
-            list_problems: Any = getattr(error, "errors", None)
-            problems = list_problems() if callable(list_problems) else ()
-            for problem in filter(_is_wrong_scalar, problems):
-                where = "".join(f"[{step!r}]" for step in problem["loc"])
-                reason = f"{where} {problem['msg']}".lstrip()
-                if self._has_secrets:
-                    raise ValueError(reason) from None
-                raise ValueError(f"{reason}, got {problem['input']!r:.80}") from error
-
-
-# By pydantic's type of error: the types that its lax mode would convert, and `load_as` must not.
-_WRONG_SCALARS = {
-    "bool_type": (str, int, float),
-    "int_type": (str, bool),
-    "float_type": (str, bool),
-}
-
-
-def _is_wrong_scalar(problem: dict[str, Any]) -> bool:
-    """Return whether one of pydantic's errors is about a conversion in `_WRONG_SCALARS`."""
-    if "[key]" in problem["loc"]:  # JSON has only strings as keys.
-        return False
-    return type(problem["input"]) in _WRONG_SCALARS.get(problem["type"], ())
-
-
-def load_input(data: bytes, flow: Flow[Any, Any]) -> Any:
-    """Return a job's stored input, ready for `flow.apply`. It is validated unless it was before.
-
-    Raises:
-        FlowInputError: the input is not valid for the flow.
-        CodecError: it cannot be decoded.
-    """
-    allow_flow(flow)
-    check_format(data)
-    if data[_FLAGS_AT] & _NO_INPUT:
-        return coerce_input(flow, NO_INPUT)
-    if not data[_FLAGS_AT] & _VALIDATED:
-        return _validated(data, flow)
-    try:
-        return _load(data, "all", LOGGED)
-    except CodecError as error:
-        if isinstance(error, ClassChanged | UnknownClass) and not is_old(data):
-            raise
-        with suppress(FlowInputError):  # The submitter may have had other classes.
-            return _validated(data, flow)
-        raise
-
-
-def load_instance(data: bytes, flow: Flow[Any, Any], cls: type) -> Any:
-    """Return what `load_input` does for an input that is not validated yet, if it is exactly a
-    `cls`. Raises `CodecError` for any other input, without validating it.
-    """
-    allow_flow(flow)
-    value = _load(data, "given", LOGGED, exact=True)
-    if type(value) is not cls:
-        raise CodecError(f"the input is not a {cls.__qualname__}")
-    return _coerced(flow, value)
-
-
-def load_as_given(data: bytes) -> Any:
-    """Return a job's stored input in the form in which it can be submitted. It has the classes
-    that this process knows, and is plain data otherwise.
-    """
-    try:
-        value = load_as(data, Any)
-    except CodecError:
-        return load_plain(data, allow_nan=True)
-    if type(value) is ExternalInput:
-        value = value.value
-    if type(value) is CallArguments:
-        return _plain_arguments(_arguments_of(value))
-    return dict(value) if type(value) is NamedInput else value
-
-
-def _validated(data: bytes, flow: Flow[Any, Any]) -> Any:
-    """Validate a stored input: with its classes, or else as plain data."""
-    hints = parameter_hints(flow) if has_classes(data) else []
-    with suppress(FlowInputError):
-        return _coerced(flow, _prepare_dicts(hints, _load(data, "given", LOGGED, exact=True), data))
-    return _coerced(flow, _prepare_dicts(hints, _load(data, "none", exact=True), data))
-
-
-def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
-    """Convert a loaded input to the types of a flow, and validate it. Raises `FlowInputError`."""
-    # `holon submit NAME` stores its arguments as texts.
-    if type(value) is ExternalInput and type(value.value) is NamedInput:
-        return coerce_input(flow, read_named_texts(flow, value.value).value)
-    if type(value) in (CallArguments, NamedInput, ExternalInput):
-        return coerce_input(flow, value)
-    types = flow.__dict__.get("_stored_input_types")
-    if types is None:
-        types = flow.__dict__["_stored_input_types"] = InputTypes(flow)
-    try:
-        if not types.exact:
-            value = without_marks(value)
-        fitted = types.fit(value).value
-    except ContentError as error:
-        raise FlowInputError(flow.label, None, str(error)) from error
-    return coerce_input(flow, fitted)
-
-
-class EncodedInput(NamedTuple):
-    """The input of a job, as it is stored.
-
-    Attributes:
-        digests: Two submits are the same if they share one of these. The first is that of the
-            validated input. That of the input as it was given follows, since validation may add
-            what differs each time, and a job that is submitted by name is not validated yet.
-        classes: The names of its classes, if these may tell it from an input with the same fields.
-    """
-
-    data: bytes
-    digests: list[bytes]
-    classes: list[str] | None = None
-
-
-def encode_input(
-    flow: Flow[Any, Any] | None, given: Any, *, is_valid: bool = False
-) -> EncodedInput:
-    """Validate the input of a new job unless it `is_valid`, and encode it.
-
-    Without a flow, the engine that claims the job validates it. Raises `FlowInputError` and
-    `CodecError`.
-    """
-    if not is_valid:
-        given = without_django_values(given)
-    if flow is None:
-        return _encode_unvalidated(given)
-    allow_flow(flow)
-    valid = given if is_valid else coerce_input(flow, given)
-    data = dump_input(valid, validated=True)
-    digests = _input_digests(flow, given, valid)
-    union_classes = None if is_valid else classes_in_unions(flow)
-    if not union_classes:
-        return EncodedInput(data, digests)
-    digests.append(_OF_UNIONS + union_digest(flow, valid, union_classes))
-    return EncodedInput(data, digests, class_names(data[_HEADER_SIZE:]) or None)
-
-
-def may_change_input(flow: Flow[Any, Any]) -> bool:
-    """Return whether `encode_input` runs validators of the application, which may change the given
-    object. It is computed once.
-    """
-    may_change: bool | None = flow.__dict__.get("_may_change_input")
-    if may_change is None:
-        may_change = True
-        with suppress(Exception):  # An annotation is any expression.
-            may_change = any(map(runs_own_code, parameter_hints(flow)))
-        flow.__dict__["_may_change_input"] = may_change
-    return may_change
-
-
-def _encode_unvalidated(given: Any) -> EncodedInput:
-    data = dump_input(given, validated=False)
-    digest = _plain_digest(without_flow(given), data)
-    return EncodedInput(data, [digest], class_names(data[_HEADER_SIZE:]) or None)
-
-
-def _plain_digest(value: Any, data: bytes) -> bytes:
-    """Return the digest of `load_plain(data)`, for an input that was just encoded as `data`.
-
-    The plain form of an object is defined by its stored fields, and not by its own conversion to
-    JSON.
-    """
-    is_built_in = not has_classes(data) and not data[_FLAGS_AT] & _EXACT_JSON
-    # A call without arguments is stored with a class, but has the digest of None.
-    if is_built_in or value is None:
-        return value_digest(_walk(value))  # A value of built-in types reads back as it is.
-    return value_digest(load_plain(data))
-
-
-def _input_digests(flow: Flow[Any, Any], given: Any, valid: Any) -> list[bytes]:
-    """Return the digest of a validated input, and the differing ones of the input as given."""
-    digests = [input_digest(flow, valid)]
-    if isinstance(given, ExternalInput):
-        given = given.value
-    given_forms = [given]
-    if type(given) in (Args, NoInput):
-        given_forms = [without_flow(given), plain_form(flow, given)]
-    for form in given_forms:
-        # An iterator has no digest, although validation has made a list of it.
-        with suppress(CodecError):
-            digest = value_digest(form)
-            if digest not in digests:
-                digests.append(digest)
-    return digests
-
-
-def content_digests(digests: list[bytes]) -> list[bytes]:
-    """Return those digests of an input in which its classes do not count."""
-    return [digest for digest in digests if not digest.startswith(_OF_UNIONS)]
-
-
-def differ_in_classes(first: list[bytes], second: list[bytes]) -> bool:
-    """Return whether two inputs have the same fields, but other choices of the same unions."""
-    have_same_fields = bool(first) and first[:1] == second[:1]
-    if not have_same_fields or not first[-1].startswith(_OF_UNIONS):
-        return False
-    # A union's digest identifies the classes of the unions, and then the input with its classes.
-    have_same_unions = first[-1][:-DIGEST_SIZE] == second[-1][:-DIGEST_SIZE]
-    return have_same_unions and first[-1] != second[-1]
-
-
-def plain_form(flow: Flow[Any, Any] | None, given: Any) -> Any:
-    """Return what stands for an input in the digest of a submit. A missing input counts as None,
-    as it did in earlier releases. Raises `FlowInputError`.
-    """
-    if type(given) is Args and flow is not None:
-        given = plain_input(flow, given)
-    return without_flow(given)

@@ -17,106 +17,113 @@ Other packages change a job by calling a named transition, and rarely assign a f
 - A `resume`: `resuming.py`.
 """
 
-from holon_actors.persistence.rows import (
-    entity_layouts,
-    keys,
-    life_cycle,
-    output_rows,
-    record_changes,
-    run_changes,
-    schedule_rows,
-    staged_rows,
-    submit_changes,
-    topics,
-)
-from holon_actors.persistence.rows.entity_layouts import (
-    DEAD_LETTERS,
-    EMPTY_HEADS,
-    HEADS,
-    DeadLetter,
-    EntityHead,
-    FailedWork,
-    JobEnd,
-    Name,
-    Reminder,
-    SendId,
-    Stored,
-    Submitted,
-    UsedId,
-    id_rows,
-)
-from holon_actors.persistence.rows.job_rows import (
-    CLOCKS_DIFFER_S,
-    INBOX_MARKERS,
-    JobRows,
-    child_nonce,
-    event_write,
-    expiry_key,
-    expiry_of,
-    marker_for,
-    request_to,
-)
-from holon_actors.persistence.rows.job_spans import JobSpan
-from holon_actors.persistence.rows.key_buffer import (
-    FULL_WRITE_BYTES,
-    RETRY_DELAYS_S,
-    KeyBuffer,
-    Work,
-)
-from holon_actors.persistence.rows.key_queues import (
-    KeyLimits,
-    KeyQueue,
-    QueueState,
-    Ticket,
-    key_marker_for,
-)
-from holon_actors.persistence.rows.layouts import (
-    HOLON_VERSION,
-    TRUE_VERSION,
-    EngineProcess,
-    Event,
-    Head,
-    JobInput,
-    JobRecord,
-    JobRef,
-    Kind,
-    Lease,
-    Outcome,
-    Retry,
-    pack,
-    unpack,
-)
-from holon_actors.persistence.rows.output_rows import OutputBuffer, OutputState, Source
-from holon_actors.persistence.rows.peers import Peers
-from holon_actors.persistence.rows.resuming import (
-    Exhaustion,
-    Resumption,
-    needs_force,
-    only_with_force,
-    share_places,
-)
-from holon_actors.persistence.rows.schedule_rows import (
-    SCHEDULING,
-    ScheduleRow,
-    declared_by,
-    schedule_key,
-)
-from holon_actors.persistence.rows.schedule_times import (
-    SECOND,
-    Times,
-    job_id_of,
-    moment_of,
-    schedule_of,
-    time_of,
-)
-from holon_actors.persistence.rows.seeds import SEED_BYTES, Seeds
-from holon_actors.persistence.rows.staged_rows import (
-    IfQueued,
-    StagedCall,
-    StagedEvent,
-    StagedSend,
-    StagedSubmit,
-)
+from typing import TYPE_CHECKING
+
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:
+    from holon_actors.persistence.rows import (
+        entity_layouts,
+        keys,
+        life_cycle,
+        output_rows,
+        record_changes,
+        run_changes,
+        schedule_rows,
+        staged_rows,
+        submit_changes,
+        topics,
+    )
+    from holon_actors.persistence.rows.entity_layouts import (
+        DEAD_LETTERS,
+        EMPTY_HEADS,
+        HEADS,
+        DeadLetter,
+        EntityHead,
+        FailedWork,
+        JobEnd,
+        Name,
+        Reminder,
+        SendId,
+        Stored,
+        Submitted,
+        UsedId,
+        id_rows,
+    )
+    from holon_actors.persistence.rows.job_rows import (
+        CLOCKS_DIFFER_S,
+        INBOX_MARKERS,
+        JobRows,
+        child_nonce,
+        event_write,
+        expiry_key,
+        expiry_of,
+        marker_for,
+        request_to,
+    )
+    from holon_actors.persistence.rows.job_spans import JobSpan
+    from holon_actors.persistence.rows.key_buffer import (
+        FULL_WRITE_BYTES,
+        RETRY_DELAYS_S,
+        KeyBuffer,
+        Work,
+    )
+    from holon_actors.persistence.rows.key_queues import (
+        KeyLimits,
+        KeyQueue,
+        QueueState,
+        Ticket,
+        key_marker_for,
+    )
+    from holon_actors.persistence.rows.layouts import (
+        HOLON_VERSION,
+        TRUE_VERSION,
+        EngineProcess,
+        Event,
+        Head,
+        JobInput,
+        JobRecord,
+        JobRef,
+        Kind,
+        Lease,
+        Outcome,
+        Retry,
+        pack,
+        unpack,
+    )
+    from holon_actors.persistence.rows.output_rows import OutputBuffer, OutputState, Source
+    from holon_actors.persistence.rows.peers import Peers
+    from holon_actors.persistence.rows.resuming import (
+        Exhaustion,
+        Resumption,
+        needs_force,
+        only_with_force,
+        share_places,
+    )
+    from holon_actors.persistence.rows.schedule_rows import (
+        SCHEDULING,
+        ScheduleRow,
+        declared_by,
+        schedule_key,
+    )
+    from holon_actors.persistence.rows.schedule_times import (
+        SECOND,
+        Times,
+        job_id_of,
+        moment_of,
+        schedule_of,
+        time_of,
+    )
+    from holon_actors.persistence.rows.seeds import SEED_BYTES, Seeds
+    from holon_actors.persistence.rows.staged_rows import (
+        IfQueued,
+        StagedCall,
+        StagedEvent,
+        StagedSend,
+        StagedSubmit,
+    )
+else:
+    __getattr__, __dir__ = on_first_use(__name__)
 
 __all__ = [
     "CLOCKS_DIFFER_S",

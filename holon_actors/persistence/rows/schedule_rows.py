@@ -28,7 +28,7 @@ from holon_actors.storage.store import ABSENT, Row, Write
 SCHEDULING = "schedules"
 
 STORED = b"r"
-DUE = b"yd"
+DUE = keys.SCHEDULES_DUE
 
 _RESERVED_S = 60.0  # A reservation lasts at least this long.
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from holon_actors.persistence.rows import entity_layouts, keys, schedule_rows, staged_rows
+from holon_actors.persistence.rows import entity_layouts, keys, staged_rows
 from holon_actors.storage.store import ABSENT, Write
 
 JOBS = 1  # an engine may have something to claim, to wake, or to wait for
@@ -36,7 +36,7 @@ _FOR_ENGINES = (
     keys.TIMERS,
     keys.TIMED_KEY_MARKERS,
     staged_rows.CALLS,
-    schedule_rows.DUE,
+    keys.SCHEDULES_DUE,
 )
 # The topic of a new row, by the first byte of its key. A finished job gets an expiry row.
 _BY_FIRST_BYTE = {

@@ -26,7 +26,13 @@ from holon_transports.codec.stored import is_old_name
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.running import get_caller, get_origin
-from holon_actors.persistence.codec import encode_input, value_digest, values
+from holon_actors.persistence.codec import value_digest, values
+from holon_actors.persistence.codec.inputs import (
+    EncodedInput,
+    content_digests,
+    differ_in_classes,
+    encode_input,
+)
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.drivers import open_driver
 from holon_actors.persistence.rows import (
@@ -48,11 +54,16 @@ from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range, Write
 from holon_actors.telemetry.application_spans import application_span
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.typed_values.setting_checks import (
+    ID_MAX,
+    check_id,
+    check_one_of,
+    check_text,
+    require,
+)
 
 Tags = str | Iterable[str]
 
-ID_MAX = 512
 _IF_QUEUED = ("append", "skip", "replace")
 _TAGS_MAX = 16
 # The characters of one tag.
@@ -142,11 +153,6 @@ class SubmitOptions:
         return self.delay_s if self.start_at is None else max(self.start_at - now, 0.0)
 
 
-def check_id(setting: str, text: object) -> None:
-    """Raise `ConfigError` unless this is a string of 1 to 512 characters."""
-    _check_text(setting, text, ID_MAX)
-
-
 def check_flow_name(setting: str, name: str) -> None:
     """Raise `ConfigError` unless a name is short enough to be stored. Stored ones may be longer."""
     require(setting, name, len(name) <= _FLOW_NAME_MAX, f"at most {_FLOW_NAME_MAX:,} characters")
@@ -159,7 +165,7 @@ def check_tag(setting: str, text: object) -> None:
         longest += len(_ORIGIN)
     if isinstance(text, str) and text.removeprefix(_ORIGIN).startswith(_OF_KEY):
         longest += 2 * ID_MAX
-    _check_text(setting, text, longest)
+    check_text(setting, text, longest)
 
 
 def is_origin_tag(tag: str) -> bool:
@@ -193,12 +199,6 @@ def with_origin_tags(tags: list[str] | None, submitter: Head) -> list[str] | Non
     earliest = [*dict.fromkeys(origins)][: 2 * _TAGS_MAX]
     all_tags = [*(tags or ()), *earliest]
     return list(dict.fromkeys(all_tags)) or None
-
-
-def _check_text(setting: str, text: object, longest: int) -> None:
-    is_valid = isinstance(text, str) and 0 < len(text) <= longest
-    excerpt = f"{text[:40]}..." if isinstance(text, str) and len(text) > longest else text
-    require(setting, excerpt, is_valid, f"a string of 1 to {longest} characters")
 
 
 def check_tags(setting: str, tags: Any) -> list[str] | None:
@@ -315,9 +315,9 @@ class NewJob(JobRows):
     def is_same_as(self, other: Head) -> bool:
         """Return whether a stored job has the same flow, key and input."""
         head = self.head
-        if values.differ_in_classes(head.digests, other.digests) or self._has_other_classes(other):
+        if differ_in_classes(head.digests, other.digests) or self._has_other_classes(other):
             return False
-        has_same_input = self._has_input(values.content_digests(other.digests))
+        has_same_input = self._has_input(content_digests(other.digests))
         has_same_flow = are_names_of_one_flow(other.flow, head.flow)
         # The job of a consumed record may have been stored before its flow had a limit by key.
         has_same_key = other.key == head.key or head.group is not None
@@ -378,7 +378,7 @@ def new_job(
     driver = open_driver()
     if driver is not None:
         driver.note_input(nonce, data)
-    is_encoded = type(data) is values.EncodedInput
+    is_encoded = type(data) is EncodedInput
     encoded = data if is_encoded else encode_input(flow, data, is_valid=is_valid)
     head = Head(
         id=job_id,

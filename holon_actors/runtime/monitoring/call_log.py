@@ -25,8 +25,8 @@ from traceback import TracebackException, walk_tb
 from typing import TYPE_CHECKING, Any, Self
 
 from holon_actors.flows.errors import failure_path
-from holon_actors.flows.inputs import NO_INPUT, CallArguments
-from holon_actors.flows.signatures.schema import ExternalInput, masked_input, masked_items
+from holon_actors.flows.inputs import NO_INPUT, CallArguments, ExternalInput
+from holon_actors.flows.signatures.schema import masked_input, masked_items
 from holon_actors.runtime.monitoring.node_timings import SPANS_MAX, NodeTimings, Sampler
 from holon_actors.runtime.outcomes import is_rejection
 from holon_actors.runtime.trace import Span, Trace

@@ -11,21 +11,16 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.persistence.codec import values
-from holon_actors.persistence.rows import SEED_BYTES, JobSpan, Name, Seeds
-from holon_actors.persistence.submits.new_jobs import (
-    NewJob,
-    check_flow_name,
-    check_id,
-    flow_and_name,
-    make_key_tag,
-    new_job,
-)
-from holon_actors.typed_values.setting_checks import require
+from holon_actors.persistence.rows import SEED_BYTES, Name, Seeds
+from holon_actors.typed_values.setting_checks import check_id, require
+
+if TYPE_CHECKING:
+    from holon_actors.persistence.submits.new_jobs import NewJob
 
 # The effects of one turn have to fit into one commit, behind those of earlier turns.
 EFFECTS_BYTES_MAX = 512 << 20
@@ -112,19 +107,24 @@ class Effects:
 
     def submit(self, flow: Any, data: Any, job_id: str | None, *, notify: bool) -> str:
         """See `StoredActor.submit`."""
+        # Imported here, as most stored actors submit no job.
+        from holon_actors.persistence.rows import JobSpan  # noqa: PLC0415
+        from holon_actors.persistence.submits import new_jobs  # noqa: PLC0415
+
         if job_id is not None:
             check_id("submit(id)", job_id)
-        _, flow_name = flow_and_name(flow, self._name_of(flow))
-        check_flow_name("submit(flow)", flow_name)
+        _, flow_name = new_jobs.flow_and_name(flow, self._name_of(flow))
+        new_jobs.check_flow_name("submit(flow)", flow_name)
         if job_id is None:
             job_id = self.make_seed("submit", flow_name).hex()
         if self.seeds is None:
             nonce = self._rng.randbytes(SEED_BYTES)
         else:
             nonce = self.seeds.derive("job", flow_name, job_id)
-        job = new_job(job_id, nonce, flow, data, name=self._name_of(flow))
+        job = new_jobs.new_job(job_id, nonce, flow, data, name=self._name_of(flow))
         self._count(len(job.given.value))
-        job.head.note_submitting_key(self.entity, make_key_tag(*self.entity), notifies=notify)
+        key_tag = new_jobs.make_key_tag(*self.entity)
+        job.head.note_submitting_key(self.entity, key_tag, notifies=notify)
         if notify and job.head.span is not None and job.given.trace is not None:
             state, baggage = job.given.trace[1:3]
             job.head.span = [*JobSpan.of(job.head.span)._replace(state=state, baggage=baggage)]

@@ -19,7 +19,6 @@ from holon_actors.actors.keyed import addresses
 from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.rows import Name
-from holon_actors.persistence.submits.outbox import start_job
 from holon_actors.storage.store import Row
 from holon_actors.stored.entity_ref import EntityRef, name_recipient
 from holon_actors.stored.handler_checks import explain_no_transaction
@@ -146,6 +145,8 @@ class Outbox:
 
     async def start_jobs(self, rows: Iterable[Row]) -> None:
         """Turn rows of the outbox into jobs, each once. Any engine with the flow runs them."""
+        from holon_actors.persistence.submits.outbox import start_job  # noqa: PLC0415  # for a fast start
+
         connection = self._states.background
         await asyncio.gather(*(start_job(connection, row) for row in rows))
 

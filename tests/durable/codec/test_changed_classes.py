@@ -30,7 +30,7 @@ from holon_actors import (
 )
 from holon_actors.actors.kernel.handler_messages import converted
 from holon_actors.durable.admin import check_jobs
-from holon_actors.persistence.codec import request_digest, value_digest, values, wire_digest
+from holon_actors.persistence.codec import inputs, request_digest, value_digest, values, wire_digest
 from holon_actors.persistence.errors import StateUnreadable
 from holon_actors.persistence.rows import Name
 from holon_actors.stored.states import class_codecs
@@ -139,7 +139,7 @@ def load_input(data: bytes, cls: type) -> Any:
         return order
 
     job.__annotations__["order"] = cls
-    return values.load_input(data, flow(job))
+    return inputs.load_input(data, flow(job))
 
 
 class Path(NamedTuple):
@@ -160,7 +160,7 @@ PATHS = {
     "result of a call": Path(dumps_result, lambda data, _: loads_result(data)),
     "stored message": Path(values.dump_command, lambda data, _: values.load_message(data), True),
     "job input": Path(lambda v: values.dump_input(v, validated=True), load_input, True, True),
-    "job event": Path(values.dump_command, values.load_as, True, True),
+    "job event": Path(values.dump_command, inputs.load_as, True, True),
     "step result": Path(values.dump, lambda data, _: values.load(data), is_repeated=True),
     "result by name": Path(
         values.dump, lambda data, _: values.load_reply(data, by_name=True), is_repeated=True

@@ -9,6 +9,7 @@ import pytest
 from holon_transports import CodecError
 
 from holon_actors.persistence.codec import value_digest, values
+from holon_actors.persistence.codec.inputs import encode_input
 from tests.support.last_release import THIS_VERSION
 
 UUID = "'12345678-1234-5678-1234-567812345678'::uuid"
@@ -30,7 +31,7 @@ def check_equal(value):
     loaded = values.load(values.dump(value))
     assert loaded == value
     assert value_digest(loaded) == value_digest(value)
-    assert values.load(values.encode_input(None, value).data) == value
+    assert values.load(encode_input(None, value).data) == value
 
 
 def check_equal_or_advised(value):

@@ -16,7 +16,7 @@ from typing_extensions import TypedDict
 
 from holon_actors import flow, flows
 from holon_actors.flows import FlowInputError, coerce_input
-from holon_actors.flows.signatures.schema import ExternalInput
+from holon_actors.flows.inputs import ExternalInput
 from holon_actors.persistence.codec import value_digest, values
 from holon_actors.typed_values.hint_checks import check_of
 from holon_actors.typed_values.result_encoder import ResultEncoder

@@ -24,7 +24,7 @@ from holon_actors.durable import DurableEngine, KeyReused
 from holon_actors.flows.inputs import CallArguments, NamedInput
 from holon_actors.persistence.codec import values
 from holon_actors.persistence.codec.digests import value_digest
-from holon_actors.persistence.codec.values import encode_input
+from holon_actors.persistence.codec.inputs import encode_input
 from holon_actors.typed_values.json_values import exact_value
 from tests.durable.kit import simulated
 from tests.durable.stored_types import Point, random_value

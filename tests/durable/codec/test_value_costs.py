@@ -11,7 +11,8 @@ from pydantic import BaseModel, model_validator
 
 from holon_actors import flow
 from holon_actors.durable import DurableEngine, Entity
-from holon_actors.persistence.codec import encode_input, input_digest, value_digest, values
+from holon_actors.persistence.codec import input_digest, value_digest, values
+from holon_actors.persistence.codec.inputs import encode_input
 from tests.durable.kit import CountingStore, simulated
 from tests.support.profiling import profiling
 

@@ -8,7 +8,7 @@ import pytest
 from holon_actors import Args, Engine, FlowInputError, flow, flows, needs, resource
 from holon_actors.durable import DurableEngine, Schedule
 from holon_actors.flows.inputs import NO_INPUT
-from holon_actors.persistence.codec import encode_input
+from holon_actors.persistence.codec.inputs import encode_input
 from holon_actors.serving.errors import KeyReused
 from holon_actors.testing import TestEngine
 
