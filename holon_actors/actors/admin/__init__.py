@@ -11,7 +11,7 @@ The modules:
 - The entry: `install` starts the admin `actor`. `_local_server` serves the Unix socket, with the
   frames of `framing`, and clients find it in the runtime directory.
 - Reading: `_queries` answers from `_actor_list` (pages of actors), `_detail` (one actor),
-  `_stacks`, `_diagnostics` (the facts of a node) and `_history` (its last events, with
+  `stacks`, `_diagnostics` (the facts of a node) and `_history` (its last events, with
   their `_tallies`, and the `_successions` of lost members).
   `_keyed_survey` gathers the keyed actors of all members.
 - Live views: `_live_view` answers from `_actor_watch`, which keeps all actors in a `change_table`.

@@ -6,7 +6,7 @@ actor that is stuck.
 
 from __future__ import annotations
 
-from holon_actors.actors.admin import _stacks
+from holon_actors.actors.admin import stacks
 from holon_actors.actors.admin._actor_list import row_of
 from holon_actors.actors.admin.messages import ActorDetail
 from holon_actors.actors.kernel.cells.cell import Cell
@@ -40,7 +40,7 @@ def detail_of(cell: Cell, now: float, last_failure: str) -> ActorDetail:
         watching=[str(ref.address) for ref in held.watching[:_LISTED_MAX]],
         groups=held.groups[:_LISTED_MAX],
         last_failure=last_failure,
-        stack=_stacks.of_actor(cell),
+        stack=stacks.of_actor(cell),
     )
 
 

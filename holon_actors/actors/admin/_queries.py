@@ -19,12 +19,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.admin import _diagnostics, _stacks
+from holon_actors.actors.admin import _diagnostics, stacks
 from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of, walk_keyed_last
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.actors.admin._history import EventHistory
 from holon_actors.actors.admin._processes import levels_below, with_processes
-from holon_actors.actors.admin._stacks import is_call_of_user_code
 from holon_actors.actors.admin.messages import (
     ActorPage,
     ActorRow,
@@ -41,6 +40,7 @@ from holon_actors.actors.admin.messages import (
     StackFrame,
     Stacks,
 )
+from holon_actors.actors.admin.stacks import is_call_of_user_code
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.inspection.backlog import (
     get_executing_message,
@@ -83,8 +83,8 @@ class QueryHandler:
             case Inspect(path=path):
                 return self._inspect(path)
             case GetStacks():
-                tasks, left_out = _stacks.all_tasks(self._system.loop, _TASKS_MAX)
-                return Stacks(tasks, _stacks.all_threads(), left_out)
+                tasks, left_out = stacks.all_tasks(self._system.loop, _TASKS_MAX)
+                return Stacks(tasks, stacks.all_threads(), left_out)
             case GetFacts():
                 return _diagnostics.facts_of(self._system)
             case GetSystemEvents(after=after):
@@ -141,7 +141,7 @@ class QueryHandler:
             path="" if cell is None else cell.local_path,
             message="" if message is None else type(message).__name__,
             seconds=max(0.0, system.clock() - dispatcher.now),
-            stack=_stacks.of_loop(dispatcher._thread),
+            stack=stacks.of_loop(dispatcher._thread),
             answer=attempt(self.answer, request),
         )
 

@@ -9,7 +9,7 @@ from contextlib import aclosing
 import pytest
 
 from holon_actors import Actor, ActorSystem, handler
-from holon_actors.actors.admin import _stacks
+from holon_actors.actors.admin import stacks as _stacks
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.cli.attach.views import detail_text, table_cells
 from tests.actors.kit import (

@@ -23,7 +23,7 @@ from holon_actors import (
     Supervisor,
     Terminated,
 )
-from holon_actors.actors.admin._stacks import of_actor
+from holon_actors.actors.admin.stacks import of_actor
 from holon_actors.actors.kernel.cells import thread_cell
 from holon_actors.actors.kernel.inspection import holding
 from tests.support.waiting import until

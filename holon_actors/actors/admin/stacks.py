@@ -11,6 +11,7 @@ import asyncio
 import linecache
 import sys
 import threading
+import traceback
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from types import AsyncGeneratorType, CodeType, CoroutineType, FrameType, GeneratorType
@@ -121,6 +122,14 @@ def of_task(task: asyncio.Task[Any]) -> Stack:
         else:
             frames.append(frame)
     return Stack("task", _to_stack_frames(_handlers_part(frames)), _awaited(frames, innermost))
+
+
+def format_waits(task: asyncio.Task[Any]) -> str:
+    """Return where a task waits, as the frames of a traceback are printed."""
+    frames = [
+        (frame.file, frame.line, frame.function, frame.code) for frame in of_task(task).frames
+    ]
+    return "".join(traceback.format_list(frames)).rstrip()
 
 
 def of_thread(thread: threading.Thread) -> Stack:
