@@ -186,7 +186,7 @@ JSON of `jobs delete`: `count`, `dry_run`, and the number of matching jobs that 
 JSON of `jobs count`: `count`.
 
 JSON of `jobs errors`: a list of groups with `flow`, `error`, `count`, `first_at`, `last_at`,
-`cause`, `step`, `lines`, and a job's ID as `example`. It has all groups, unless you pass --limit.
+`cause`, `step`, `reason`, `lines`, and a job's ID as `example`. Without --limit, it has all groups.
 
 JSON of `jobs retry-now`: `count`, `dry_run`.
 

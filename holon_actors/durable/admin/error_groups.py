@@ -13,9 +13,7 @@ from holon_actors.durable.client import Cause, JobFilter, JobStore
 from holon_actors.persistence.rows import Head
 from holon_actors.util.error_texts import shorten
 
-# With more causes, the rarer half is merged into one group for each flow and class of error. No
-# filter selects such a group, so it counts for alerts, and is not listed.
-GROUPS_MAX = 10_000
+_OTHER_MESSAGES = " (and other messages)"
 _ERROR_MAX = 300  # The characters of a pattern that a group keeps.
 _INNER_ERRORS_MAX = 5
 
@@ -24,9 +22,10 @@ _INNER_ERRORS_MAX = 5
 class ErrorGroup:
     """The jobs with one cause."""
 
-    cause: str | None  # A digest of the cause, or None if rare causes were merged.
+    cause: str  # A digest of the cause.
     flow: str
     step: str | None
+    reason: str | None  # Why they are paused.
     error: str
     lines: list[str]  # Where the error was raised, as FILE:LINE.
     first_at: float
@@ -45,6 +44,7 @@ class ErrorGroup:
             cause=cause.digest,
             flow=head.flow,
             step=cause.step,
+            reason=head.pause_reason,
             error=_text_of(cause),
             lines=cause.lines,
             first_at=failed_at,
@@ -60,13 +60,10 @@ class ErrorGroup:
         """The number of jobs."""
         return self.failed + self.paused + self.retrying
 
-    @property
-    def error_class(self) -> str:
-        """The class of the outermost error."""
-        return self.error.partition(" ")[0].removesuffix(":")
-
     def include(self, other: ErrorGroup) -> None:
         """Add the jobs of another group."""
+        if other.error != self.error:
+            self.error = self.error.removesuffix(_OTHER_MESSAGES) + _OTHER_MESSAGES
         self.failed += other.failed
         self.paused += other.paused
         self.retrying += other.retrying
@@ -89,11 +86,9 @@ def _text_of(cause: Cause) -> str:
 class ErrorGroups:
     """Sums up jobs by their cause, and by the minute of their failure."""
 
-    def __init__(self, *, merges_rare_causes: bool = True) -> None:
-        self._merges_rare_causes = merges_rare_causes
+    def __init__(self) -> None:
         self.by_minute = Counter[int]()
-        self._by_cause: dict[object, ErrorGroup] = {}
-        self._merged: dict[object, ErrorGroup] = {}
+        self._by_cause: dict[str, ErrorGroup] = {}
 
     def add(self, head: Head) -> None:
         """Count a failed, paused or retrying job."""
@@ -109,28 +104,18 @@ class ErrorGroups:
 
     def largest_first(self) -> list[ErrorGroup]:
         """Return the groups. Of equal ones, that with the latest failure is first."""
-        groups = [*self._by_cause.values(), *self._merged.values()]
+        groups = self._by_cause.values()
         return sorted(groups, key=lambda group: (group.count, group.last_at), reverse=True)
 
     def _add_group(self, group: ErrorGroup) -> None:
-        groups = self._by_cause if group.cause else self._merged
-        known = groups.setdefault(group.cause or (group.flow, group.error), group)
+        known = self._by_cause.setdefault(group.cause, group)
         if known is not group:
             known.include(group)
-        if self._merges_rare_causes and len(self._by_cause) > GROUPS_MAX:
-            self._merge_rare_causes()
-
-    def _merge_rare_causes(self) -> None:
-        smallest_first = sorted(self._by_cause.values(), key=lambda group: group.count)
-        for group in smallest_first[: GROUPS_MAX // 2]:
-            del self._by_cause[group.cause]
-            error = f"{group.error_class}: (other messages)"
-            self._add_group(replace(group, cause=None, step=None, error=error, lines=[]))
 
 
 async def read_error_groups(jobs: JobStore, selected: JobFilter) -> list[ErrorGroup]:
     """Return the groups of the selected jobs, the largest first."""
-    groups = ErrorGroups(merges_rare_causes=False)
+    groups = ErrorGroups()
     async for heads in jobs.listed.pages(replace(selected, any_cause=True)):
         for head in heads:
             groups.add(head)

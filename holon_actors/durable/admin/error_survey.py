@@ -66,7 +66,7 @@ class ErrorSurvey:
         """Return the largest groups, and the failures over time."""
         groups, is_complete = await self._read(_VIEW_PAGES)
         largest_first = groups.largest_first()
-        shown = [group for group in largest_first if group.cause is not None][:_GROUPS_SHOWN]
+        shown = largest_first[:_GROUPS_SHOWN]
         return {
             "groups": [*map(_entry, shown)],
             "left_out": len(largest_first) - len(shown),
@@ -88,7 +88,7 @@ class ErrorSurvey:
             if group.last_at > since
         ]
         alerts: list[dict[str, Any]] = []
-        for group in _with_frequent_classes(groups.largest_first()):
+        for group in sorted(groups.largest_first(), key=_is_serious, reverse=True):
             is_serious = _is_serious(group)
             is_recent = group.last_at > since and (is_serious or group.failed > 1)
             if is_recent or (is_serious and not alerts):
@@ -118,28 +118,8 @@ def _is_serious(group: ErrorGroup) -> bool:
     return group.failed + group.retrying >= _MANY
 
 
-def _with_frequent_classes(groups: list[ErrorGroup]) -> list[ErrorGroup]:
-    """Replace the small groups of one flow and class by their sum, if that is serious. Otherwise an
-    outage whose messages have varying words would raise no alert.
-    """
-    sums: dict[tuple[str, str], ErrorGroup] = {}
-    small_groups = [group for group in groups if not _is_serious(group)]
-    for group in small_groups:
-        flow_and_class = group.flow, group.error_class
-        if flow_and_class in sums:
-            sums[flow_and_class].include(group)
-        else:
-            error = f"{group.error_class}: (several causes)"
-            sums[flow_and_class] = replace(group, cause=None, step=None, error=error, lines=[])
-    serious = sorted(filter(_is_serious, sums.values()), key=lambda group: -group.count)
-    others = [
-        group for group in small_groups if not _is_serious(sums[group.flow, group.error_class])
-    ]
-    return [*filter(_is_serious, groups), *serious, *others]
-
-
 def _entry(group: ErrorGroup) -> dict[str, Any]:
-    return asdict(group) | {"count": group.count, "error_class": group.error_class}
+    return asdict(group) | {"count": group.count}
 
 
 def _chart(by_minute: Counter[int], now: float) -> dict[str, Any]:

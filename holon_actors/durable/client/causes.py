@@ -1,9 +1,11 @@
 """Finds the *cause* of a failed, paused or retrying job, which the jobs of one outage share.
 
-A cause is a flow, its failed step, the lines that have raised, and the patterns (see
-`error_patterns`) of the job's error and of the *inner errors* within that (see `inner_errors`). A
-job's own row, its *head*, has a copy of the inner errors and the lines, and so has the record of a
-backoff. If they are long, or if Holon 0.6.0 has written the row, they are read from the stored
+A cause is a flow, its failed step, the lines that have raised, and the classes of the job's error
+and of the *inner errors* within that (see `inner_errors`). Of their messages, only an HTTP status
+counts, because one line raises both the 503 of an outage and the 402 of a declined card.
+
+A job's own row, its *head*, has a copy of the inner errors and the lines, and so has the record of
+a backoff. If they are long, or if Holon 0.6.0 has written the row, they are read from the stored
 exception. A copy by a release before 0.15.0 has no lines.
 """
 
@@ -35,7 +37,7 @@ _JOBS_IN_READ = 100
 
 
 class Cause(NamedTuple):
-    """Why a job has failed, without the parts that vary between jobs."""
+    """Why a job has failed. Its errors are patterns: see `error_patterns`."""
 
     flow: str
     step: str | None
@@ -68,7 +70,9 @@ class Cause(NamedTuple):
     @property
     def digest(self) -> str:
         """The value of the filter `cause` that selects the jobs with this cause."""
-        return blake2b(pack(*self), digest_size=12).hexdigest()
+        inner_classes = sorted(set(map(class_and_status, self.inner_errors)))
+        parts = (self.flow, self.step, class_and_status(self.headline), inner_classes, self.lines)
+        return blake2b(pack(*parts), digest_size=12).hexdigest()
 
 
 def has_cause(head: Head) -> bool:

@@ -6,7 +6,7 @@ import pytest
 from pydantic import BaseModel, SecretStr
 
 from holon_actors import ConfigError, flow, flows
-from holon_actors.durable.admin import ErrorSurvey, error_groups, read_error_groups
+from holon_actors.durable.admin import ErrorSurvey, read_error_groups
 from holon_actors.durable.client import JobFilter
 from holon_actors.durable.client.error_patterns import pattern_of
 from holon_actors.durable.host import operations
@@ -143,21 +143,20 @@ async def test_an_inner_error_shows_no_secret(world):
 
 
 @simulated
-async def test_many_rare_causes_raise_one_alert_and_each_can_be_selected(world, monkeypatch):
+async def test_one_class_at_one_line_is_one_cause_whatever_its_messages(world):
     @flow
     async def look_up(name: str):
-        raise LookupError(name)
+        raise KeyError(name)
 
-    monkeypatch.setattr(error_groups, "GROUPS_MAX", 8)
     client = world.client
     await world.start(look_up)
     await client.submit_many(look_up, list("abcdefghij"))
     await until_count(client, 10, status="failed")
-    assert [await client.count(cause=group.cause) for group in await groups_of(client)] == [1] * 10
-    survey = ErrorSurvey(client._jobs)
-    (alert,) = await survey.alerts()
-    assert (alert["count"], alert["is_serious"], alert["cause"]) == (10, True, None)
-    assert all(group["cause"] for group in (await survey.view())["groups"])
+    (group,) = await groups_of(client)
+    assert group.error.endswith("' (and other messages)")
+    (alert,) = await ErrorSurvey(client._jobs).alerts()
+    assert (alert["count"], alert["is_serious"], alert["cause"]) == (10, True, group.cause)
+    assert await client.resume_all(cause=group.cause) == 10
 
 
 @pytest.mark.parametrize("cause", ["", " ", None])

@@ -10,7 +10,7 @@ from pydantic import SecretStr
 
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.admin import ErrorSurvey, error_groups, read_error_groups
+from holon_actors.durable.admin import ErrorSurvey, read_error_groups
 from holon_actors.durable.client import JobFilter
 from holon_actors.durable.client.error_patterns import pattern_of
 from holon_actors.persistence.rows import Head, JobRows
@@ -191,18 +191,6 @@ def test_a_pattern_masks_ids_and_keeps_http_statuses():
         "E: status_code=500": "E: status_code=500",
     }
     assert {error: pattern_of(error) for error in patterns} == patterns
-
-
-def test_rare_causes_are_merged_and_a_frequent_one_stays(monkeypatch):
-    monkeypatch.setattr(error_groups, "GROUPS_MAX", 10)
-    groups = error_groups.ErrorGroups()
-    for number in range(1, 101):
-        groups.add(finished(number, "E: " + "x" * number))
-        if number > 50:
-            groups.add(finished(number, "E: down"))
-    counts = {group.error: group.count for group in groups.largest_first()}
-    assert len(counts) <= 11
-    assert (counts["E: down"], sum(counts.values())) == (50, 150)
 
 
 @pytest.mark.slow

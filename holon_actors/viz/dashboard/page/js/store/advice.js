@@ -1,6 +1,6 @@
 // Derives the alerts of a store (see ../alerts.js), and advises what to do about a paused job.
 //
-// A *cause* is a group of jobs of one flow that have the same error.
+// A *cause* is a group of jobs of one flow that have raised the same class at the same line.
 
 import { count, duration, escapeControls, plural } from "../format.js";
 import { href } from "../router.js";
@@ -90,8 +90,6 @@ function overdueAlert({ type, key, kind, age_s: ageSeconds, error }) {
 function causeAlert(group) {
   const { flow, failed, retrying } = group;
   const jobs = `${group.is_complete ? "" : "At least "}${count(failed + retrying)} jobs of ${flow}`;
-  // An alert without a cause sums up several groups with the same class of error.
-  const rows = group.cause ? { cause: group.cause } : { flow, errorClass: group.error_class };
   const states = [];
   if (failed) states.push("have failed");
   if (retrying) states.push("are retrying");
@@ -99,7 +97,7 @@ function causeAlert(group) {
     level: group.is_serious ? "bad" : "warn",
     title: `${jobs} ${states.join(" or ")}`,
     text: errorAndLines(group),
-    href: href(["store", "errors"], rows),
+    href: href(["store", "errors"], { cause: group.cause }),
   };
 }
 

@@ -18,7 +18,7 @@ const COUNTING_POLL_S = 0.1; // The view polls faster while the server is still 
 export const title = "Errors";
 export const routes = ["/store/errors"];
 
-// `chosen` is from the alert which the user has clicked: a `cause`, or a `flow` and `errorClass`.
+// `chosen` has the `cause` of the alert which the user has clicked.
 export function render(element, chosen) {
   const body = h("div", { class: "store-lines" });
   const pollSeconds = () => (region.data?.is_complete === false ? COUNTING_POLL_S : POLL_S);
@@ -56,11 +56,9 @@ function columnsFor(groups, chosen) {
   const countColumns = Object.entries(countFields)
     .filter(([, field]) => groups.some((group) => group[field]))
     .map(([name, field]) => ({ name, isNumber: true, cell: (group) => count(group[field]) }));
-  function errorOf({ flow, cause, error, lines, error_class: errorClass }) {
-    const hasChosenClass = flow === chosen.flow && errorClass === chosen.errorClass;
-    const isChosen = hasChosenClass || cause === chosen.cause;
+  function errorOf({ flow, cause, error, lines }) {
     // The text wraps, because the inner errors at its end may be all that tells two rows apart.
-    const classes = isChosen ? "store-error is-chosen" : "store-error";
+    const classes = cause === chosen.cause ? "store-error is-chosen" : "store-error";
     const raisedAt = lines.length ? h("div", { class: "quiet" }, `at ${lines.join(", ")}`) : null;
     return h("div", { class: classes }, link(jobsHref({ flow, cause }), error), raisedAt);
   }
