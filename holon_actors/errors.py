@@ -23,6 +23,7 @@ __all__ = [
     "PermissionDenied",
     "Rejected",
     "ResultNotJson",
+    "RowRefused",
     "Unauthenticated",
 ]
 
@@ -98,6 +99,14 @@ class ResultNotJson(HolonError, TypeError):
         super().__init__(f"the result is not JSON at {path}: {reason}")
         self.path = path
         self.reason = reason
+
+
+@wire_named("holon.RowRefused")
+class RowRefused(HolonError, ValueError):
+    """A constraint, an index or a trigger of your SQL table has refused the row of a stored actor.
+
+    Nothing that the handler has changed is stored. See [Query stored actors](../queries.md).
+    """
 
 
 @wire_named("holon.Rejected")

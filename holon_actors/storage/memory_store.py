@@ -14,8 +14,9 @@ import time
 import weakref
 from bisect import bisect_left, insort
 from collections.abc import Callable, Sequence
+from itertools import compress
 
-from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, Write
+from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, Write, with_joined
 
 
 class Table:
@@ -36,7 +37,7 @@ class Table:
     def commit(self, writes: Sequence[Write]) -> list[bool]:
         """See `Store.commit`."""
         held = [self._holds(write) for write in writes]
-        applied = [write for write, holds in zip(writes, held, strict=True) if holds]
+        applied = with_joined(compress(writes, held))
         guarded = {write.key for write in writes}
         for write in applied:
             for start, end in write.clears:
@@ -58,7 +59,7 @@ class Table:
             return False
         row = self.rows.get(write.key)
         stamp = ABSENT if row is None else row.stamp
-        return write.expected == stamp
+        return write.expected == stamp and all(map(self._holds, write.joined))
 
     def _positions(self, key_range: Range) -> range:
         """Return the indexes in `_keys` of the rows in a range, in the range's order."""

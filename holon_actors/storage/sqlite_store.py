@@ -29,11 +29,13 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from holon_actors.errors import ConfigError, HolonError
+from holon_actors.errors import ConfigError, HolonError, RowRefused
+from holon_actors.storage import _sqlite_tables as tables
+from holon_actors.storage import sql_tables
 from holon_actors.storage._file_locks import FileLock
 from holon_actors.storage._store_threads import FORMAT_SINCE, TIMEOUT_S, ThreadedStore, check_format
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
-from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailure, Write
+from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailure, TableRow, Write
 
 _MOUNTS = Path("/proc/self/mountinfo")
 _SIGNALS = range(8)
@@ -47,8 +49,9 @@ _IN_ATTRIB = 0x4  # includes the deletion of the file
 # SQLite caches a statement for each number of rows. So that there are few of them, a statement with
 # more rows than this always has a multiple of this number.
 _ROWS_STEP = 128
-# The most rows in one statement. Older versions of SQLite take only 999 parameters.
-_ROWS_MAX = 512 if sqlite3.sqlite_version_info >= (3, 32) else 256
+# The most rows and parameters in one statement. Older versions of SQLite take only 999 of those.
+_ROWS_MAX = 512
+_PARAMETERS_MAX = 32_000 if sqlite3.sqlite_version_info >= (3, 32) else 990
 _SMALL_BYTES = 1024  # larger values are read one by one
 # Larger values are written one by one, as each cached statement keeps its last parameters.
 _LARGE_BYTES = 16 * 1024
@@ -78,6 +81,7 @@ COMMIT;
 _SETTINGS = f"""
 PRAGMA synchronous = FULL;
 PRAGMA fullfsync = ON;
+PRAGMA foreign_keys = ON;
 PRAGMA temp_store = MEMORY;
 PRAGMA cache_size = -8192;
 PRAGMA journal_size_limit = {_WAL_BYTES_MAX};
@@ -230,6 +234,10 @@ class SqliteStore(ThreadedStore):
         """Return the absolute path of the file."""
         return self.name
 
+    def branch(self) -> SqliteStore:
+        """See `SqlStore`. A file has one writer at a time, so a further client gains nothing."""
+        return self
+
     def close(self) -> None:
         """See `Store.close`. The next use may create the file again."""
         super().close()
@@ -268,6 +276,7 @@ class _Connection:
         self._is_copy_target = is_copy_target
         self._is_closing = is_closing
         self._lock: FileLock | None = None
+        self._targets = sql_tables.Targets()
         self._maintain_at: float | None = None  # when `maintain` next has work, by `time.monotonic`
         with self._translated():
             self._path = Path(os.path.realpath(path))  # the same lock through every symlink
@@ -421,25 +430,40 @@ class _Connection:
     # --- writing ---
 
     def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
-        guards = [(index, write.key, write.expected) for index, write in enumerate(writes)]
+        return sql_tables.check_outcomes(self._commit_in_halves(writes))
+
+    def _commit_in_halves(self, writes: Sequence[Write]) -> Sequence[bool | RowRefused]:
+        """Commit a batch. Halve it only if a table refuses one of its rows."""
         with self._translated(), self._write_lock(TIMEOUT_S):
-            self._db.execute("BEGIN IMMEDIATE")
-            failed = set(map(int, self._query(_FAILED_GUARDS, guards)))
-            for required in {write.requires for write in writes if write.requires}:
-                if self._query(_MISSING, [(key,) for key in required]):
-                    failed.update(
-                        index for index, write in enumerate(writes) if write.requires == required
-                    )
-            for permit in {write.permit for write in writes if write.permit}:
-                if self._query(_MISSING, [(permit,)]):
-                    failed.update(
-                        index for index, write in enumerate(writes) if write.permit == permit
-                    )
-            applied = [write for index, write in enumerate(writes) if index not in failed]
-            for start, end in chain.from_iterable(write.clears for write in applied):
-                self._clear(start, end, writes)
-            self._apply(applied)
-            self._db.execute("COMMIT")
+            try:
+                return self._commit_whole(writes)
+            except sqlite3.IntegrityError as error:
+                self._db.rollback()
+                refusal = RowRefused(str(error))
+        if len(writes) == 1:
+            return [refusal]
+        middle = len(writes) // 2
+        return [*self._commit_in_halves(writes[:middle]), *self._commit_in_halves(writes[middle:])]
+
+    def _commit_whole(self, writes: Sequence[Write]) -> list[bool]:
+        parts = [
+            (index, part) for index, write in enumerate(writes) for part in (write, *write.joined)
+        ]
+        guards = [(index, part.key, part.expected) for index, part in parts]
+        self._db.execute("BEGIN IMMEDIATE")
+        failed = set(map(int, self._query(_FAILED_GUARDS, guards)))
+        for required in {write.requires for write in writes if write.requires}:
+            if self._query(_MISSING, [(key,) for key in required]):
+                failed.update(index for index, part in parts if part.requires == required)
+        for permit in {part.permit for _, part in parts if part.permit}:
+            if self._query(_MISSING, [(permit,)]):
+                failed.update(index for index, part in parts if part.permit == permit)
+        applied = [part for index, part in parts if index not in failed]
+        for start, end in chain.from_iterable(write.clears for write in applied):
+            self._clear(start, end, writes)
+        self._apply(applied)
+        self._apply_rows(applied)
+        self._db.execute("COMMIT")
         if self._maintain_at is None:
             self._maintain_at = time.monotonic() + _MAINTAIN_S
         return [index not in failed for index in range(len(writes))]
@@ -498,6 +522,56 @@ class _Connection:
             yield
         finally:
             self._lock.release()
+
+    # --- the tables of stored actors: see `TableQueries` ---
+
+    def _apply_rows(self, writes: Sequence[Write]) -> None:
+        changes = self._targets.sort_rows(writes, self)
+        if len(changes) > 1:  # A row may refer to one that a later statement puts.
+            self._db.execute("PRAGMA defer_foreign_keys = ON")
+        try:
+            for change, rows in changes.items():
+                self._query(*tables.plan_change(change, rows))
+        except sqlite3.OperationalError as error:
+            if not self._targets.look_again(self):
+                raise StoreFailure(str(error)) from None
+            self._apply_rows(writes)
+
+    def find_tables(self, name: str) -> list[sql_tables.Found]:
+        with self._translated():
+            return tables.find_tables(self._db, name)
+
+    def alter_table(
+        self, alteration: sql_tables.Alteration, guard: bytes, stamp: int
+    ) -> str | None:
+        statements = alteration.list_statements("", tables.define)
+        with self._translated(), self._write_lock(TIMEOUT_S):
+            # Without this, a view of a table that was dropped prevents the rename of its successor.
+            self._db.execute("PRAGMA writable_schema = ON")
+            try:
+                self._db.execute("BEGIN IMMEDIATE")
+                if not self._query(_FAILED_GUARDS, [(0, guard, stamp)]):
+                    for statement in statements:
+                        self._db.execute(statement)
+                self._db.execute("COMMIT")
+            except sqlite3.OperationalError as error:
+                self._db.rollback()
+                return "\n".join([f"{error}. The host keeps trying:", *statements])
+            finally:
+                self._db.execute("PRAGMA writable_schema = OFF")
+        return None
+
+    def list_differing(self, rows: Sequence[TableRow]) -> list[int]:
+        target = sql_tables.find_target(rows[0].layout, self)
+        if target is None:
+            return []
+        given = [(index, row.key, *(row.values or ())) for index, row in enumerate(rows)]
+        with self._translated():
+            return [*map(int, self._query(tables.make_comparison(target), given))]
+
+    def has_table_rows(self, table: str) -> bool:
+        with self._translated():
+            return bool(self._value(f"SELECT EXISTS (SELECT 1 FROM {sql_tables.quote(table)})"))  # noqa: S608
 
     # --- copying ---
 
@@ -564,6 +638,7 @@ class _Connection:
         while first < len(rows):
             left = len(rows) - first
             size = left if left < _ROWS_STEP else min(left - left % _ROWS_STEP, _ROWS_MAX)
+            size = min(size, _PARAMETERS_MAX // len(rows[0]))
             part = rows[first : first + size]
             first += size
             row_marks = ",".join("?" * len(part[0]))

@@ -10,11 +10,11 @@ Queues, timers and leases are rows, and all their logic is in `holon_actors.dura
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextvars import ContextVar
 from typing import NamedTuple, Protocol
 
-from holon_actors.errors import HolonError
+from holon_actors.errors import HolonError, RowRefused
 from holon_actors.util.wire_names import wire_named
 
 # The version of the layout of a store's tables, keys and rows.
@@ -60,6 +60,23 @@ class Snapshot(NamedTuple):
     counts: Sequence[int] = ()  # for each counted range
 
 
+class Layout(NamedTuple):
+    """What a host writes into the SQL table of one class: see `sql_tables`."""
+
+    name: str  # The name of the table, without its prefix.
+    columns: tuple[tuple[str, str], ...]  # The name and the type of each.
+    fill: int  # The number of the latest fill, for which columns may have been created.
+
+
+class TableRow(NamedTuple):
+    """The row of a key in a SQL table."""
+
+    layout: Layout
+    key: str | None  # None stands for all rows, which are deleted.
+    values: tuple[object, ...] | None  # None deletes the row.
+    is_replaced: bool = False  # The table's other columns get their defaults.
+
+
 class Write(NamedTuple):
     """Changes that are applied together if the row `key` has the stamp `expected`, else none is.
 
@@ -82,6 +99,25 @@ class Write(NamedTuple):
     # In place of `requires`, one row that has to exist. Many writes can have it at the same time,
     # and a transaction that deletes it comes wholly before or after each of them.
     permit: bytes = b""
+    row: TableRow | None = None  # A store without SQL ignores this.
+    # Further writes, each with its own guard, permit and row. They are applied together with this
+    # one, or none is. All of them have a permit, and no `clears`, `requires` or `joined`.
+    joined: tuple[Write, ...] = ()
+
+
+def with_joined(writes: Iterable[Write]) -> list[Write]:
+    """Return some writes, each followed by those that have joined it."""
+    return [part for write in writes for part in (write, *write.joined)]
+
+
+class SomeRefused(Exception):
+    """A commit is over, and SQL tables have refused the rows of some of its writes.
+
+    For each write, `outcomes` has whether it was applied, or else the refusal.
+    """
+
+    def __init__(self, outcomes: Sequence[bool | RowRefused]) -> None:
+        self.outcomes = outcomes
 
 
 class Store(Protocol):
@@ -103,7 +139,7 @@ class Store(Protocol):
     async def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         """Apply each write whose guard holds, durably, and return which were applied.
 
-        No key is guarded, put or deleted by two writes of one batch.
+        No key is guarded, put or deleted by two writes of one batch. Raises `SomeRefused`.
         """
         ...
 

@@ -27,7 +27,7 @@ from functools import partial
 from itertools import compress
 from typing import TypeVar
 
-from holon_actors.errors import ConfigError
+from holon_actors.errors import ConfigError, RowRefused
 from holon_actors.persistence.connection.idling import Cancellable
 from holon_actors.persistence.connection.outage_log import OutageLog
 from holon_actors.persistence.errors import StoreUnavailable
@@ -38,6 +38,7 @@ from holon_actors.storage.store import (
     Range,
     Row,
     Snapshot,
+    SomeRefused,
     Store,
     StoreFailure,
     Write,
@@ -143,12 +144,19 @@ class QueuedWrite:
 
     def keys(self) -> list[bytes]:
         """Return the keys that the write guards, puts or deletes."""
-        write = self.write
-        return [write.key, *write.deletes, *[key for key, _ in write.puts]]
+        touched = []
+        for write in (self.write, *self.write.joined):
+            touched.append(write.key)
+            touched += write.deletes
+            touched += [key for key, _ in write.puts]
+        return touched
 
     def size(self) -> int:
         """Return the number of bytes in its values."""
-        return len(self.write.value or b"") + sum([len(value) for _, value in self.write.puts])
+        size = 0
+        for write in (self.write, *self.write.joined):
+            size += len(write.value or b"") + sum([len(value) for _, value in write.puts])
+        return size
 
 
 class WriteQueue:
@@ -422,7 +430,7 @@ class StoreConnection:
     def write(self, write: Write) -> asyncio.Future[bool]:
         """Commit a write together with the others that wait. The result is False if the guarded row
         has another version than expected, also if another writer has changed it since this write
-        was applied without a response.
+        was applied without a response. The future raises `RowRefused` for the row of a SQL table.
         """
         locked = not self.is_background and locked_stores.get()
         if locked and (self.store in locked or self.store.name in locked):
@@ -577,14 +585,22 @@ class StoreConnection:
     async def _commit_batch(self, batch: list[QueuedWrite]) -> None:
         """Commit a batch, and tell each write whether it was applied."""
         writes = [queued.write for queued in batch]
-        results = await self.store.commit(writes)
-        self._notify(compress(writes, results))
+        outcomes: Sequence[bool | RowRefused]
+        try:
+            outcomes = await self.store.commit(writes)
+        except SomeRefused as error:
+            outcomes = error.outcomes
+        self._notify(compress(writes, [outcome is True for outcome in outcomes]))
         unsure = []
-        for queued, applied in zip(batch, results, strict=True):
-            if queued.is_repeated and not applied:
+        for queued, outcome in zip(batch, outcomes, strict=True):
+            if queued.is_repeated and not outcome:
                 unsure.append(queued)
-            elif not queued.applied.done():
-                queued.applied.set_result(applied)
+            elif queued.applied.done():
+                continue
+            elif isinstance(outcome, RowRefused):
+                queued.applied.set_exception(outcome)
+            else:
+                queued.applied.set_result(outcome)
         if not unsure:
             return
         # An earlier attempt of these writes may have been applied. The row's version shows whether.

@@ -54,6 +54,8 @@ def topics_of(applied: Iterable[Write]) -> int:
     """Return the topics of some writes."""
     topics = 0
     for write in applied:
+        if write.joined:
+            topics |= topics_of(write.joined)
         if write.key.startswith(keys.MAILBOXES):
             if write.expected == ABSENT:
                 topics |= OUTPUT

@@ -1,0 +1,85 @@
+"""The SQL for the tables of `sql_tables.py` in SQLite. `{rows}` is as in `sqlite_store.py`."""
+
+# ruff: noqa: S608  # Each name is quoted.
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Sequence
+
+from holon_actors.storage.sql_tables import (
+    COMPLETE,
+    FILLING,
+    TIMESTAMP,
+    Change,
+    Found,
+    NewColumn,
+    Target,
+    quote,
+)
+
+# SQLite would turn a UUID such as "1e00..." into a number, unless its type has "char".
+_OWN_TYPES = {TIMESTAMP: "timestamp", "jsonb": "json", "uuid": "char(32)"}
+_COMMON_TYPES = {own: common for common, own in _OWN_TYPES.items()}
+
+# No pragma lists the checks of a table. A false match only makes its writes slower.
+_FIND_TABLES = """
+SELECT t.name,
+    (SELECT json_group_object(name, lower(type)) FROM pragma_table_info(t.name)),
+    (SELECT group_concat(name) FROM pragma_table_info(t.name) WHERE pk) IS 'key',
+    EXISTS (SELECT 1 FROM pragma_index_list(t.name) WHERE "unique" AND origin != 'pk')
+    OR EXISTS (SELECT 1 FROM pragma_table_info(t.name) WHERE "notnull" AND NOT pk)
+    OR EXISTS (SELECT 1 FROM pragma_foreign_key_list(t.name))
+    OR EXISTS (SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND lower(tbl_name) = t.name)
+    OR EXISTS (
+        SELECT 1 FROM sqlite_master other, pragma_foreign_key_list(other.name) reference
+        WHERE other.type = 'table' AND lower(reference."table") = t.name)
+    OR t.sql LIKE '%check(%' OR t.sql LIKE '%check (%'
+FROM sqlite_master t WHERE t.type = 'table' AND t.name IN (?, ?) ORDER BY t.name
+"""
+
+
+def find_tables(database: sqlite3.Connection, name: str) -> list[Found]:
+    """See `TableQueries.find_tables`."""
+    rows = database.execute(_FIND_TABLES, (COMPLETE + name, FILLING + name)).fetchall()
+    tables = []
+    for table, types, has_primary_key, has_constraints in rows:
+        columns = {column: _COMMON_TYPES.get(own, own) for column, own in json.loads(types).items()}
+        tables.append(Found(table, columns, bool(has_primary_key), bool(has_constraints), True))
+    return tables
+
+
+def define(column: NewColumn) -> str:
+    """Return the type and the default of a column."""
+    sql_type = _OWN_TYPES.get(column.sql_type, column.sql_type)
+    if column.default is None:
+        return sql_type
+    if isinstance(column.default, str):
+        return "{} DEFAULT '{}'".format(sql_type, column.default.replace("'", "''"))
+    # SQLite reads this number as infinity.
+    return f"{sql_type} DEFAULT {column.default}".replace("inf", "9e999")
+
+
+def plan_change(
+    change: Change, rows: Sequence[tuple[object, ...]]
+) -> tuple[str, list[tuple[object, ...]]]:
+    """Return the statement for some rows of `Targets.sort_rows`, and its parameters."""
+    table = quote(change.target.table)
+    if change.action == "clear":
+        return f"DELETE FROM {table} WHERE EXISTS (VALUES {{rows}})", [(None,)]
+    if change.action == "delete":
+        return f"DELETE FROM {table} WHERE key IN (VALUES {{rows}})", [row[1:2] for row in rows]
+    positions = [1, *[index + 2 for index, _, _ in change.target.columns]]
+    values = [tuple(map(row.__getitem__, positions)) for row in rows]
+    return change.make_upsert("", "VALUES {rows}"), values
+
+
+def make_comparison(target: Target) -> str:
+    """Return the query for the indexes of those rows that a table lacks."""
+    equal = "".join(
+        f" AND found.{quote(name)} IS given.column{index + 3}" for index, name, _ in target.columns
+    )
+    return (
+        "SELECT group_concat(column1) FROM (VALUES {rows}) given WHERE NOT EXISTS ("
+        f"SELECT 1 FROM {quote(target.table)} found WHERE found.key = given.column2{equal})"
+    )

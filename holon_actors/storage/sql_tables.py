@@ -1,0 +1,204 @@
+"""The ordinary SQL tables beside a store's rows, which show some fields of stored actors.
+
+A `Write` may have a `TableRow`, which is put or deleted if and only if the write is applied. A
+table and each of its columns has the prefix `FILLING` until it is complete, and is then renamed.
+A row does not say which names they have at present. Each connection finds that in the catalog, and
+looks again when a statement misses a name. It leaves out what has been dropped.
+
+Names are always quoted, and values are always bound.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import NamedTuple, Protocol, TypeVar, runtime_checkable
+
+from holon_actors.errors import RowRefused
+from holon_actors.storage.store import Layout, SomeRefused, Store, TableRow, Write
+
+T = TypeVar("T")
+
+COMPLETE = "holon_state_"  # Only a table has this prefix.
+FILLING = "holon_filling_"
+TIMESTAMP = "timestamp with time zone"
+
+
+class Found(NamedTuple):
+    """A table as the catalog has it."""
+
+    name: str
+    columns: Mapping[str, str]  # Their types, by the names of PostgreSQL.
+    has_primary_key: bool  # That is the column `key` alone.
+    has_constraints: bool  # A constraint, a unique index or a trigger may refuse a row.
+    is_writable: bool
+
+    def find_column(self, name: str) -> str | None:
+        """Return what a column is called at present, or None if the table lacks it."""
+        if name in self.columns:
+            return name
+        return FILLING + name if FILLING + name in self.columns else None
+
+
+class NewColumn(NamedTuple):
+    """A column that is to be created."""
+
+    name: str
+    sql_type: str
+    default: object
+
+
+class Alteration(NamedTuple):
+    """Changes to the definition of a table, which are applied together."""
+
+    table: str
+    is_created: bool = False
+    added: tuple[NewColumn, ...] = ()
+    completed: tuple[str, ...] = ()  # These columns lose their prefix.
+    new_name: str | None = None
+
+    def list_statements(self, schema: str, define: Callable[[NewColumn], str]) -> list[str]:
+        """Return the DDL. `define` returns the type and the default of a column."""
+        table = schema + quote(self.table)
+        definitions = [f"{quote(column.name)} {define(column)}" for column in self.added]
+        if self.is_created:
+            listed = ",\n    ".join(["key text NOT NULL PRIMARY KEY", *definitions])
+            return [f"CREATE TABLE {table} (\n    {listed}\n);"]
+        actions = [f"ADD COLUMN {definition}" for definition in definitions]
+        actions += [f"RENAME {quote(FILLING + name)} TO {quote(name)}" for name in self.completed]
+        if self.new_name is not None:
+            actions.append(f"RENAME TO {quote(self.new_name)}")
+        return [f"ALTER TABLE {table} {action};" for action in actions]
+
+
+class TableQueries(Protocol):
+    """What a blocking connection does for tables, beside its commits."""
+
+    def find_tables(self, name: str) -> list[Found]:
+        """Return the tables with a name behind either prefix. This waits for no lock."""
+        ...
+
+    def alter_table(self, alteration: Alteration, guard: bytes, stamp: int) -> str | None:
+        """Apply DDL if the row `guard` has a stamp. Return None, or else why not, with the SQL."""
+        ...
+
+    def list_differing(self, rows: Sequence[TableRow]) -> list[int]:
+        """Return the indexes of those rows that their table lacks. They have one layout."""
+        ...
+
+    def has_table_rows(self, table: str) -> bool:
+        """Return whether a table has any row."""
+        ...
+
+
+@runtime_checkable
+class SqlStore(Store, Protocol):
+    """A store that can have tables."""
+
+    async def query(self, run: Callable[[TableQueries], T]) -> T:
+        """Run a query, after the commits so far. Raises the errors of `Store`."""
+        ...
+
+    def branch(self) -> SqlStore:
+        """Return a client whose commits wait for none of this one's, or else this one."""
+        ...
+
+
+class Target(NamedTuple):
+    """Where the values of one layout go."""
+
+    table: str
+    columns: tuple[tuple[int, str, str], ...]  # The index of a value, its column and its type.
+    all_names: tuple[str, ...]  # All columns but the key.
+
+
+class Change(NamedTuple):
+    """What one statement does to a table."""
+
+    target: Target
+    action: str  # "clear", "delete", "put" or "replace"
+
+    def make_upsert(self, schema: str, source: str) -> str:
+        """Return the statement that puts the rows of `source`."""
+        table, columns, all_names = self.target
+        names = [name for _, name, _ in columns]
+        changed = all_names if self.action == "replace" else names
+        updates = ", ".join(f"{quote(name)} = excluded.{quote(name)}" for name in changed)
+        listed = ", ".join(["key", *map(quote, names)])
+        action = f"UPDATE SET {updates}" if updates else "NOTHING"
+        head = f"INSERT INTO {schema}{quote(table)} ({listed})"
+        return f"{head} {source} ON CONFLICT (key) DO {action}"
+
+
+class Targets:
+    """What one connection knows of the tables that it writes."""
+
+    def __init__(self) -> None:
+        self._by_layout: dict[Layout, Target | None] = {}
+
+    def knows(self, writes: Iterable[Write]) -> bool:
+        """Return whether `sort_rows` needs no query."""
+        return all(write.row.layout in self._by_layout for write in writes if write.row)
+
+    def sort_rows(
+        self, writes: Sequence[Write], queries: TableQueries
+    ) -> dict[Change, list[tuple[object, ...]]]:
+        """Return the rows of each statement. A row begins with its write's index and its key."""
+        kinds: dict[tuple[Layout, str], list[tuple[object, ...]]] = {}
+        for index, write in enumerate(writes):
+            if write.row is None:
+                continue
+            layout, key, values, is_replaced = write.row
+            if values is None:
+                action = "clear" if key is None else "delete"
+            else:
+                action = "replace" if is_replaced else "put"
+            kinds.setdefault((layout, action), []).append((index, key, *(values or ())))
+        changes: dict[Change, list[tuple[object, ...]]] = {}
+        # A deletion comes first, as it may free a unique value.
+        for layout, action in sorted(kinds, key=lambda kind: kind[::-1]):
+            if layout not in self._by_layout:
+                self._by_layout[layout] = find_target(layout, queries)
+            target = self._by_layout[layout]
+            if target is not None:
+                changes.setdefault(Change(target, action), []).extend(kinds[layout, action])
+        return changes
+
+    def look_again(self, queries: TableQueries) -> bool:
+        """Read the catalog after a failed statement. Return whether a table has changed."""
+        before = self._by_layout
+        self._by_layout = {layout: find_target(layout, queries) for layout in before}
+        return self._by_layout != before
+
+
+def find_target(layout: Layout, queries: TableQueries) -> Target | None:
+    """Return where the values of a layout go, or None if their table has been dropped."""
+    tables = queries.find_tables(layout.name)
+    if not tables:
+        return None
+    table = max(tables, key=lambda found: found.name.startswith(COMPLETE))
+    columns = []
+    for index, (name, sql_type) in enumerate(layout.columns):
+        present_name = table.find_column(name)
+        if present_name is not None and table.columns[present_name] == sql_type:
+            columns.append((index, present_name, sql_type))
+    all_names = tuple(name for name in table.columns if name != "key")
+    return Target(table.name, tuple(columns), all_names)
+
+
+def check_outcomes(outcomes: Sequence[bool | RowRefused]) -> list[bool]:
+    """Return the result of a commit. Raises `SomeRefused`."""
+    applied = [outcome for outcome in outcomes if type(outcome) is bool]
+    if len(applied) < len(outcomes):
+        raise SomeRefused(outcomes)
+    return applied
+
+
+def name_table(class_name: str) -> str:
+    """Return the name of a class's table, without its prefix."""
+    return re.sub(r"\W", "_", class_name.lower())
+
+
+def quote(name: str) -> str:
+    """Return a name as an identifier of SQL."""
+    return '"' + name.replace('"', '""') + '"'
