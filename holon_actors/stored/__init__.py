@@ -9,6 +9,7 @@ calls stored actors imports no storage.
 - `writes/` loads and writes the rows of one key.
 - `inbox/` finds the reminders and stored messages that are due.
 - `history/` serves and reads events.
+- `sql/` keeps the SQL table of a class with `columns=`.
 - `hosting/` has what the keys of a name, or all names, share on a host.
 - `callers/` has the caller's end of a `send`, and of the ask of an entity.
 - `queries/` has what commands and the dashboard read and change.

@@ -6,7 +6,7 @@ rest of its package only once a class is hosted.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property, partial
@@ -65,6 +65,8 @@ class StoredActor(Actor, Generic[S]):
       loses about one interval.
     - `retention` is how long the ids of asks are kept, by default seven days.
     - `keep_events` is how many of its latest events a key keeps, by default all.
+    - `columns` names the fields that each write also puts into the [SQL table](../queries.md)
+      `holon_state_NAME`.
 
     On an engine, the constructor, `started`, `receive` and each handler may have parameters with
     `needs(...)`, for resources of engine scope.
@@ -93,6 +95,7 @@ class StoredActor(Actor, Generic[S]):
     key: str
     ref = RefOfKey()
 
+    _holon_columns: ClassVar[tuple[str, ...]] = ()
     _holon_keep_events: ClassVar[int | None] = None
     _holon_retention_s: ClassVar[float] = 7 * 86_400.0
     _state_class: ClassVar[Any] = None
@@ -110,6 +113,7 @@ class StoredActor(Actor, Generic[S]):
         retention: Duration | None = None,
         keep_events: int | None = None,
         idle_timeout: Duration | None = None,
+        columns: Sequence[str] | None = None,
         **kwargs: Any,
     ) -> None:
         given: object = name
@@ -130,6 +134,10 @@ class StoredActor(Actor, Generic[S]):
             cls._holon_keep_events = int(keep_events)
         if idle_timeout is not None:
             cls._holon_idle_timeout_s = seconds_of(f"{cls.__name__}(idle_timeout)", idle_timeout)
+        if columns is not None:
+            are_names = isinstance(columns, list | tuple) and set(map(type, columns)) <= {str}
+            require(f"{cls.__name__}(columns)", columns, are_names, "a list of names of fields")
+            cls._holon_columns = tuple(columns)
         set_state_class(cls, StoredActor)
         for route in cls._holon_routes.values():
             if route.name in _OWN_NAMES and route.name not in cls._holon_free_names:

@@ -43,7 +43,8 @@ _PAGE_ROWS = 2_000
 _PAGE_BYTES = 4 << 20
 # This sorts behind all keys.
 _END = b"\xff" * 8
-_ROSTER_PREFIXES = (keys.HOST_ENTRIES, keys.HOST_PERMITS, keys.HOSTS_CHANGED)
+# SQL tables are not copied, so neither are their statuses. The first host fills them again.
+_ROSTER_PREFIXES = (keys.HOST_ENTRIES, keys.HOST_PERMITS, keys.HOSTS_CHANGED, keys.TABLE_STATUSES)
 
 
 @wire_named("holon.CopyFailed")

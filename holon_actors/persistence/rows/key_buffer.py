@@ -34,7 +34,7 @@ from holon_actors.persistence.rows.entity_layouts import (
 )
 from holon_actors.persistence.rows.layouts import pack
 from holon_actors.persistence.rows.seeds import Seeds
-from holon_actors.storage.store import ABSENT, Write
+from holon_actors.storage.store import ABSENT, TableRow, Write
 
 if TYPE_CHECKING:
     from holon_actors.flows.retrying import RetryWait
@@ -444,7 +444,7 @@ class KeyBuffer:
         """Return the index rows of a head that has neither content nor an owner."""
         return {}
 
-    def write(self, permit: bytes = b"") -> Write:
+    def write(self, permit: bytes = b"", row: TableRow | None = None) -> Write:
         """Return the write for all changes so far, and assume that it will be applied."""
         head = self.head
         rows = self._rows
@@ -462,4 +462,6 @@ class KeyBuffer:
         value = None if is_removed else head.packed()
         puts = [(key, value) for key, value in rows.items() if value is not None]
         deletes = [key for key, value in rows.items() if value is None]
-        return Write(self._key, expected, self.row_version, value, puts, deletes, (), (), permit)
+        return Write(
+            self._key, expected, self.row_version, value, puts, deletes, (), (), permit, row
+        )

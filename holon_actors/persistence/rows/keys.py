@@ -31,8 +31,9 @@ first byte shows what a row is for:
     v k FLOW KEY                      the permit of a queue, see `sibling_queues`
     v f FLOW | v f "" DIGEST          the flows of engines that have stopped, see `declarations`
     v m ...                           short-lived messages between processes, see `mailboxes`
-    v i                               the id of the store, see `stored.shared_store`
-    v l TYPE                          the first fields of a state, see `entities.state.baseline`
+    v i                               the id of the store, see `stored.hosting.shared_store`
+    v l TYPE | v L TYPE               the first fields of a state, see `stored.states.baseline`
+    v q TYPE                          the status of a SQL table, see `stored.sql.status`
     v h NUMBER | v g NUMBER | v j     the hosts of stored actors, see `stored.roster_rows`
     i TIME ... | v b | v t            calls from applications' transactions, see `staged_rows`
     c NAME                            the schedules that engines declare
@@ -55,7 +56,7 @@ from hashlib import blake2b
 from holon_actors.storage.store import Range
 
 BACKLOGS = b"b"
-BASELINES = b"vl"
+BASELINES = b"vL"
 CHANGED = b"p"
 DECLARED_FLOWS = b"vf"
 EXPIRIES = b"x"
@@ -70,6 +71,7 @@ LEASES_CHANGED = b"ve"
 LISTS = b"l"
 KEY_MARKERS = b"n"
 MAILBOXES = b"vm"
+OLD_BASELINES = b"vl"
 OWNED = b"o"
 QUEUE = b"q"
 QUEUE_PERMITS = b"vk"
@@ -80,6 +82,7 @@ SECRET_FLOWS = b"vs"
 STOPPING = b"t"
 STORE_ID = b"vi"
 SUSPENDED = b"vp"
+TABLE_STATUSES = b"vq"
 TIMED_KEY_MARKERS = b"z"
 TIMERS = b"s"
 TICKETS = ""  # The name of the wait list that has the tickets of keys: see `key_queues`.

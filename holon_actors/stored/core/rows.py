@@ -30,7 +30,7 @@ from holon_actors.persistence.rows import (
     keys,
     pack,
 )
-from holon_actors.storage.store import Write
+from holon_actors.storage.store import TableRow, Write
 from holon_actors.stored.core.inbox import Inbox
 from holon_actors.stored.core.tails import PAGE_EVENTS
 
@@ -99,7 +99,7 @@ class KeyRows(KeyBuffer):
         if self.has_other_rows:
             self._plan_wake()
 
-    def write(self, permit: bytes = b"") -> Write:
+    def write(self, permit: bytes = b"", row: TableRow | None = None) -> Write:
         """Return the write for all changes so far, and assume that it will be applied."""
         head = self.head
         head.owner = head.wanted = None
@@ -111,7 +111,7 @@ class KeyRows(KeyBuffer):
             # The index row gets the version of the head, and the time of its latest write.
             self._indexed = dict(self._indexed)
             self._indexed.pop(self.name.deleted_key, None)
-        return super().write(permit)
+        return super().write(permit, row)
 
     def take_sent_notes(self) -> WriteNotes | None:
         """Return the notes of the write in flight, once."""

@@ -45,6 +45,9 @@ class Shell(Protocol):
     def apply_entries(self) -> None:
         """Give the changed entries of the last `dump` to the key's tables."""
 
+    def get_row(self) -> tuple[object, ...] | None:
+        """Return the values of the key's columns, as of the last `dump`."""
+
     def write(self) -> None:
         """Let the key's writes advance, as a checkpoint has changed something."""
 
@@ -397,7 +400,7 @@ class Transactions:
 
     # --- checkpoints ---
 
-    def checkpoint(self) -> None:
+    def checkpoint(self) -> None:  # noqa: C901  # Each call would cost each message time.
         """Give the state to the key's writes, even during a turn. Raises if it cannot be stored."""
         if self.error is None:
             data = self._shell.dump()
@@ -405,6 +408,8 @@ class Transactions:
             turn = self.strict_turn if self.is_turn_open else None
             if writes.tables is not None:
                 self._shell.apply_entries()
+            if writes.row is not None:
+                writes.row.stage(self._shell.get_row())
             if data == self._deleted_data:
                 writes.delete_state(data, is_generated=self._shell.is_default_generated())
             elif data != writes.data:

@@ -11,11 +11,14 @@ under which the key was loaded, so no write of a former host is applied after it
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.tables import KeyTables
+
+if TYPE_CHECKING:
+    from holon_actors.stored.sql.key_row import KeyRow
 
 # Lets an output leave. It gets None, or the error that the output's caller is to get instead.
 Release: TypeAlias = Callable[[BaseException | None], None]
@@ -45,6 +48,7 @@ class KeyWrites:
         "error",
         "has_generated_default",
         "is_in_flight",
+        "row",
         "rows",
         "tables",
         "was_unstorable",
@@ -59,14 +63,17 @@ class KeyWrites:
         permit: bytes,
         *,
         tables: KeyTables | None = None,
+        row: KeyRow | None = None,
         has_generated_default: bool = False,
     ) -> None:
         self.rows = rows
         self.tables = tables  # Only a key with a `StoredDict` has these.
+        self.row = row  # Only a key with a SQL table has this.
         self.data = data  # The state as of the last checkpoint.
         self.is_in_flight = False
         self.error: BaseException | None = None  # Why the key writes nothing more.
-        self.was_unstorable = False  # From then on, `save_every` makes a checkpoint of each turn.
+        # From then on, `save_every` makes a checkpoint of each turn.
+        self.was_unstorable = row is not None and row.was_refused
         # `data` has a default that the store lacks, and that the next load would not give again.
         self.has_generated_default = has_generated_default
         self._version = version
@@ -94,9 +101,11 @@ class KeyWrites:
         """Note that the state could not be serialized."""
         self.was_unstorable = True
 
-    def note_reloaded(self, data: bytes) -> None:
-        """Note the bytes that the state of the last checkpoint has in a new actor object."""
+    def note_reloaded(self, data: bytes, values: tuple[object, ...] | None) -> None:
+        """Note the bytes and the row of the last checkpoint's state, in a new actor object."""
         self.data = data
+        if self.row is not None:
+            self.row.stage(values)
 
     def keep_state(self, *, unless_deleted: bool) -> None:
         """Have the store get `data` if it lacks that, so that no later default replaces it."""
@@ -110,6 +119,8 @@ class KeyWrites:
         self.has_generated_default = False
         self._latest = (self._version, data)
         self.rows.set_state(data, self._version)
+        if self.row is not None:
+            self.row.note_state(exists=True)
         if self.tables is not None:
             self.tables.store(self.rows, self.tables.linked)
 
@@ -120,6 +131,8 @@ class KeyWrites:
         if self.rows.head.version:
             self._latest = (0, b"")
             self.rows.set_state(b"", 0)
+            if self.row is not None:
+                self.row.note_state(exists=False)
             if self.tables is not None:
                 self.tables.store(self.rows, {})
 
@@ -136,8 +149,10 @@ class KeyWrites:
             release(None)
         elif self._outputs is None:
             self._outputs = [release]
+            self._notes += not is_reply
         else:
             self._outputs.append(release)
+            self._notes += not is_reply
 
     def advance(self) -> Write | None:
         """Confirm a write that was applied, and return the next one if there is a change."""
@@ -148,7 +163,7 @@ class KeyWrites:
         self._notes = 0
         write = None
         if self.rows.is_changed:
-            write = self.rows.write(self._permit)
+            write = self.rows.write(self._permit, None if self.row is None else self.row.take())
             self.is_in_flight = True
             self._in_flight = self._latest
             self._outputs = self._next_outputs
@@ -182,6 +197,8 @@ class KeyWrites:
         """Note that the rejected write has become a part of the next one."""
         self.is_in_flight = False
         self._next_outputs = self._take_outputs()
+        if self.row is not None:
+            self.row.take_back()
 
     def repeat_on(self, rows: KeyRows, stored: StoredState) -> bool:
         """Plan a rejected write again on the rows that another writer has left, if that is safe.

@@ -12,11 +12,13 @@ from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.address import KEYED_PREFIX
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.keyed import open_test
-from holon_actors.actors.keyed.key_states import StateCounts
+from holon_actors.actors.keyed.key_states import StateCounts, TableFill
 from holon_actors.actors.keyed.stored_messages import ListStates
 from holon_actors.errors import ConfigError
 from holon_actors.flows.clock import store_clock
 from holon_actors.persistence.connection import SharedReads
+from holon_actors.persistence.rows import keys
+from holon_actors.storage.sql_tables import SqlStore, name_table
 from holon_actors.stored.actor import StoredActor
 from holon_actors.stored.history.history_serving import Histories
 from holon_actors.stored.hosting.cleanup import Cleanup
@@ -41,6 +43,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.keyed.host import Host
     from holon_actors.stored.for_engines.driven_hosts import DrivenHosts
     from holon_actors.stored.for_engines.surroundings import Surroundings
+    from holon_actors.stored.sql.instance import TableRows
+    from holon_actors.stored.sql.keeper import TableKeeper
 
 _SLOW_ENCODING_S = 0.005
 _SLOW_ENCODINGS = 3  # A single one may have met the garbage collector.
@@ -79,6 +83,7 @@ class StoredStates:
         self.context = self._make_context()
         self.roster_rows = self.store.roster
         self.background = self.connection.background
+        self.writer = self.background  # This commits the writes of the keys.
         self.mailbox = hide_wakes(hosting.mailbox)
         self.nudge_class: type = Wake
         self.retention_s = cls._holon_retention_s
@@ -96,6 +101,14 @@ class StoredStates:
         self._slow_count = 0  # So many encodings of large states in a row were slow.
         self._registration = 0
         self._permit = name_permit(0)
+        self.table: TableKeeper | None = None
+        self._may_have_table = isinstance(self.connection.store, SqlStore)
+        # The last registration for which the store had no table. 0 stands for the time before any.
+        self._tableless_registration: int | None = None
+        if cls._holon_columns:
+            self._open_table()
+        elif self._may_have_table:
+            self.start_task(self._check_before_hosting())
         self.reads = SharedReads(self.connection, self.start_task)
         self.erasure = Erasure(self.connection, self.start_task)
         self.outbox = Outbox(self)
@@ -167,8 +180,75 @@ class StoredStates:
             task.cancel()
         self.interval.close()
         self.histories.close()
+        if self.table is not None:
+            self.table.close()
         if self.test_hosts is not None:
             self.test_hosts.remove(self)
+
+    # --- the SQL table ---
+
+    def _open_table(self) -> None:
+        from holon_actors.stored.sql.keeper import TableKeeper  # noqa: PLC0415  # for a fast start
+
+        self.table = TableKeeper(self)
+        self.writer = self.table.writer
+
+    async def _look_for_table(self, registration: int) -> None:
+        """A class without columns has to keep a table that another release has made."""
+        status_key = keys.TABLE_STATUSES + keys.text(name_table(self.codec.name))
+        (status,) = await self.background.get([status_key])
+        if status is None:
+            self._tableless_registration = registration
+        elif self.table is None:
+            self._open_table()
+
+    async def _check_before_hosting(self) -> None:
+        await self._look_for_table(0)
+        self.report_change()
+
+    async def wait_for_table(self) -> None:
+        """Wait until keys may be loaded under the present registration. Raises `ConfigError`."""
+        registration = self._registration
+        is_unknown = self._may_have_table and self._tableless_registration != registration
+        if self.table is None and is_unknown:
+            await self._look_for_table(registration)
+        if self.table is not None:
+            await self.table.wait_for_entry(registration)
+
+    @property
+    def table_rows(self) -> TableRows:
+        """What gives the keys their rows, for a key that has one."""
+        assert self.table is not None
+        assert self.table.rows is not None
+        return self.table.rows
+
+    @property
+    def is_checking_table(self) -> bool:
+        """See `KeyStates`."""
+        if self.table is None:
+            return self._may_have_table and self._tableless_registration is None
+        return not self.table.is_checked
+
+    @property
+    def table_refusal(self) -> str | None:
+        """See `KeyStates`."""
+        return None if self.table is None else self.table.refusal
+
+    @property
+    def table_fill(self) -> TableFill | None:
+        """See `KeyStates`."""
+        return None if self.table is None else self.table.fill_report
+
+    def report_change(self) -> None:
+        """Have the host decide again whether it wants keys."""
+        self.system._keyed_actors.step_soon()
+
+    async def wait_for_writes(self) -> None:
+        """Wait for the writes that the keys have in flight."""
+        loaded = [cast("StoredKey | None", slot.state) for slot in self.host.slots.values()]
+        writes = [key.in_flight for key in loaded if key is not None and key.in_flight is not None]
+        if writes:
+            await asyncio.wait(writes)
 
     # --- the store ---
 

@@ -179,6 +179,8 @@ class _WakeHandling:
             if not self._is_still_due(work):
                 return
         await WorkTurn(self._instance, work).run(self._handler)
+        if self._key.writes.row is not None:
+            await self._instance.wait_for_constraints()
 
     def _checkpoint_and_find_due(self) -> Work | None:
         """Make a checkpoint, whose changes may replace a reminder, and return the due work."""

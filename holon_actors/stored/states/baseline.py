@@ -3,6 +3,9 @@
 A state that 0.14.0 has stored may be older than a removal and an unrelated addition, which that
 release has accepted. So only the changes since the baseline can make it look renamed. The baseline
 is one row with wire names, and never changes.
+
+Holon 0.15.0 has that row under an *old* key, and creates it before it loads any state. So the fill
+of a SQL table removes it, and its return shows that this release has run: see `sql.status`.
 """
 
 from __future__ import annotations
@@ -18,13 +21,15 @@ class Baseline:
 
     def __init__(self, codec: StateCodec) -> None:
         self.names: list[str] | None = None
+        self.old_key = keys.OLD_BASELINES + keys.text(codec.name)
         self._key = keys.BASELINES + keys.text(codec.name)
         self._own_names = codec.wire_names
 
     async def read(self, connection: StoreConnection) -> None:
         """Look for the row, unless it has been found."""
         if self.names is None:
-            (row,) = await connection.get([self._key])
+            row, old_row = await connection.get([self._key, self.old_key])
+            row = row or old_row
             if row is not None:
                 self.names = list(unpack(row.value)[0])
 
@@ -35,3 +40,8 @@ class Baseline:
             value = pack(list(self._own_names))
             await connection.write(Write(self._key, ABSENT, connection.new_row_version(), value))
             await self.read(connection)
+
+    def add_move(self, write: Write) -> Write:
+        """Return a write that also moves the baseline away from its old key."""
+        assert self.names is not None
+        return write._replace(puts=[(self._key, pack(self.names))], deletes=[self.old_key])

@@ -142,6 +142,11 @@ class StateCodec:
         elif has_stored_dict(self._hints[field]):
             raise ConfigError(f"{where}: {MISPLACED}")
 
+    @property
+    def hints(self) -> Mapping[str, Any]:
+        """The type hints of the state's fields."""
+        return self._hints
+
     def new_state(self) -> Loaded:
         """Return the state of a key that has none stored."""
         return Loaded(self.state_class(), {})
@@ -321,6 +326,12 @@ class StateCodec:
             except ClassChanged as error:
                 raise StateUnreadable(*entity, None, str(error)) from error
         return loaded
+
+    def upgrade_stored(self, entity: Name, data: bytes, version: int) -> Fields:
+        """Return the stored fields from which `load` has built a state, by their present names."""
+        old, _ = fields_and_notes(data)
+        load = Load(entity, old, False, is_upgraded=version < self.version)
+        return self._bring_up_to_date(load, version)
 
     def check_dump(self, loaded: Loaded) -> None:
         """Raise `CodecError` if a state could not be stored, apart from its entries."""

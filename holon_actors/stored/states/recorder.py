@@ -8,6 +8,7 @@ often read gets one. Each read adds to its *credit* for that, and each write tak
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -51,6 +52,7 @@ class Recorder:
     Attributes:
         state: The loaded state, until an actor has it.
         data: The bytes of the last encoding.
+        row: The values of the key's columns as of `data`, or None if it has none that fit.
         dicts: The state's `StoredDict`s, if its class has any or the store has tables.
         must_store: True if the load has changed entries, as a `__post_init__` may. Their rows must
             not be written without their link.
@@ -60,6 +62,7 @@ class Recorder:
         "_actor",
         "_attributes",
         "_codec",
+        "_columns",
         "_credit",
         "_default_share",
         "_kept_tables",
@@ -70,6 +73,7 @@ class Recorder:
         "data",
         "dicts",
         "must_store",
+        "row",
         "state",
     )
 
@@ -79,6 +83,8 @@ class Recorder:
         states = key.states
         codec = self._codec = states.codec
         self._key = key
+        table_rows = None if states.table is None else states.table.rows
+        self._columns = None if table_rows is None else table_rows.columns
         self._credit = self._reads = 0
         self._default_share = 0.0  # The entries of a default state do not count as changes.
         self._kept_tables: dict[int, Table] | None = None
@@ -116,6 +122,10 @@ class Recorder:
         """Return the bytes of a state that has just been loaded or constructed."""
         codec = self._codec
         self._watch: Watch | None = None
+        self.row: tuple[object, ...] | None = None
+        if self._columns is not None:
+            with suppress(CodecError):  # A handler may still read such a state, and repair it.
+                self.row = self._columns.encode(self._key.name.key, state)
         links = None
         if self.dicts is not None:
             self.dicts.encode(state)
@@ -167,6 +177,8 @@ class Recorder:
         if dicts is not None and dicts.may_carry:
             dicts.note_other_objects(codec.list_objects(state))
         if data != self.data:
+            if self._columns is not None:
+                self.row = self._columns.encode(self._key.name.key, state)
             self.data = data
             self._reads = 0
             self._credit -= self._credit > 0

@@ -7,7 +7,6 @@ would get it, so a reader sees the present version. `state_listing` is the other
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
@@ -18,14 +17,13 @@ from holon_actors.persistence.codec import values
 from holon_actors.persistence.errors import StateUnreadable
 from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
 from holon_actors.stored.states.stored_fields import find_links
-from holon_actors.stored.states.table_reading import read_whole_state
+from holon_actors.stored.states.table_reading import add_large_states, read_whole_state
 
 if TYPE_CHECKING:
     from holon_actors.stored.hosting.key_states import StoredStates
 
 PAGE_KEYS = 1_000
 _PAGE_BYTES = 1 << 20  # A page ends with the state that exceeds this.
-_GROUP_KEYS = 16  # The large states among so many keys share a read. Each has up to 1 MB.
 _SLICE_S = 0.005  # The host's actors get a turn after so much decoding.
 _SLICE_ENTRIES = 500
 _ENTRY_BYTES_MAX = values.VALUE_BYTES_MAX
@@ -65,7 +63,7 @@ class StatePages:
         page = StatePage([], [], heads[-1].key if len(heads) == limit else None)
         size = 0
         slice_ends_at = states.clock() + _SLICE_S
-        async with aclosing(self._add_large_states(listed)) as whole_heads:
+        async with aclosing(add_large_states(states.connection, listed)) as whole_heads:
             async for head in whole_heads:
                 try:
                     data = await self._convert(head)
@@ -85,24 +83,6 @@ class StatePages:
                     await asyncio.sleep(0)
                     slice_ends_at = states.clock() + _SLICE_S
         return page
-
-    async def _add_large_states(
-        self, heads: Sequence[EntityHead]
-    ) -> AsyncGenerator[EntityHead, None]:
-        """Yield the heads with their states. A state and its version have to be of one moment."""
-        for start in range(0, len(heads), _GROUP_KEYS):
-            group = {head.key: head for head in heads[start : start + _GROUP_KEYS]}
-            names = [Name(head.type, head.key) for head in group.values() if not head.state]
-            if names:
-                row_keys = [key for name in names for key in (name.head, name.large_state)]
-                rows = await self._states.connection.get(row_keys)
-                for name, head_row, large in zip(names, rows[::2], rows[1::2], strict=True):
-                    head = EntityHead(*name) if head_row is None else EntityHead.of(head_row.value)
-                    head.state = head.state if large is None else large.value
-                    group[name.key] = head
-            for head in group.values():
-                if head.version:  # The key may just have been deleted.
-                    yield head
 
     async def _convert(self, head: EntityHead) -> bytes | None:
         """Return a state as its reader gets it, or None if its key has just been deleted."""

@@ -1,9 +1,11 @@
-"""Reads the rows of a key's `StoredDict`s. They have to be of the same moment as its state."""
+"""Reads the rows that a state has beside its head: its own if it is large, and those of its
+`StoredDict`s. They have to be of the same moment as the head.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -21,6 +23,7 @@ from holon_actors.stored.states.revalidation import loaded_form
 from holon_actors.stored.states.stored_dict import StoredDict, open_rows
 from holon_actors.stored.states.stored_fields import RECIPE, Link, find_links
 
+_GROUP_KEYS = 16  # The large states among so many keys share a read. Each has up to 1 MB.
 _PAGE_ROWS = 5_000
 _PAGE_BYTES = 2 << 20
 
@@ -104,3 +107,22 @@ async def read_whole_state(
                 _add_rows(table, rows[start : start + _PAGE_ROWS])
                 await asyncio.sleep(0)
     return WholeState(name, version, data, tables, Carried())
+
+
+async def add_large_states(
+    connection: StoreConnection, heads: Sequence[EntityHead]
+) -> AsyncGenerator[EntityHead, None]:
+    """Yield those of some heads that have a state, each with that. One may be read again."""
+    for start in range(0, len(heads), _GROUP_KEYS):
+        group = {head.key: head for head in heads[start : start + _GROUP_KEYS]}
+        names = [Name(head.type, head.key) for head in group.values() if not head.state]
+        if names:
+            row_keys = [key for name in names for key in (name.head, name.large_state)]
+            rows = await connection.get(row_keys)
+            for name, head_row, large in zip(names, rows[::2], rows[1::2], strict=True):
+                head = EntityHead(*name) if head_row is None else EntityHead.of(head_row.value)
+                head.state = head.state if large is None else large.value
+                group[name.key] = head
+        for head in group.values():
+            if head.version:  # The key may just have been deleted.
+                yield head

@@ -26,7 +26,7 @@ from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.reply import DeferredReply, RemoteAsker
 from holon_actors.actors.kernel.running import get_task_origin
 from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk
-from holon_actors.errors import ConfigError
+from holon_actors.errors import ConfigError, RowRefused
 from holon_actors.persistence.errors import StateUnreadable, StoreUnavailable
 from holon_actors.persistence.rows import FULL_WRITE_BYTES, Name, Reminder
 from holon_actors.stored.core.transactions import Transactions
@@ -178,15 +178,20 @@ class Instance:
             self._fail(message, error)
             raise
 
-    async def wait_for_earlier_turns(self) -> None:
+    async def wait_for_earlier_turns(self, *, is_reply: bool = True) -> None:
         """Wait until the checkpoints so far are stored. Raises if they are lost."""
         if not self._writes.is_saved:
             written = self.cell.system.loop.create_future()
-            self._writes.hold(partial(settle, written))
+            self._writes.hold(partial(settle, written), is_reply=is_reply)
             await written
 
+    async def wait_for_constraints(self) -> None:
+        """Wait for the write of the last turn, if a SQL table may refuse it."""
+
     async def _handle_after_write(self, handler: Handler, message: Any, sender: Any) -> Any:
-        with suppress(ActorError):  # The turn finds out that the key has lost its changes.
+        with suppress(
+            ActorError, RowRefused
+        ):  # The turn finds out that the key has lost its changes.
             await self.wait_for_earlier_turns()
         result = self.handle(handler, message, sender)
         return await result if isawaitable(result) else result
@@ -456,6 +461,10 @@ class Instance:
     def apply_entries(self) -> None:
         """See `Shell`."""
         self._recorder.apply_entries(self._writes.rows)
+
+    def get_row(self) -> tuple[object, ...] | None:
+        """See `Shell`."""
+        return self._recorder.row
 
     def write(self) -> None:
         """See `Shell`."""

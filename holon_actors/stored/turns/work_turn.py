@@ -93,6 +93,11 @@ class WorkTurn:
             return
         if not self._load_message():
             return
+        row = self._key.writes.row
+        refusal = None if row is None else row.take_refusal(self.work.key)
+        if refusal is not None:  # The key has loaded again, and so has not counted that attempt.
+            self._note_failure(refusal)
+            return
         instance.cell.replace_current(self.message)  # For the handler, it is a `tell`.
         self.seeds = rows.open_seeds(self.work)
         self.on_checkpoint = self._store_progress

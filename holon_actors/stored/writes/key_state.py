@@ -20,6 +20,7 @@ from holon_actors.actors.keyed.core.protocol import Fence
 from holon_actors.actors.keyed.key_states import Failure
 from holon_actors.actors.keyed.stored_messages import RAISED_BY_HOST
 from holon_actors.actors.keyed.waiting import Pending
+from holon_actors.errors import RowRefused
 from holon_actors.persistence.errors import StoreUnavailable
 from holon_actors.persistence.rows import FailedWork, Name
 from holon_actors.storage.store import Row
@@ -128,7 +129,7 @@ class StoredKey:
         if self.is_ready and self.unsaved_since is None:
             return None
         doing = "its state is being saved" if self.is_loaded else "its state is being loaded"
-        failure = self.states.connection.why_unavailable
+        failure = self.states.connection.why_unavailable or self.states.writer.why_unavailable
         return doing if failure is None else f"{doing}, and {failure}"
 
     # --- the load, and the actors ---
@@ -143,11 +144,13 @@ class StoredKey:
         """Decode the rows of the key, and let an actor start. `server` has given them."""
         self.server = server
         codec = self.states.codec
+        table_rows = None if self.states.table is None else self.states.table.rows
         has_tables = stored_tables is not None or codec.entry_codecs
         tables = KeyTables(stored_tables or {}) if has_tables else None
         try:
             rows, stored = read.decode(self.name, self.states.connection)
             loaded = Recorder(self, stored, rows, tables)
+            row = None if table_rows is None else table_rows.open_row(self, loaded, stored)
         except Exception as error:  # noqa: BLE001  # The callers get it.
             self.close(error)
             return
@@ -161,6 +164,7 @@ class StoredKey:
             codec.version,
             self.permit,
             tables=tables,
+            row=row,
             has_generated_default=is_generated,
         )
         if stored_tables:
@@ -182,7 +186,10 @@ class StoredKey:
         previous = self.instance
         if previous is not None:
             previous.note_replaced()
-        instance = self.instance = Instance(actor, self, self.writes, self._take_state())
+        make_instance = (
+            Instance if self.writes.row is None else self.states.table_rows.make_instance
+        )
+        instance = self.instance = make_instance(actor, self, self.writes, self._take_state())
         if self.error is not None:
             instance.transactions.discard(self.error)
         # A key that loads handles its first stored messages before any other.
@@ -211,7 +218,7 @@ class StoredKey:
             writes = self.writes
             loaded = self.load_latest()
             # The same state may have other bytes now, as for a set with another order.
-            writes.note_reloaded(loaded.data)
+            writes.note_reloaded(loaded.data, loaded.row)
             if loaded.must_store:
                 writes.keep_state(unless_deleted=True)
                 self.write()
@@ -386,8 +393,8 @@ class StoredKey:
             self.unsaved_since = states.clock()
             self._needless_wakes = 0
             self._expected_version = write.expected
-            self._failed_commits = states.connection.failed_commits
-            self.in_flight = states.background.write(write)
+            self._failed_commits = states.writer.failed_commits
+            self.in_flight = states.writer.write(write)
             self.in_flight.add_done_callback(self._end_write, context=states.system._context)
         elif self.unsaved_since is not None:
             self.unsaved_since = None
@@ -410,10 +417,16 @@ class StoredKey:
         self.in_flight = None
         if self.error is not None:
             return
-        if applied.cancelled():
+        is_sure = self._failed_commits == self.states.writer.failed_commits
+        try:
+            is_applied = applied.result()
+        except asyncio.CancelledError:
             self._drop_changes("its write was given up")
-        elif not applied.result():
-            is_sure = self._failed_commits == self.states.connection.failed_commits
+            return
+        except RowRefused as refusal:
+            self.close(self.states.table_rows.note_refusal(self, refusal, is_sure=is_sure))
+            return
+        if not is_applied:
             self.in_flight = self.states.start_task(self._resolve_conflict(is_sure=is_sure))
         elif self.writes.rows.sent_notes is None or self._act_on_notes(applied):
             self.states.counts.writes += 1  # A method would cost each write a call.
@@ -475,7 +488,7 @@ class StoredKey:
     def find_refusal(self) -> StoreUnavailable | None:
         """Return the error for an ask that is not to be handled, as its reply would only wait."""
         connection = self.states.connection
-        reason = connection.failure
+        reason = connection.failure or self.states.writer.failure
         since = self.unsaved_since
         if reason is None or since is None or self.states.clock() - since < _STUCK_S:
             if self.writes.count_outputs() < _OUTPUTS_MAX:

@@ -149,6 +149,7 @@ class Loader:
         try:
             async with states.connection.time_limit():
                 await states.baseline.establish(states.connection)
+                await states.wait_for_table()
                 reads = await read_keys(states.connection, [key.name for key in batch])
         except Exception as error:  # noqa: BLE001  # The callers get it.
             for key in list(islice(self._waiting, waiting_count)):

@@ -1,0 +1,146 @@
+"""Gives a type hint its SQL type, and a value the form in which both databases take it."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from enum import Enum
+from math import isnan
+from types import NoneType
+from typing import Annotated, Any, Literal, get_args, get_origin
+from uuid import UUID
+
+from holon_actors.persistence.codec import choices_of
+from holon_actors.storage.sql_tables import TIMESTAMP
+
+_SURROGATE = re.compile("[\ud800-\udfff]")
+_ESCAPED_NUL = re.compile(r"(?<!\\)(\\\\)*\\u0000")
+
+# A subclass comes before its base.
+_TYPES_OF_CLASSES: dict[type, str] = {
+    str: "text",
+    bool: "boolean",
+    int: "bigint",
+    float: "double precision",
+    Decimal: "numeric",
+    datetime: TIMESTAMP,
+    date: "date",
+    UUID: "uuid",
+}
+# These hints of pydantic stand for plain values, but are no subclasses of those.
+_TYPES_OF_PYDANTIC = {
+    "EmailStr": "text",
+    "AwareDatetime": TIMESTAMP,
+    "PastDatetime": TIMESTAMP,
+    "FutureDatetime": TIMESTAMP,
+    "PastDate": "date",
+    "FutureDate": "date",
+}
+_TYPES_IN_JSON = {"text", "bigint", "boolean", "double precision", "jsonb"}
+
+
+def list_choices(hint: Any) -> list[Any]:
+    """Return the choices of a hint other than None, without annotations and aliases."""
+    if get_origin(hint) is Annotated:
+        return list_choices(get_args(hint)[0])
+    if hasattr(hint, "__supertype__"):
+        return list_choices(hint.__supertype__)
+    if type(hint).__name__ == "TypeAliasType":
+        return list_choices(hint.__value__)
+    if choices_of(hint):
+        return [choice for part in choices_of(hint) for choice in list_choices(part)]
+    return [] if hint is NoneType else [hint]
+
+
+def find_type(hint: Any) -> str | None:
+    """Return the SQL type for a hint, or None if it has none."""
+    types = {_find_type_of_choice(choice) for choice in list_choices(hint)}
+    return types.pop() if len(types) == 1 else None
+
+
+def _find_type_of_choice(hint: Any) -> str | None:
+    origin = get_origin(hint)
+    if origin in (list, tuple, set, frozenset, dict):
+        parts = [part for part in get_args(hint) if part is not ...]
+        is_plain = all(find_type(part) in _TYPES_IN_JSON for part in parts)
+        return "jsonb" if parts and is_plain else None
+    if origin is Literal or (isinstance(hint, type) and issubclass(hint, Enum)):
+        members = get_args(hint) or hint
+        values = [member.value if isinstance(member, Enum) else member for member in members]
+        types = {find_type(type(value)) for value in values if value is not None}
+        return types.pop() if len(types) == 1 else None
+    if not isinstance(hint, type):
+        return None
+    if hint.__module__.startswith("pydantic."):
+        return _TYPES_OF_PYDANTIC.get(hint.__name__)
+    return next((name for cls, name in _TYPES_OF_CLASSES.items() if issubclass(hint, cls)), None)
+
+
+# An encoder raises `ValueError` with a reason, or any other error for a value of a wrong type.
+
+
+def _encode_text(value: Any) -> str:
+    text = value if type(value) is str else str.__str__(value)
+    if "\0" in text or not (text.isascii() or _SURROGATE.search(text) is None):
+        raise ValueError("it has a NUL character, or half a surrogate pair")
+    return text
+
+
+def _encode_integer(value: Any) -> int:
+    number: int = value if type(value) is int else int(value.__index__())
+    if not -(2**63) <= number < 2**63:
+        raise ValueError("it has more than 64 bits")
+    return number
+
+
+def _encode_float(value: Any) -> float | None:
+    return None if isnan(value) else float(value)  # SQLite has no NaN.
+
+
+def _encode_decimal(value: Any) -> str | None:
+    if type(value) is int or Decimal.is_finite(value):
+        return str(value)
+    if value.is_nan():
+        return None
+    raise ValueError("it is infinite")
+
+
+def _encode_timestamp(value: Any) -> str:
+    if datetime.utcoffset(value) is None:
+        raise ValueError("it has no time zone, so use datetime.now(UTC)")
+    return datetime.isoformat(value.astimezone(UTC), " ", "microseconds").removesuffix("+00:00")
+
+
+def _encode_json(value: Any) -> str:
+    if not isinstance(value, list | tuple | set | frozenset | dict):
+        raise TypeError
+    text = json.dumps(value, ensure_ascii=False, allow_nan=False, default=_make_plain)
+    return _encode_text("\0" if _ESCAPED_NUL.search(text) else text)
+
+
+def _make_plain(value: Any) -> Any:
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, set | frozenset):
+        return sorted(value, key=_order_member)
+    raise TypeError
+
+
+def _order_member(member: Any) -> tuple[bool, Any]:
+    return member is None, member.value if isinstance(member, Enum) else member
+
+
+ENCODERS: dict[str, Callable[[Any], object]] = {
+    "text": _encode_text,
+    "bigint": _encode_integer,
+    "boolean": {False: False, True: True}.__getitem__,
+    "double precision": _encode_float,
+    "numeric": _encode_decimal,
+    TIMESTAMP: _encode_timestamp,
+    "date": date.isoformat,
+    "uuid": lambda value: UUID.__str__(value).replace("-", ""),
+    "jsonb": _encode_json,
+}

@@ -1,0 +1,102 @@
+"""Visits all keys of a class, and writes their rows.
+
+A visit writes a key's head as it is, with the row, and as a command would. So it never replaces a
+newer row, a concurrent `delete` cannot miss the row, and a running key keeps its changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+
+from holon_actors.errors import RowRefused
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import EntityHead, entity_layouts
+from holon_actors.storage.store import Layout, Row, TableRow, Write
+from holon_actors.stored.sql.status import Progress
+from holon_actors.stored.sql.stored_rows import StoredRow, StoredRows
+
+_FAILED_MAX = 100  # A fill goes no further while it has so many keys to visit again.
+_RETRY_S = 1.0
+
+_logger = logging.getLogger("holon_actors.durable")
+
+
+class Fill:
+    """The visits of one fill on one host. `writer` commits them with that host's `permit`."""
+
+    def __init__(
+        self,
+        stored_rows: StoredRows,
+        writer: StoreConnection,
+        layout: Layout,
+        permit: bytes,
+        progress: Progress,
+    ) -> None:
+        self.progress = progress
+        self.layout = layout
+        self.permit = permit
+        self._stored_rows = stored_rows
+        self._writer = writer
+        self._logged_keys: set[str] = set()
+
+    async def run(self, on_end: Callable[[], None]) -> None:
+        """Return once all keys have their rows."""
+        async for heads in self._stored_rows.read_pages(self.progress.after):
+            await self._visit_failed(_FAILED_MAX)
+            failed = await self._visit(heads)
+            _, failed_before, key_count, _ = self.progress
+            after = EntityHead.of(heads[-1].value).key
+            self.progress = Progress(after, failed_before + failed, key_count + len(heads))
+        await self._visit_failed(0)
+        self.progress = self.progress._replace(is_over=True)
+        on_end()
+
+    async def _visit_failed(self, tolerated_count: int) -> None:
+        while len(self.progress.failed) > tolerated_count:
+            failed = await self._visit(await self._stored_rows.read_heads(self.progress.failed))
+            self.progress = self.progress._replace(failed=failed)
+            if len(failed) > tolerated_count:
+                await asyncio.sleep(_RETRY_S)
+
+    async def _visit(self, heads: Sequence[Row]) -> tuple[str, ...]:
+        """Write the rows of some keys. Return the keys that have to be visited again."""
+        failed = []
+        sent = []
+        for row in await self._stored_rows.make_rows(heads):
+            if row.error is None:
+                sent.append((row, self._writer.write(self._make_write(row))))
+            else:
+                self._log(row.key, row.error)
+                failed.append(row.key)
+        rejected = []
+        for row, applied in sent:
+            try:
+                if not await applied:
+                    rejected.append(row)
+            except RowRefused as error:
+                self._log(row.key, error)
+                failed.append(row.key)
+        later_heads = await self._stored_rows.connection.get([row.head.key for row in rejected])
+        for row, later in zip(rejected, later_heads, strict=True):
+            if later is not None and not is_written_by_host(row.head.stamp, later.stamp):
+                failed.append(row.key)
+        return tuple(failed)
+
+    def _make_write(self, row: StoredRow) -> Write:
+        head = row.head
+        stamp = entity_layouts.make_command_version(head.stamp, self._writer.new_row_version())
+        table_row = TableRow(self.layout, row.key, row.values)
+        return Write(head.key, head.stamp, stamp, head.value, permit=self.permit, row=table_row)
+
+    def _log(self, key: str, error: Exception) -> None:
+        if key not in self._logged_keys:
+            self._logged_keys.add(key)
+            text = "the table of %s waits until the key %r is repaired or deleted: %s"
+            _logger.error(text, self.layout.name, key, error)
+
+
+def is_written_by_host(before: int, after: int) -> bool:
+    """Return whether a host has written between two versions of a head, and so has put the row."""
+    return before != after and not entity_layouts.is_left_by_commands(before, after)

@@ -1,0 +1,145 @@
+"""Decides which write of a key has its row, and who gets the refusal of one. It does no I/O."""
+
+from __future__ import annotations
+
+from typing import NamedTuple, Protocol
+
+from holon_actors.errors import RowRefused
+from holon_actors.storage.store import Layout, TableRow
+
+Values = tuple[object, ...]
+
+_UNKNOWN: Values = (object(),)  # This equals no row.
+
+
+class TableRules(Protocol):
+    """What a host knows of its table at present."""
+
+    layout: Layout | None  # This is None while no rows are written.
+    is_filling: bool
+    has_constraints: bool
+
+
+class Refusal(NamedTuple):
+    """A refused row, for the next load of its key."""
+
+    error: RowRefused
+    work_key: bytes | None  # The stored message or the reminder whose attempt has thus failed.
+
+
+class KeyRow:
+    """The row of one loaded key. Values are None for a state that does not fit its columns.
+
+    `stored` has those of the state in the store. `is_certain` is False if the table may have other
+    ones, because that state is loaded differently each time.
+    """
+
+    __slots__ = (
+        "_checkpoint_count",
+        "_has_state",
+        "_is_replaced",
+        "_key",
+        "_latest",
+        "_message_count",
+        "_open_call_count",
+        "_refusal",
+        "_rules",
+        "_sent",
+        "_staged",
+        "_was_replaced",
+        "was_refused",
+    )
+
+    def __init__(
+        self,
+        rules: TableRules,
+        key: str,
+        stored: Values | None,
+        *,
+        has_state: bool,
+        is_certain: bool,
+        refusal: Refusal | None,
+    ) -> None:
+        self.was_refused = refusal is not None
+        self._rules = rules
+        self._key = key
+        self._refusal = refusal
+        self._has_state = has_state
+        self._staged: Values | None = None  # The values of the last checkpoint or load.
+        self._latest = stored  # The values of the state in the next write.
+        # What the table has after the write in flight. None stands for no row.
+        self._sent: Values | None = None
+        if has_state:
+            self._sent = stored if is_certain and stored is not None else _UNKNOWN
+        self._is_replaced = self._was_replaced = False  # For the next write, and that in flight.
+        self._message_count = self._checkpoint_count = 0  # These count since the key was saved.
+        self._open_call_count = 0
+
+    # --- the row of the next write ---
+
+    def stage(self, values: Values | None) -> None:
+        """Note the values of the state of a checkpoint or a load."""
+        self._staged = values
+
+    def note_state(self, *, exists: bool) -> None:
+        """Note that the next write has that state, or deletes it."""
+        self._has_state = exists
+        self._latest = self._staged if exists else None
+
+    def note_delete(self) -> None:
+        """Note a `delete`, which also erases the columns of which this host lacks the field."""
+        self._is_replaced = True
+
+    def take(self) -> TableRow | None:
+        """Return the row for a write, and assume that the write will be applied."""
+        values = self._latest
+        if self._has_state and values is None:
+            return None
+        is_replaced = self._was_replaced = self._is_replaced
+        self._is_replaced = False
+        is_changed = is_replaced or values != self._sent
+        self._sent = values
+        layout = self._rules.layout
+        # A fill takes any write of a host for the visit of its key.
+        if layout is None or not (is_changed or (self._has_state and self._rules.is_filling)):
+            return None
+        return TableRow(layout, self._key, values, is_replaced)
+
+    def take_back(self) -> None:
+        """Note that the last write has become a part of the next one."""
+        self._sent = _UNKNOWN
+        self._is_replaced |= self._was_replaced
+
+    # --- constraints ---
+
+    def needs_own_writes(self, *, saves_behind: bool) -> bool:
+        """Return whether each message has to wait for its write, so that a refusal is its own."""
+        return self.was_refused or (self._rules.has_constraints and not saves_behind)
+
+    def count_message(self, *, is_saved: bool) -> None:
+        """Note that the handler of a message begins."""
+        if is_saved:
+            self._message_count = self._open_call_count
+            self._checkpoint_count = 0
+        self._message_count += 1
+
+    def count_checkpoint(self) -> None:
+        """Note a checkpoint with changes."""
+        self._checkpoint_count += 1
+
+    def count_open_calls(self, change: int) -> None:
+        """Note that a concurrent call begins or ends."""
+        self._open_call_count += change
+
+    def has_one_message(self, *, saves_behind: bool) -> bool:
+        """Return whether all that is unsaved is due to one message."""
+        # With `save_every`, a first checkpoint may have the changes of many earlier messages.
+        return self._message_count == 1 and not (saves_behind and self._checkpoint_count > 1)
+
+    def take_refusal(self, work_key: bytes) -> RowRefused | None:
+        """Return the refusal of the last attempt of some work, once."""
+        refusal = self._refusal
+        if refusal is None or refusal.work_key != work_key:
+            return None
+        self._refusal = None
+        return refusal.error

@@ -1,0 +1,332 @@
+"""Decides what to create, fill, keep or refuse of the table of one class. It does no I/O.
+
+The *status* is one row of the store, and each change of it is a compare-and-set. It has the *stage*
+of each column, where the column `key` stands for the table and its rows. A *fill* visits all keys,
+and makes a column *done*. These rules keep a done column right:
+
+1. A host *enters* the status after it is listed, and before it loads a key. Its entry has its
+   *offer*: the columns that it names and can write. That ends the fill of any other column.
+2. A fill *begins* with a new number, for the columns that all listed hosts offer. From when a host
+   sees that, each write has its row. It then waits for its earlier writes, and enters the number.
+3. The visits *start* once all listed hosts have entered the number. A new table is cleared first,
+   because an abandoned fill may have left rows of keys that are gone.
+4. Only a done column is renamed. A host writes each done column of which it has the field, and
+   refuses the class if it cannot, or if its code gives the stored states other values.
+5. Holon 0.15.0 knows none of this, but it creates a baseline before it loads a key. So a fill
+   removes that row, and a table is *stale* once the row or such a host is back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Any, NamedTuple
+
+from holon_actors.persistence.rows import pack, unpack
+from holon_actors.storage.sql_tables import COMPLETE, FILLING, Alteration, Found, NewColumn
+
+KEY = "key"
+# The stages of a column. One that is filled still has to be renamed.
+IS_FILLING, IS_FILLED, IS_COMPLETE = "filling", "filled", "complete"
+
+
+class Column(NamedTuple):
+    """A column as some code has it, or as the status does."""
+
+    path: tuple[str, ...]  # The wire names that lead to its field.
+    sql_type: str
+    default: object
+    version: int  # The version of the class that has filled it.
+    checked_version: int  # No `upgrade` up to this version changes its values.
+    stage: str = IS_FILLING
+
+
+_KEY_COLUMN = Column((), "text", None, 0, 0)
+
+
+class Entry(NamedTuple):
+    """What a host has entered."""
+
+    offer: Mapping[str, Column]
+    fill: int
+
+
+class Progress(NamedTuple):
+    """How far the visits of a fill have come."""
+
+    after: str | None = None  # The last key that was visited.
+    failed: tuple[str, ...] = ()  # These have to be visited again.
+    key_count: int = 0
+    is_over: bool = False
+
+
+class Status(NamedTuple):
+    """The status of a table. `owner` is the name of its class, as two can give one table name."""
+
+    owner: str
+    columns: Mapping[str, Column] = {}
+    hosts: Mapping[int, Entry] = {}  # By their registrations.
+    fill: int = 0
+    progress: Progress | None = None  # This is None until the visits start.
+    is_stale: bool = False
+
+    @classmethod
+    def of(cls, data: bytes) -> Status:
+        """Return what a row holds. Raises `ConfigError`."""
+        owner, columns, hosts, fill, progress, is_stale, *_ = unpack(data)
+        entries = {number: Entry(_read_columns(offer), seen) for number, offer, seen, *_ in hosts}
+        if progress is not None:
+            after, failed, key_count, *_ = progress
+            progress = Progress(after, tuple(failed), key_count)
+        return cls(owner, _read_columns(columns), entries, fill, progress, is_stale)
+
+    def packed(self) -> bytes:
+        """Return the value of the row."""
+        hosts = [(number, *entry) for number, entry in self.hosts.items()]
+        return pack(self.owner, self.columns, hosts, self.fill, self.progress, self.is_stale)
+
+    @property
+    def done(self) -> dict[str, Column]:
+        """The columns that each host has to keep."""
+        return {name: column for name, column in self.columns.items() if column.stage != IS_FILLING}
+
+    @property
+    def filling(self) -> dict[str, Column]:
+        """The columns of the present fill."""
+        return {name: column for name, column in self.columns.items() if column.stage == IS_FILLING}
+
+
+def _read_columns(stored: Mapping[str, Any]) -> dict[str, Column]:
+    count = len(Column._fields) - 1
+    return {name: Column(tuple(path), *rest[:count]) for name, (path, *rest) in stored.items()}
+
+
+class Code(NamedTuple):
+    """What the class of one host can write: see `Columns`."""
+
+    owner: str
+    version: int
+    declared: Mapping[str, Column]
+    usable: Mapping[str, Column]
+    unusable: Mapping[str, str]
+
+
+class Facts(NamedTuple):
+    """What was found while the status did not change."""
+
+    name: str  # The name of the table, without its prefix.
+    tables: Collection[Found]
+    hosts: Mapping[int, str]  # The listed hosts of the class, as messages name them.
+    has_old_release: bool  # The store has its baseline, or lists one of its hosts.
+    has_keys: bool
+    has_unknown_rows: bool  # The class has no keys, and a table that is not done has rows.
+
+    @property
+    def table(self) -> Found | None:
+        """The table, by its final name if there is such a one."""
+        return max(self.tables, key=lambda found: found.name.startswith(COMPLETE), default=None)
+
+    @property
+    def is_unused(self) -> bool:
+        """True if the class needs no fill."""
+        return not (self.hosts or self.has_keys)
+
+    def has_column(self, name: str) -> bool:
+        """Return whether a column exists, under either name."""
+        return self.table is not None and self.table.find_column(name) is not None
+
+    def is_public(self, name: str) -> bool:
+        """Return whether a column has its final name."""
+        table = self.table
+        if table is None:
+            return False
+        if name == KEY:
+            return table.name.startswith(COMPLETE)
+        return name in table.columns and FILLING + name not in table.columns
+
+
+def follow_table(status: Status, facts: Facts) -> Status:
+    """Return the status after the renames and drops so far, and the return of an old release."""
+    columns = {}
+    for name, column in status.columns.items():
+        if not facts.is_public(name):
+            if facts.has_column(name) and column.stage != IS_COMPLETE:
+                columns[name] = column
+        elif column.stage != IS_FILLING:
+            columns[name] = column._replace(stage=IS_COMPLETE)
+    status = status._replace(columns=columns if KEY in columns else {})
+    if facts.has_old_release:
+        status = status._replace(columns=status.done)
+    is_stale = bool(status.done) and (status.is_stale or facts.has_old_release)
+    return status._replace(is_stale=is_stale, progress=status.progress if status.filling else None)
+
+
+def find_refusal(status: Status, facts: Facts, code: Code) -> str | None:
+    """Return why some code cannot keep the table right, with the cure, or else None."""
+    name = COMPLETE + facts.name
+    if status.owner != code.owner:
+        return f"the class {status.owner} has the table {name}, so give this one another name="
+    table = facts.table
+    if table is None or not (code.declared or status.done):
+        return None
+    if len(facts.tables) > 1:
+        return f"both {name} and {FILLING}{facts.name} exist, as after a restore: drop them"
+    problem = _find_table_problem(status, facts, table)
+    if problem is not None:
+        return f"the table {table.name} {problem}"
+    for column in sorted({*code.declared, *status.done} - {KEY}):
+        problem = _find_column_problem(column, status, facts, code)
+        if problem is not None:
+            present_name = table.find_column(column)
+            return f"the column {present_name} of {table.name} {problem}: drop that column"
+    return None
+
+
+def _find_table_problem(status: Status, facts: Facts, table: Found) -> str | None:
+    if status.is_stale:
+        return "has been left stale by a host of Holon 0.15.0: drop it"
+    if not (table.has_primary_key and table.columns[KEY] == "text"):
+        return "needs the primary key `key`, of the type text: drop it"
+    if status.done and not table.is_writable:
+        return "cannot be written: grant SELECT, INSERT, UPDATE and DELETE on it"
+    is_adoptable = facts.is_unused and not facts.has_unknown_rows
+    if facts.is_public(KEY) and KEY not in status.done and not is_adoptable:
+        return f"is incomplete, as no fill has made it: drop it, or create {FILLING}{facts.name}"
+    return None
+
+
+def _find_column_problem(name: str, status: Status, facts: Facts, code: Code) -> str | None:
+    assert facts.table is not None
+    own = code.usable.get(name)
+    done = status.done.get(name)
+    present_name = facts.table.find_column(name)
+    if present_name is None:
+        return None
+    if name in code.unusable:
+        return f"has a field that {code.unusable[name]}"
+    if own is not None and own.sql_type != facts.table.columns[present_name]:
+        return f"does not have the type of its field, {own.sql_type}"
+    if present_name == name and not (facts.is_public(name) and (done or facts.is_unused)):
+        return f"is incomplete, as no fill has made it; a migration has to create {FILLING}{name}"
+    if done is None:
+        return None
+    if done.version > code.version:
+        return f"has been filled by version {done.version}, and this code has {code.version}"
+    if own is None:
+        is_upgraded = code.version > done.checked_version
+        return f"has no field in version {code.version}" if is_upgraded else None
+    return None if own.path == done.path else "has been filled from another field"
+
+
+def list_unchecked(status: Status, code: Code) -> list[str]:
+    """Return the done columns to which some code may give other values than the table has."""
+    return [
+        name
+        for name, done in status.done.items()
+        if name in code.usable
+        and (code.version > done.checked_version or code.usable[name].default != done.default)
+    ]
+
+
+def note_checked(status: Status, code: Code, names: Collection[str]) -> Status:
+    """Return the status once some columns have been compared with all states."""
+    columns = dict(status.columns)
+    for name in names:
+        version = max(code.version, columns[name].checked_version)
+        default = code.usable[name].default
+        columns[name] = columns[name]._replace(checked_version=version, default=default)
+    return status._replace(columns=columns)
+
+
+def make_offer(facts: Facts, code: Code) -> dict[str, Column]:
+    """Return the columns that some code names and can write."""
+    if not code.declared or facts.table is None or not facts.table.is_writable:
+        return {}
+    existing = {name: column for name, column in code.declared.items() if facts.has_column(name)}
+    return {KEY: _KEY_COLUMN, **existing}
+
+
+def plan_status(status: Status, facts: Facts, code: Code, own: int, new_fill: int) -> Status:
+    """Return the next status, for the host with the registration `own`, which may be unlisted.
+
+    That host has ended its writes from before the fill of `status`. `new_fill` is a random number.
+    """
+    offer = make_offer(facts, code)
+    hosts = {number: entry for number, entry in status.hosts.items() if number in facts.hosts}
+    if own in facts.hosts:
+        hosts[own] = Entry(offer, status.fill)
+        filling = _intersect(status.filling, offer)
+        progress = status.progress if filling else None
+        status = status._replace(columns=status.done | filling, hosts=hosts, progress=progress)
+    elif not facts.is_unused:
+        return status
+    if hosts.keys() != facts.hosts.keys():
+        return status
+    common = _intersect(offer, *[entry.offer for entry in hosts.values()])
+    missing = {name: column for name, column in common.items() if name not in status.done}
+    is_new = not missing.keys() <= status.filling.keys()
+    if is_new or (missing and facts.is_unused):
+        status = status._replace(columns=status.done | missing, fill=new_fill, progress=None)
+        return note_progress(status, Progress(is_over=True)) if facts.is_unused else status
+    have_entered = all(entry.fill == status.fill for entry in hosts.values())
+    if status.filling and status.progress is None and have_entered and hosts:
+        return status._replace(progress=Progress())
+    return status
+
+
+def _intersect(first: Mapping[str, Column], *others: Mapping[str, Column]) -> dict[str, Column]:
+    return {
+        name: column
+        for name, column in first.items()
+        if all(other.get(name) == column for other in others)
+    }
+
+
+def note_progress(status: Status, progress: Progress) -> Status:
+    """Return the status after further visits of its fill."""
+    if not progress.is_over:
+        return status._replace(progress=progress)
+    filled = {name: column._replace(stage=IS_FILLED) for name, column in status.filling.items()}
+    return status._replace(columns=status.done | filled, progress=None)
+
+
+def must_clear(before: Status, after: Status) -> bool:
+    """Return whether a change of the status has to delete all rows."""
+    has_started = before.progress is not None and before.fill == after.fill
+    if KEY in before.done or has_started:
+        return False
+    return KEY in after.done or after.progress is not None
+
+
+def plan_alteration(
+    status: Status, facts: Facts, code: Code, *, may_create: bool
+) -> Alteration | None:
+    """Return the DDL that a stored status asks for, or None."""
+    table = facts.table
+    missing = tuple(
+        NewColumn(FILLING + name, column.sql_type, column.default)
+        for name, column in code.declared.items()
+        if may_create and not facts.has_column(name)
+    )
+    if table is None:
+        return Alteration(FILLING + facts.name, is_created=True, added=missing) if missing else None
+    filled = [name for name, column in status.columns.items() if column.stage == IS_FILLED]
+    if not (missing or filled):
+        return None
+    completed = tuple(name for name in filled if name != KEY)
+    new_name = COMPLETE + facts.name if KEY in filled else None
+    return Alteration(table.name, added=missing, completed=completed, new_name=new_name)
+
+
+def explain_wait(status: Status, facts: Facts, code: Code) -> str | None:
+    """Return which grant, host or key keeps the declared columns from being filled, or None."""
+    if facts.table is not None and not facts.table.is_writable:
+        return f"grant SELECT, INSERT, UPDATE and DELETE on {facts.table.name}"
+    if status.progress is not None and status.progress.failed:
+        return f"the state of the key {status.progress.failed[0]!r} is unreadable or does not fit"
+    offer = make_offer(facts, code)
+    wanted = {name: column for name, column in offer.items() if name not in status.done}
+    for number, host in facts.hosts.items():
+        entry = status.hosts.get(number)
+        if wanted and (entry is None or _intersect(wanted, entry.offer) != wanted):
+            return f"the host {host} does not name the same columns, with the same version"
+    return None
