@@ -40,6 +40,7 @@ from holon_actors.durable.claiming.plan import (
     ClaimRate,
     QueueHead,
     next_spread,
+    own_share,
     own_share_first,
     plan_claims,
 )
@@ -142,6 +143,7 @@ class NextJobs:
         self._may_read_ahead = False  # True if that was right for the offers of the last poll.
         self._rate = ClaimRate()
         self._spread = 1.0  # How many rows to read for each free slot: see `next_spread`.
+        self._keeps_to_share = False  # True if the last poll has left the shares of others alone.
         # When a job without a key was last chosen. Those jobs take turns with the queues of keys.
         self._served_at = 0.0
 
@@ -193,6 +195,7 @@ class NextJobs:
         """Claim jobs among the rows of a read. Returns whether to poll again at once."""
         self._keyed_jobs.next_timer = next_timer
         self.has_blocked_flow = False
+        self._keeps_to_share = False
         capacity = self._claimer.capacity
         offers = _Offers({}, {}, {}, {})
         has_more = is_cut_off = False
@@ -225,7 +228,9 @@ class NextJobs:
 
         capacity.has_backlog = is_cut_off or is_left
         lost = await self._ready_jobs.claim_all(chosen) + self._keyed_jobs.lost
-        self._adjust_spread(len(chosen), lost)
+        # Only a claim in the share of another engine shows whether that one still competes.
+        contested = 0 if self._keeps_to_share else len(chosen)
+        self._adjust_spread(contested, lost)
         self._rate.note(self._claimer.connection.local_time(), len(chosen))
 
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
@@ -462,7 +467,12 @@ class NextJobs:
             # for all free slots, so that a slot which was freed during the read does not go to a
             # lower priority.
             job_count = max(len(jobs), self._claimer.capacity.free_slots * (priority == cut_off))
-            shared = own_share_first(jobs, lambda job: int.from_bytes(job.nonce[:4]), *read.share)
+            shared = own_share_first(jobs, _number_of, *read.share)
+            own_jobs = own_share(jobs, _number_of, *read.share)
+            if priority == cut_off and 0 < len(own_jobs) < len(jobs):
+                # The next poll finds more of this share, while other engines are claiming the rest.
+                shared = own_jobs
+                self._keeps_to_share = True
             # `own_share_first` has reordered all jobs. Those in `in_order` keep the positions that
             # they have got as a group, but fill these positions in their original order.
             by_age = (job for job in jobs if job in in_order)
@@ -482,6 +492,11 @@ class NextJobs:
             return False
         skipped = self._claimer.unreadable.keys
         return not skipped or keys.head(job.id) not in skipped
+
+
+def _number_of(job: ReadyJob) -> int:
+    """Return the random number that decides in whose share a job is."""
+    return int.from_bytes(job.nonce[:4])
 
 
 def _index_by_head(tickets: Iterable[Ticket], share: tuple[int, int]) -> dict[QueueHead, Ticket]:

@@ -6,7 +6,8 @@ head that gets too few slots may get *reservations*, which wait in line for the 
 
 The rest keeps a fleet of engines from doing the same work. In a `Rotation`, only one engine at a
 time is *on duty* to react at once to notifications and timers. An engine that keeps losing claims
-to others raises its *spread*: it reads further into the queue, and takes its own share first.
+to others raises its *spread*: it reads further into the queue, and takes its own share first. In
+a backlog it takes the jobs of others only when its own share is empty.
 
 To *claim* a job is to become its owner. An engine has one *slot* for each step that may run at
 once. The jobs with the same flow and key form a *queue*, and all jobs without a key share one. The
@@ -135,6 +136,13 @@ def next_quantum(admissions: Sequence[tuple[int, bool]]) -> int:
     for admitted, has_more in admissions:
         jobs += QUANTUM_MAX if has_more else min(admitted, QUANTUM_MAX)
     return max(round(jobs / len(admissions)), 1)
+
+
+def own_share(
+    jobs: Sequence[T], number_of: Callable[[T], int], engine: int, engines: int
+) -> list[T]:
+    """Return those of the first jobs of a queue that no other engine prefers."""
+    return [job for job in jobs if number_of(job) % engines == engine]
 
 
 def own_share_first(

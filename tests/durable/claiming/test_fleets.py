@@ -2,10 +2,12 @@
 
 import asyncio
 import math
+from unittest.mock import patch
 
 import pytest
 
 from holon_actors import flow, flows
+from holon_actors.durable.claiming import next_jobs
 from holon_actors.durable.claiming.plan import IDLE_POLL_S, Rotation, next_spread
 from holon_actors.durable.claiming.sharing import Demand, priority_left_to_others
 from tests.durable.kit import simulated
@@ -288,3 +290,41 @@ async def test_a_small_engine_keeps_a_quick_limit_in_use(world, limit):
     await world.client.submit_many("step", range(300))
     async with asyncio.timeout(4):  # a few jobs for each regular poll would take twice as long
         await world.until_ran("step", 300)
+
+
+@pytest.mark.slow
+@simulated
+async def test_two_engines_lose_few_claims_in_a_backlog(world):
+    step = world.step("step")
+    jobs = await world.client.submit_many(step, range(2_000))
+
+    with patch.object(next_jobs, "next_spread", wraps=next_spread) as adjusted:
+        await asyncio.gather(*(world.start(step, max_concurrency=100) for _ in range(2)))
+        await jobs[-1]
+
+    lost_claims = sum(lost for _, _, lost, _ in (call.args for call in adjusted.call_args_list))
+    assert lost_claims < 500
+
+
+@pytest.mark.slow
+@simulated
+async def test_the_share_of_a_full_engine_does_not_wait_for_the_end_of_a_backlog(world):
+    order = []
+    release = asyncio.Event()
+
+    async def quick(number: int) -> None:
+        order.append(number)
+
+    async def stuck(number: int) -> None:
+        await release.wait()
+
+    jobs = await world.client.submit_many("step", range(1_000))
+    await asyncio.gather(
+        *(world.start(flow(run, name="step"), max_concurrency=10) for run in (stuck, quick))
+    )
+    await asyncio.sleep(60)
+    release.set()
+    await asyncio.gather(*jobs)
+
+    assert len(order) == 990
+    assert max(position - number for position, number in enumerate(order)) < 400
