@@ -129,7 +129,7 @@ def many_inputs(
     for index, data in enumerate(inputs):
         try:
             if may_refill and _is_copied_as_bytes(flow, data):
-                stored = encode_input(flow, data)
+                stored = encode_input(flow, data, has_id="id" in functions)
             else:
                 stored = without_django_values(snapshot(data) if may_refill else data)
             jobs.append((stored, *_options_of(data, shared, functions)))
@@ -159,9 +159,10 @@ def job_for(
 ) -> NewJob:
     """Return the job of a `submit`. Raises what `new_job` raises."""
     nonce = random_bytes(16)
+    has_id = job_id is not None
     if job_id is None:
         job_id = random_bytes(16).hex()
-    job = new_job(job_id, nonce, target, data, name=name)
+    job = new_job(job_id, nonce, target, data, name=name, has_id=has_id)
     check_flow_name("submit(flow)", job.head.flow)
     options.apply_to(job.head)
     return job

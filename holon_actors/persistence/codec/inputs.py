@@ -31,7 +31,7 @@ from holon_actors.flows.signatures.schema import coerce_input, invalid_input
 from holon_actors.flows.signatures.text_input import read_named_texts
 from holon_actors.persistence.codec import values
 from holon_actors.persistence.codec.digests import input_digest, union_digest, value_digest
-from holon_actors.persistence.codec.packing import DIGEST_SIZE
+from holon_actors.persistence.codec.packing import DIGEST_SIZE, hash_of
 from holon_actors.persistence.codec.stored_errors import check_format
 from holon_actors.persistence.codec.unions import classes_in_unions, parameter_hints
 from holon_actors.typed_values.hint_checks import adapter_of, check_of, has_secrets, runs_own_code
@@ -41,6 +41,8 @@ from holon_actors.typed_values.to_json import dump_json
 
 # This prefix marks the last digest of an input as the result of `union_digest`.
 _OF_UNIONS = b"unions/1"
+# This comes first among the digests of an input that has only the hash of its bytes.
+_OF_BYTES = b"bytes/1"
 
 
 def load_as(data: bytes, hint: Any) -> Any:
@@ -164,7 +166,7 @@ def load_instance(data: bytes, flow: Flow[Any, Any], cls: type) -> Any:
     value = values.load_for_validation(data, "given")
     if type(value) is not cls:
         raise CodecError(f"the input is not a {cls.__qualname__}")
-    return _coerced(flow, value)
+    return coerce_input(flow, value)
 
 
 def load_as_given(data: bytes) -> Any:
@@ -186,9 +188,11 @@ def _validated(data: bytes, flow: Flow[Any, Any]) -> Any:
     """Validate a stored input: with its classes, or else as plain data."""
     hints = parameter_hints(flow) if values.has_classes(data) else []
     with suppress(FlowInputError):
-        return _coerced(
-            flow, _prepare_dicts(hints, values.load_for_validation(data, "given"), data)
-        )
+        value = values.load_for_validation(data, "given")
+        # An object of the hinted class has no JSON to convert.
+        if type(value) in hints and type(value) not in (dict, list, tuple):
+            return coerce_input(flow, value)
+        return _coerced(flow, _prepare_dicts(hints, value, data))
     return _coerced(flow, _prepare_dicts(hints, values.load_for_validation(data, "none"), data))
 
 
@@ -227,26 +231,41 @@ class EncodedInput(NamedTuple):
 
 
 def encode_input(
-    flow: Flow[Any, Any] | None, given: Any, *, is_valid: bool = False
+    flow: Flow[Any, Any] | None, given: Any, *, is_valid: bool = False, has_id: bool = True
 ) -> EncodedInput:
     """Validate the input of a new job unless it `is_valid`, and encode it.
 
-    Without a flow, the engine that claims the job validates it. Raises `FlowInputError` and
-    `CodecError`.
+    Without a flow, the engine that claims the job validates it. A submit that `has_id` may be
+    repeated with an equal input in another form. Any other is recognized by its bytes, which costs
+    far less. Raises `FlowInputError` and `CodecError`.
     """
     if not is_valid:
         given = without_django_values(given)
+    valid = given
+    if flow is not None:
+        values.allow_flow(flow)
+        if not is_valid:
+            valid = coerce_input(flow, given)
+    data = values.dump_input(valid, validated=flow is not None)
+    # Validation may add what differs each time, such as a default id, and so change the bytes.
+    if not has_id and valid is given:
+        return EncodedInput(data, digest_bytes(data))
     if flow is None:
-        return _encode_unvalidated(given)
-    values.allow_flow(flow)
-    valid = given if is_valid else coerce_input(flow, given)
-    data = values.dump_input(valid, validated=True)
+        digest = value_digest(values.to_plain(without_flow(given), data))
+        return EncodedInput(data, [digest], values.list_class_names(data) or None)
     digests = _input_digests(flow, given, valid)
     union_classes = None if is_valid else classes_in_unions(flow)
     if not union_classes:
         return EncodedInput(data, digests)
     digests.append(_OF_UNIONS + union_digest(flow, valid, union_classes))
     return EncodedInput(data, digests, values.list_class_names(data) or None)
+
+
+def digest_bytes(data: bytes) -> list[bytes]:
+    """Return the digests that only an input with these bytes has. There are two, because an engine
+    may take a single one for the digest of a step.
+    """
+    return [_OF_BYTES, hash_of(values.without_header(data))]
 
 
 def may_change_input(flow: Flow[Any, Any]) -> bool:
@@ -260,12 +279,6 @@ def may_change_input(flow: Flow[Any, Any]) -> bool:
             may_change = any(map(runs_own_code, parameter_hints(flow)))
         flow.__dict__["_may_change_input"] = may_change
     return may_change
-
-
-def _encode_unvalidated(given: Any) -> EncodedInput:
-    data = values.dump_input(given, validated=False)
-    digest = value_digest(values.to_plain(without_flow(given), data))
-    return EncodedInput(data, [digest], values.list_class_names(data) or None)
 
 
 def _input_digests(flow: Flow[Any, Any], given: Any, valid: Any) -> list[bytes]:
@@ -287,6 +300,8 @@ def _input_digests(flow: Flow[Any, Any], given: Any, valid: Any) -> list[bytes]:
 
 def content_digests(digests: list[bytes]) -> list[bytes]:
     """Return those digests of an input in which its classes do not count."""
+    if digests[:1] == [_OF_BYTES]:
+        return []
     return [digest for digest in digests if not digest.startswith(_OF_UNIONS)]
 
 

@@ -425,6 +425,11 @@ def find_stored_classes(data: bytes) -> list[type]:
     return find_classes(data[_HEADER_SIZE:])
 
 
+def without_header(data: bytes) -> bytes:
+    """Return the bytes of a stored value without its format and its flags."""
+    return data[_HEADER_SIZE:]
+
+
 def list_class_names(data: bytes) -> list[str]:
     """Return the names of the classes in a stored value."""
     return class_names(data[_HEADER_SIZE:])

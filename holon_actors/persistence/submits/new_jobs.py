@@ -31,6 +31,7 @@ from holon_actors.persistence.codec.inputs import (
     EncodedInput,
     content_digests,
     differ_in_classes,
+    digest_bytes,
     encode_input,
 )
 from holon_actors.persistence.connection import StoreConnection
@@ -317,7 +318,8 @@ class NewJob(JobRows):
         head = self.head
         if differ_in_classes(head.digests, other.digests) or self._has_other_classes(other):
             return False
-        has_same_input = self._has_input(content_digests(other.digests))
+        has_same_bytes = digest_bytes(self.given.value) == other.digests
+        has_same_input = has_same_bytes or self._has_input(content_digests(other.digests))
         has_same_flow = are_names_of_one_flow(other.flow, head.flow)
         # The job of a consumed record may have been stored before its flow had a limit by key.
         has_same_key = other.key == head.key or head.group is not None
@@ -367,10 +369,12 @@ def new_job(
     *,
     name: str | None = None,
     is_valid: bool = False,
+    has_id: bool = True,
 ) -> NewJob:
     """Return a job for a flow, a function, or the name of a flow. It has the context, the trace and
     the caller of the running code. `name` replaces that of the flow, and `is_valid` means that
-    `data` has been validated. Call `schedule` before it is written.
+    `data` has been validated. `has_id` is false if `job_id` is random. Call `schedule` before the
+    job is written.
 
     Raises `FlowInputError`, `CodecError`, `NameNeeded` and `ConfigError`.
     """
@@ -379,7 +383,7 @@ def new_job(
     if driver is not None:
         driver.note_input(nonce, data)
     is_encoded = type(data) is EncodedInput
-    encoded = data if is_encoded else encode_input(flow, data, is_valid=is_valid)
+    encoded = data if is_encoded else encode_input(flow, data, is_valid=is_valid, has_id=has_id)
     head = Head(
         id=job_id,
         nonce=nonce,

@@ -96,7 +96,7 @@ async def usual_counts(call):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("echo", "value", "digests"),
-    [(echo_order, ORDER, 3), (echo_model, MODEL, 3), (echo_rows, ROWS, 2)],
+    [(echo_order, ORDER, 1), (echo_model, MODEL, 1), (echo_rows, ROWS, 2)],
 )
 async def test_a_job_stores_and_loads_its_input_and_its_result_once(echo, value, digests):
     async with DurableEngine(":memory:", [echo]) as engine:
