@@ -232,6 +232,9 @@ def _find_lock(entry: Entry) -> Path | None:
     if not entry.has_bind:
         socket_file = _find_socket_file(entry.endpoint)
         return None if socket_file is None else _name_lock(socket_file)
+    with suppress(RuntimeError):  # No event loop is running.
+        if is_simulated(asyncio.get_running_loop()):
+            return None
     try:
         return runtime_folder() / _name_bound_lock(entry.address, entry.process)
     except (OSError, ConfigError):  # The directory is not safe, or this is Windows.
