@@ -9,6 +9,7 @@ calls stored actors imports no storage.
 - `writes/` loads and writes the rows of one key.
 - `inbox/` finds the reminders and stored messages that are due.
 - `history/` serves and reads events.
+- `joint/` runs a transaction across keys.
 - `sql/` keeps the SQL table of a class with `columns=`.
 - `hosting/` has what the keys of a name, or all names, share on a host.
 - `callers/` has the caller's end of a `send`, and of the ask of an entity.
@@ -29,6 +30,7 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.stored.history.browser_stream import BrowserStream as BrowserStream
     from holon_actors.stored.history.history_reading import HistoryReading as HistoryReading
     from holon_actors.stored.hosting.roster_rows import StoredHostListing as StoredHostListing
+    from holon_actors.stored.joint.call import transact as transact
     from holon_actors.stored.states.state_listing import StateListing as StateListing
 else:
     __getattr__, __dir__ = on_first_use(__name__)

@@ -314,6 +314,8 @@ class StoredActor(Actor, Generic[S]):
     def reply(self, message: Any) -> None:
         """See `Actor.reply`. Like `save`, it keeps a later exception from undoing the changes."""
         envelope = self._cell.open_current("reply")
+        if self._holon_guard is not None and self._holon_guard.transactions.is_held:
+            self._holon_guard.check_not_transacting("reply")
         _, sender, reply = envelope
         if self._holon_guard is None or (sender is None and reply is None):
             super().reply(message)
@@ -326,6 +328,7 @@ class StoredActor(Actor, Generic[S]):
         """See `Actor.defer_reply`. The reply leaves when the state that it has seen is stored."""
         envelope = self._cell.open_current("defer_reply")
         assert self._holon_guard is not None
+        self._holon_guard.check_not_transacting("defer_reply")
         if self._holon_guard.id_turn is not None:
             raise ConfigError("defer_reply: an ask with an id stores its reply with its changes")
         if envelope[2] is not None:
@@ -336,7 +339,8 @@ class StoredActor(Actor, Generic[S]):
         """See `Actor.unhandled`. A reminder or a stored message fails instead, as newer code may
         handle its retry.
         """
-        if self._holon_guard is not None and self._holon_guard.is_work(message):
+        guard = self._holon_guard
+        if guard is not None and (guard.is_work(message) or guard.transactions.is_held):
             raise MessageUnhandled(self._cell.address, type(message).__name__)
         super().unhandled(message)
 
@@ -346,6 +350,8 @@ class StoredActor(Actor, Generic[S]):
         """
         message = self._cell.open_current("stash")[0]
         guard = self._holon_guard
+        if guard is not None:
+            guard.check_not_transacting("stash")
         if guard is not None and guard.work_turn is not None and guard.is_work(message):
             guard.work_turn.note_stash()
             return

@@ -22,6 +22,7 @@ __all__ = [
     "STOPPED",
     "UNHANDLED",
     "UNREACHABLE",
+    "Undone",
 ]
 
 # The actor had ended, in this way:
@@ -43,3 +44,10 @@ LINK_FULL: Final = "link-full"
 CODEC: Final = "codec"
 UNHANDLED: Final = "unhandled"
 CALLER_LEFT: Final = "caller-left"
+
+
+class Undone(Exception):
+    """The cause of a restart that is no failure, and that is neither counted nor published."""
+
+    def __str__(self) -> str:
+        return "its changes are undone, as its transaction has not been committed"

@@ -7,6 +7,7 @@ stores its reply, if the handler has changed anything.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -14,12 +15,12 @@ from holon_actors.actors.errors import AskDeadlock, AskTimeout, NodeUnreachable
 from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id
 from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.actors.keyed.send_order import begin_send
-from holon_actors.actors.keyed.stored_messages import AskWithId, EncodedAsk
+from holon_actors.actors.keyed.stored_messages import AskWithId, EncodedAsk, Transact
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.persistence.codec import load_error, values
 from holon_actors.persistence.errors import StoreUnavailable
-from holon_actors.persistence.rows import entity_layouts
+from holon_actors.persistence.rows import Name, entity_layouts
 from holon_actors.stored.entity_ref import (
     ASK_TIMEOUT_S,
     EntityRef,
@@ -61,6 +62,51 @@ async def ask_entity(
         return await recorder.step_for_key(f"{ref.type}.ask", ref, message, ask.run_in_step)
     calls = get_calls(ref._engine)
     return await calls.run(message, partial(ask.run, calls), is_ask=True)
+
+
+async def prepare_transaction(
+    calls: Calls, targets: Sequence[KeyRef], request: Transact, timeout: Duration
+) -> Callable[[Exception], bool]:
+    """Give a transaction with an entity the rules of its ask. Return what it waits out."""
+    asking = find_running_instance()
+    for target in targets:
+        await _check_hosted(calls, target)
+        if asking is not None:
+            await _follow_sends_of(asking, Name(target._router.name, target._key), target)
+    if not request.id:
+        timeout_s = math.inf if timeout == math.inf else seconds_of("transact(timeout)", timeout)
+        request.id = f"holon.{calls.caller.connection.rng.getrandbits(128):x}"
+        request.id_s = min(timeout_s + _TOKEN_S, _TOKEN_MAX_S)
+    return partial(_is_temporary, targets[0])
+
+
+def _is_temporary(target: KeyRef, error: Exception) -> bool:
+    return isinstance(error, (*INTERRUPTIONS, StoreUnavailable)) and not target._router.is_closed
+
+
+async def _check_hosted(calls: Calls, target: KeyRef) -> None:
+    router = target._router
+    if router.routes[target._shard] is None and not await calls.has_host(router.name):
+        raise _explain_no_host(target)
+
+
+def _explain_no_host(target: KeyRef) -> Exception:
+    name = target._router.name
+    return explain_no_host(name, target._key, f"no running engine hosts the entity type {name!r}")
+
+
+async def _follow_sends_of(asking: Instance, recipient: Name, target: KeyRef) -> float:
+    """Let an ask come after the messages that earlier handlers of its entity have sent.
+
+    Return the time of the last one, or 0 if the ask need not wait.
+    """
+    sent_at = asking.key.writes.rows.head.sent_at
+    if not sent_at or asking.has_followed(recipient, sent_at):
+        return 0.0
+    await asking.wait_for_earlier_turns()
+    end_send = begin_send((target._router.name, target._key))
+    end_send(sent_at)  # They now count as sends of the running task.
+    return sent_at
 
 
 class _EntityAsk:
@@ -110,9 +156,8 @@ class _EntityAsk:
             raise self._explain_deadlock()
         self._prepare(calls)
         target = self._target
-        has_route = target._router.routes[target._shard] is not None
-        if not has_route:
-            await self._check_hosted(calls)
+        if target._router.routes[target._shard] is None:  # This test saves most asks a call.
+            await _check_hosted(calls, target)
         if self._id is None:
             connection = calls.caller.connection
             if not connection.knows_clock:
@@ -122,14 +167,14 @@ class _EntityAsk:
             row_version = connection.new_row_version()
             self._encoded.token = entity_layouts.mark_until(expires_at, row_version)
         request = AskWithId(self._id or _NO_ID, self._encoded)
-        sent_at = 0.0 if asking is None else await self._follow_sends_of(asking)
+        sent_at = 0.0 if asking is None else await _follow_sends_of(asking, self._ref._name, target)
         try:
             reply = await ask_with_id(target, request, self._timeout_s, None, self._plan_repeat)
         except AskTimeout as error:
             raise self._explain_timeout(error) from None
         except NodeUnreachable:
             if target._router.is_closed:
-                raise self._explain_no_host() from None
+                raise _explain_no_host(target) from None
             raise
         if asking is not None and sent_at:
             asking.note_followed(self._ref._name, sent_at)
@@ -138,35 +183,13 @@ class _EntityAsk:
     def _plan_repeat(self, error: Exception) -> bool:
         """Note that an attempt has failed, and return whether a further one is of use."""
         self._encoded.is_repeated = True
-        is_temporary = isinstance(error, (*INTERRUPTIONS, StoreUnavailable))
-        return is_temporary and not self._target._router.is_closed
-
-    async def _check_hosted(self, calls: Calls) -> None:
-        if not await calls.has_host(self._target._router.name):
-            raise self._explain_no_host()
-
-    async def _follow_sends_of(self, asking: Instance) -> float:
-        """Let the ask come after the messages that earlier handlers of its entity have sent.
-
-        Return the time of the last one, or 0 if the ask need not wait.
-        """
-        sent_at = asking.key.writes.rows.head.sent_at
-        if not sent_at or asking.has_followed(self._ref._name, sent_at):
-            return 0.0
-        await asking.wait_for_earlier_turns()
-        end_send = begin_send((self._target._router.name, self._ref.key))
-        end_send(sent_at)  # They now count as sends of the running task.
-        return sent_at
+        return _is_temporary(self._target, error)
 
     def _read_reply(self, calls: Calls, reply: bytes | list[bytes]) -> Any:
         if isinstance(reply, list):  # The handler has raised.
             raise load_error(reply[0])
         is_from_name = not self._ref._version  # Only a reference from a class has a version.
         return load_with_refs(reply, calls.engine, by_name=is_from_name)
-
-    def _explain_no_host(self) -> Exception:
-        text = f"no running engine hosts the entity type {self._ref.type!r}"
-        return explain_no_host(self._target._router.name, self._ref.key, text)
 
     def _explain_deadlock(self) -> AskDeadlock:
         name = self._ref._name

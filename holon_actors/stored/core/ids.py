@@ -62,6 +62,10 @@ class KnownIds:
         """Return the use of a known id. A lookup serves only once, as the id may expire."""
         return self._unsaved.get(id_key) or self._looked_up.pop(id_key, None)
 
+    def note_unused(self, id_key: bytes) -> None:
+        """Keep an id known that `take_use` has found to be new."""
+        self._looked_up[id_key] = None
+
     def begin_lookup(self, id_keys: Iterable[bytes]) -> Lookup:
         """Return the read that makes some ids known. The key handles no message until its end."""
         self._looked_up = {}

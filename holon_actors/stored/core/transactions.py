@@ -76,7 +76,7 @@ class Shell(Protocol):
 
 
 class StrictTurn(Protocol):
-    """The turn of an ask with an id, a reminder or a stored message."""
+    """The turn of an ask with an id, a reminder, a stored message or a transaction across keys."""
 
     @property
     def on_checkpoint(self) -> Callable[[], None] | None:
@@ -121,6 +121,7 @@ class Transactions:
         "change_count",
         "effects",
         "error",
+        "is_held",
         "is_strict",
         "is_turn_open",
         "saves_behind",
@@ -142,6 +143,7 @@ class Transactions:
         self.saves_behind = saves_behind  # The class has `save_every`.
         self.is_strict = not saves_behind  # Outputs wait, and a failure undoes its changes.
         self.is_turn_open = False
+        self.is_held = False  # The open turn is a part of a transaction across keys.
         self.change_count = 0  # So many checkpoints have left something to write.
         self.error: BaseException | None = None  # Why the object is discarded.
         # The changes of reminders since the last checkpoint, by name. None cancels a reminder.
@@ -213,6 +215,18 @@ class Transactions:
         self.fail_turn(message, error)
         self.is_strict = not self.saves_behind
 
+    def begin_held_turn(self, turn: StrictTurn) -> None:
+        """Open a strict turn that no step passes, and in which no other code makes a checkpoint."""
+        self.begin_strict_turn(turn)
+        self.is_held = True
+
+    def end_held_turn(self) -> None:
+        """End that turn, whose own changes have had their checkpoint, or are discarded."""
+        self.strict_turn = None
+        self.is_turn_open = self.is_held = False
+        self.is_strict = not self.saves_behind
+        self.flush()
+
     # --- steps ---
 
     def begin_step(self, *, is_shared: bool) -> Step:
@@ -228,7 +242,7 @@ class Transactions:
             return Step((self._writes.data, 0), stands_alone=True, passes_turn=False)
         # A handler that waits without changes holds no step up, as it may wait for this one.
         before = self._read_version()
-        passes_turn = before == last_checkpoint
+        passes_turn = before == last_checkpoint and not self.is_held
         self.is_turn_open = not passes_turn
         return Step(before, stands_alone=True, passes_turn=passes_turn)
 
@@ -376,7 +390,7 @@ class Transactions:
     def save(self, release: Release, *, is_beside_turn: bool) -> None:
         """Make a checkpoint as soon as that is allowed, and call back once it is stored."""
         self._is_shown |= self._writes.has_generated_default
-        if is_beside_turn and self.is_turn_open and self.is_strict:
+        if self.is_held or (is_beside_turn and self.is_turn_open and self.is_strict):
             self._add_uncovered(release)
             self.flush()
         else:

@@ -22,7 +22,7 @@ from holon_actors.actors.errors import ActorNotFound, MailboxFull
 from holon_actors.actors.kernel.current_system import find_system_of_actor
 from holon_actors.actors.keyed.addresses import check_key, check_name, encode_name, make_address
 from holon_actors.actors.keyed.lanes.caller import LaneCaller
-from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id
+from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id, check_id
 from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.actors.keyed.stored_messages import AskWithId, HistoryPage, ReadHistory
 from holon_actors.actors.keyed.stored_ref import UnboundRef, make_bound_ref
@@ -219,17 +219,13 @@ class Calls:
         self, ref: KeyRef, message: object, timeout: Duration | None, ask_id: str | None
     ) -> Awaitable[Any]:
         """Ask for the running step, and wait for a host, the store or a deploy."""
-        step = current_step.get()
-        assert step is not None
-        assert step.key is not None
+        step = StepCall(ref)
         # The seed gives a repeated handler the same job ids. The user's id may be used again later.
         request = AskWithId(step.key, message, step.job_id, seed=step.key)
         if ask_id is not None:
-            request = AskWithId(ask_id, message, step.job_id)
-        waits_out = _Patience(ref, step.job_id).waits_out
+            request = AskWithId(check_id("ask", ask_id), message, step.job_id)
         timeout = math.inf if timeout is None else timeout
-        asking = ask_with_id(ref, request, timeout, None, waits_out)
-        return get_calls().caller.without_slot(asking)  # The step may be of another engine.
+        return step.without_slot(ask_with_id(ref, request, timeout, None, step.waits_out))
 
     # --- histories ---
 
@@ -281,12 +277,18 @@ class _HostCheck(NamedTuple):
     has_host: bool
 
 
-class _Patience:
-    """Lets the ask of one step wait for a host, the store or a deploy."""
+class StepCall:
+    """Lets the call of the running step wait for a host, the store or a deploy."""
 
-    def __init__(self, ref: KeyRef, job_id: str) -> None:
+    def __init__(self, ref: KeyRef) -> None:
+        step = current_step.get()
+        assert step is not None
+        assert step.key is not None
+        self.key = step.key  # The step's idempotency key.
+        self.job_id = step.job_id
+        # The step may be of another engine than the reference.
+        self.without_slot = get_calls().caller.without_slot
         self._ref = ref
-        self._job_id = job_id
         self._warn_at = ref.system.clock() + _WARN_AFTER_BEATS * ref.system.heartbeat
 
     def waits_out(self, error: Exception) -> bool:
@@ -295,7 +297,7 @@ class _Patience:
             return False
         if self._ref.system.clock() > self._warn_at:
             self._warn_at = math.inf
-            _logger.warning("job %r waits for %s: %s", self._job_id, self._ref.address, error)
+            _logger.warning("job %r waits for %s: %s", self.job_id, self._ref.address, error)
         return True
 
 

@@ -14,6 +14,8 @@ from holon_actors.persistence.codec import value_digest, values
 from holon_actors.persistence.rows import JobEnd, Stored, UsedId
 from holon_actors.serving.errors import KeyReused
 
+PARTLY_STORED = "this transaction, but only some of its keys still have their replies"
+
 
 @message(name="holon.JobUpdate")
 class JobUpdate:

@@ -9,7 +9,7 @@ from typing import Any
 
 from holon_actors.actors.kernel.mailbox import Mailbox, Priority
 from holon_actors.actors.kernel.message import DeadLetterSuppression, UntracedMessage, message
-from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk
+from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk, Transact
 
 # The marker of a wake that stands for no row. No row has this key.
 NUDGE_MARKER = b"W"
@@ -45,4 +45,5 @@ def hide_wakes(mailbox: Mailbox | None) -> Mailbox | None:
 def _rank(rank_of_user: Callable[[Any], Any], message: Any) -> tuple[Any, ...]:
     if type(message) is AskWithId:
         message = message.message
-    return (0,) if type(message) in (Wake, AwaitSends, EncodedAsk) else (1, rank_of_user(message))
+    is_own = type(message) in (Wake, AwaitSends, EncodedAsk, Transact)
+    return (0,) if is_own else (1, rank_of_user(message))

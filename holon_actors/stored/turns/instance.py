@@ -12,7 +12,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from holon_actors.actors.errors import ActorError, ActorStopped
 from holon_actors.actors.kernel.actor import Actor
@@ -22,10 +22,10 @@ from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.handlers import is_declared_error
 from holon_actors.actors.kernel.mailbox import Envelope, OwnSource
 from holon_actors.actors.kernel.message import get_shown_class
-from holon_actors.actors.kernel.reasons import STOPPED
+from holon_actors.actors.kernel.reasons import STOPPED, Undone
 from holon_actors.actors.kernel.reply import DeferredReply, RemoteAsker
 from holon_actors.actors.kernel.running import get_task_origin
-from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk
+from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk, Transact
 from holon_actors.errors import ConfigError, RowRefused
 from holon_actors.persistence.errors import StateUnreadable, StoreUnavailable
 from holon_actors.persistence.rows import FULL_WRITE_BYTES, Name, Reminder
@@ -48,6 +48,7 @@ from holon_actors.util.values.item_copies import IMMUTABLE, snapshot
 
 if TYPE_CHECKING:
     from holon_actors.stored.actor import StoredActor
+    from holon_actors.stored.joint.turn import JointTurn
     from holon_actors.stored.writes.key_state import StoredKey
 
 # This shows which code belongs to the handler that is waiting: see `turn_token`.
@@ -141,6 +142,18 @@ class Instance:
         turn = self.transactions.strict_turn
         return turn if isinstance(turn, IdTurn) else None
 
+    @property
+    def joint_turn(self) -> JointTurn | None:
+        """The open turn, if it is a part of a transaction across keys."""
+        transactions = self.transactions
+        return cast("JointTurn", transactions.strict_turn) if transactions.is_held else None
+
+    def check_not_transacting(self, verb: str) -> None:
+        """Raise `ConfigError` for a call that would take a message out of its transaction."""
+        turn = self.joint_turn
+        if turn is not None and turn.is_in_handler:
+            raise ConfigError(f"{verb}: a handler in a transaction has to return its reply")
+
     def stash_work(self, stashed: StashedWork) -> None:
         """Put a wake into the actor's stash, in place of the work whose turn has just ended."""
         self.stashed = stashed
@@ -153,7 +166,9 @@ class Instance:
 
     def handle(self, handler: Handler, message: Any, sender: Any) -> Any:
         """Call a handler as a turn."""
-        if self._writes.rows.unwritten_bytes >= FULL_WRITE_BYTES and self._writes.error is None:
+        # A message meets a joint write only if the actor that has made it was killed.
+        is_full = self._writes.rows.unwritten_bytes >= FULL_WRITE_BYTES
+        if (is_full or self.key.joint_write is not None) and self._writes.error is None:
             return self._handle_after_write(handler, message, sender)
         item = self.cell.current_item
         reply = item[2] if type(item) is tuple else None
@@ -164,6 +179,10 @@ class Instance:
             return turn_class(self, message, sender, reply).handle(handler)
         if type(message) is AwaitSends:
             return handle_await_sends(self, handler, message, reply)
+        if type(message) is Transact:
+            from holon_actors.stored.joint.turn import JointTurn  # noqa: PLC0415  # for a fast start
+
+            return JointTurn(self, message, reply).run(handler)
         transactions = self.transactions
         is_writing = self._writes.is_in_flight
         if is_writing and reply is not None and self._refuse_if_stuck(reply):
@@ -363,7 +382,7 @@ class Instance:
         self._note_reply(value)
         if id_turn is not None:
             value = id_turn.encode_early_reply(value)
-        if transactions.is_strict:
+        if transactions.is_strict and not transactions.is_held:
             transactions.checkpoint()
             hold = transactions.hold_result
         HeldReply(self.cell, envelope, hold, self._note_reply).send(value)
@@ -456,6 +475,11 @@ class Instance:
         turn = self.work_turn
         return turn is not None and turn.message is message
 
+    def undo(self) -> None:
+        """Restart the actor without its changes. That is no failure, so nothing logs or counts."""
+        if self.transactions.error is None:
+            self.transactions.discard(self.restart(None, Undone()))
+
     # --- for the core: see `Shell` ---
 
     def apply_entries(self) -> None:
@@ -504,8 +528,8 @@ class Instance:
             return  # The kernel has restarted the actor for the same error.
         failure = error
         cls = self.cell.actor_class
-        if cls._holon_is_entity and isinstance(error, Exception):
-            self._replace_entity(message, error)
+        if isinstance(error, Exception) and (cls._holon_is_entity or type(error) is Undone):
+            self._replace_quietly(message, error)
             return
         if not isinstance(error, Exception) or is_declared_error(cls, message, error):
             failure = RuntimeError(
@@ -515,9 +539,9 @@ class Instance:
             failure.__cause__ = error
         self.cell.failures.fail_after_handler(failure, (message, None, None))
 
-    def _replace_entity(self, message: Any, error: Exception) -> None:
-        """End an entity whose handler has raised. That is neither logged nor counted."""
-        if self.actor._has_started_hook and not self.cell.depth:
+    def _replace_quietly(self, message: Any, error: Exception) -> None:
+        """End the actor object without its supervisor, so without a log, a limit or a backoff."""
+        if self.actor._holon_is_entity and self.actor._has_started_hook and not self.cell.depth:
             self.show_stored_state()
             Actor.stop(self.actor)  # The hook must not run before a message needs it.
         else:

@@ -18,14 +18,21 @@ from holon_transports.errors import CodecError
 
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk
+from holon_actors.actors.keyed.stored_messages import (
+    AskWithId,
+    AwaitSends,
+    EncodedAsk,
+    Transact,
+    TransactionNews,
+)
 from holon_actors.persistence.codec import values
 from holon_actors.stored.inbox.wake import Wake
 from holon_actors.util.values.item_copies import IMMUTABLE, Copier
 
 # `Copier` passes these to `deepcopy`, which would also copy a queue within them.
 _DEEP_COPIED = (list, dict, deque, ChainMap, SimpleNamespace)
-_OWN_CLASSES = (Wake, AwaitSends, EncodedAsk)  # These have no object of a user.
+# These have no object of a user.
+_OWN_CLASSES = frozenset({Wake, AwaitSends, EncodedAsk, Transact, TransactionNews})
 
 
 class MessageCopies:

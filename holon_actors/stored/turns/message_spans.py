@@ -46,14 +46,14 @@ class MessageSpan:
 
     async def call(self, handler: Handler, message: Any, sender: Any) -> Any:
         """Call a handler within this span."""
-        self._name = f"{self._entity.type} {type(message).__name__}"
-        with self._show_and_record():
+        with self.show(message):
             result = handler(message, sender)
             return await result if isawaitable(result) else result
 
     @contextmanager
-    def _show_and_record(self) -> Iterator[None]:
+    def show(self, message: Any) -> Iterator[None]:
         """Make this the current span during the block, and record it afterwards."""
+        self._name = f"{self._entity.type} {type(message).__name__}"
         outer_span = current_trace.get()
         current_trace.set(self._context)
         previous_shown = show_span(self._context)

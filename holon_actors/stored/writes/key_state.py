@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.errors import ActorStopped, NodeUnreachable
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.reasons import FAILED
+from holon_actors.actors.kernel.reasons import FAILED, Undone
 from holon_actors.actors.keyed.addresses import make_address
 from holon_actors.actors.keyed.core.protocol import Fence
 from holon_actors.actors.keyed.key_states import Failure
-from holon_actors.actors.keyed.stored_messages import RAISED_BY_HOST
+from holon_actors.actors.keyed.stored_messages import RAISED_BY_HOST, TransactionNews
 from holon_actors.actors.keyed.waiting import Pending
 from holon_actors.errors import RowRefused
 from holon_actors.persistence.errors import StoreUnavailable
@@ -38,6 +38,7 @@ from holon_actors.stored.writes.loading import ReadRows
 
 if TYPE_CHECKING:
     from holon_actors.stored.hosting.key_states import StoredStates
+    from holon_actors.stored.joint.write import JointWrite
 
 _OUTPUTS_MAX = 10_000  # A key refuses asks while this many of its outputs wait for the store.
 _STUCK_S = 5.0  # It also refuses them once its write has been failing for this long.
@@ -68,6 +69,7 @@ class StoredKey:
         "instance",
         "is_loaded",
         "is_ready",
+        "joint_write",
         "name",
         "permit",
         "reader",
@@ -91,6 +93,7 @@ class StoredKey:
         self.instance: Instance | None = None
         self.reader: InboxReader | None = None
         self.ids: KeyIds | None = None
+        self.joint_write: JointWrite | None = None  # This takes the next write, or has it.
         self.server: object = None  # The store's server at the load: see `identify_server`.
         # The write that the store has not answered, or the read that follows its rejection.
         self.in_flight: asyncio.Future[Any] | None = None
@@ -126,6 +129,9 @@ class StoredKey:
 
     def explain_wait(self) -> str | None:
         """See `KeyState`."""
+        turn = None if self.instance is None else self.instance.joint_turn
+        if turn is not None:
+            return turn.explain_wait()
         if self.is_ready and self.unsaved_since is None:
             return None
         doing = "its state is being saved" if self.is_loaded else "its state is being loaded"
@@ -394,12 +400,31 @@ class StoredKey:
             self._needless_wakes = 0
             self._expected_version = write.expected
             self._failed_commits = states.writer.failed_commits
-            self.in_flight = states.writer.write(write)
+            send = states.writer.write if self.joint_write is None else self.joint_write.send
+            self.in_flight = send(write)
             self.in_flight.add_done_callback(self._end_write, context=states.system._context)
         elif self.unsaved_since is not None:
             self.unsaved_since = None
             if self.instance is None:
                 self._report_change()
+
+    def write_jointly(self, joint_write: JointWrite, checkpoint: Callable[[], None]) -> None:
+        """Make a checkpoint whose write is a part of a joint one, even if it has no change."""
+        assert self.writes.is_saved
+        self.joint_write = joint_write
+        try:
+            checkpoint()
+        except BaseException:
+            self.joint_write = None
+            raise
+        if not self.writes.is_in_flight or self.writes.rows.must_erase:
+            self.writes.rows.touch()
+            self.write()
+
+    def take_news(self, news: TransactionNews) -> None:
+        """See `KeyState`."""
+        if self.joint_write is not None:
+            self.joint_write.take_news(news)
 
     def _erase(self) -> None:
         states = self.states
@@ -417,6 +442,8 @@ class StoredKey:
         self.in_flight = None
         if self.error is not None:
             return
+        is_joint = self.joint_write is not None
+        self.joint_write = None
         is_sure = self._failed_commits == self.states.writer.failed_commits
         try:
             is_applied = applied.result()
@@ -426,7 +453,9 @@ class StoredKey:
         except RowRefused as refusal:
             self.close(self.states.table_rows.note_refusal(self, refusal, is_sure=is_sure))
             return
-        if not is_applied:
+        if is_joint and not is_applied:  # No part of a joint write may be repeated alone.
+            self.close(ActorStopped(self.address, "restarted", Undone()))
+        elif not is_applied:
             self.in_flight = self.states.start_task(self._resolve_conflict(is_sure=is_sure))
         elif self.writes.rows.sent_notes is None or self._act_on_notes(applied):
             self.states.counts.writes += 1  # A method would cost each write a call.

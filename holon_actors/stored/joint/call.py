@@ -1,0 +1,234 @@
+"""`transact`: checks the asks of a transaction, and finds the way to their keys."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from functools import partial
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, overload
+
+from holon_actors.actors.kernel.message import Request, wire_name
+from holon_actors.actors.kernel.ref import ActorRef, WrappedRef
+from holon_actors.actors.keyed.repeated_asks import check_id
+from holon_actors.actors.keyed.router import KeyRef
+from holon_actors.actors.keyed.stored_messages import Transact
+from holon_actors.actors.keyed.stored_ref import StoredRef, UnboundRef
+from holon_actors.errors import ConfigError
+from holon_actors.flows.probe import Recorder, active_probe
+from holon_actors.persistence.codec import request_digest, values, wire_digest
+from holon_actors.persistence.rows import pack
+from holon_actors.stored.core.joint import plan_parts
+from holon_actors.stored.entity_ref import ASK_TIMEOUT_S, EntityRef, allow_reply, load_with_refs
+from holon_actors.stored.handler_checks import check_is_message
+from holon_actors.stored.joint.attempts import Attempts, WaitsOut
+from holon_actors.telemetry.application_spans import innermost_span
+from holon_actors.typed_values.setting_checks import Duration
+from holon_actors.util.current_engine import current_engine
+
+if TYPE_CHECKING:
+    from holon_actors.stored.for_engines.calls import Calls
+
+A = TypeVar("A")
+B = TypeVar("B")
+C = TypeVar("C")
+D = TypeVar("D")
+E = TypeVar("E")
+F = TypeVar("F")
+Ref: TypeAlias = ActorRef[Any] | EntityRef
+Ask: TypeAlias = tuple[Ref, Request[A]]
+
+_ASKS_MAX = 100
+
+
+# fmt: off
+@overload
+async def transact(a: Ask[A], b: Ask[B], /, *,
+                   id: str | None = None, timeout: Duration | None = None) -> tuple[A, B]: ...
+@overload
+async def transact(a: Ask[A], b: Ask[B], c: Ask[C], /, *,
+                   id: str | None = None, timeout: Duration | None = None) -> tuple[A, B, C]: ...
+@overload
+async def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], /, *,
+                   id: str | None = None, timeout: Duration | None = None) -> tuple[A, B, C, D]: ...
+@overload
+async def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], /, *,
+                   id: str | None = None, timeout: Duration | None = None
+                   ) -> tuple[A, B, C, D, E]: ...
+@overload
+async def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], f: Ask[F], /, *,
+                   id: str | None = None, timeout: Duration | None = None
+                   ) -> tuple[A, B, C, D, E, F]: ...
+@overload
+async def transact(*asks: Ask[A],
+                   id: str | None = None, timeout: Duration | None = None) -> tuple[A, ...]: ...
+@overload
+async def transact(*asks: tuple[Ref, object],
+                   id: str | None = None, timeout: Duration | None = None) -> tuple[Any, ...]: ...
+# fmt: on
+async def transact(*asks: Any, id: str | None = None, timeout: Duration | None = None) -> Any:  # noqa: A002
+    """Ask several stored actors, and store the changes of all of them or of none.
+
+    Each of up to 100 asks is a reference and a message. The result has the replies, in that order.
+    If a handler raises, so does this, and no key has changed. `id` and `timeout` are as for
+    `StoredRef.ask`. In a durable function, a transaction is one step.
+
+    The handlers have to be plain `def`s, which may run more than once. The manual has the
+    [rules and errors](../transactions.md).
+
+    Example:
+        from dataclasses import dataclass
+        from holon_actors import ActorSystem, StoredActor, handler, transact
+
+        @dataclass
+        class Balance:
+            cents: int = 100
+
+        class Wallet(StoredActor[Balance]):
+            @handler
+            def add(self, cents: int) -> int:
+                self.state.cents += cents
+                return self.state.cents
+
+        async with ActorSystem("bank") as system:
+            system.cluster.host(Wallet, store=":memory:")
+            ada, bob = system.cluster.ref(Wallet, "ada"), system.cluster.ref(Wallet, "bob")
+            assert await transact((ada, Wallet.add(-5)), (bob, Wallet.add(5))) == (95, 105)
+    """
+    if len(asks) > _ASKS_MAX:
+        raise ConfigError(f"transact: takes up to {_ASKS_MAX} asks, and not {len(asks)}")
+    if not asks:
+        return ()
+    call = _Call([*map(_check_ask, asks)], "" if id is None else check_id("transact", id), timeout)
+    return await call.run()
+
+
+def _check_ask(ask: Any) -> tuple[StoredRef | EntityRef, Any]:
+    ref, message = ask if isinstance(ask, tuple) and len(ask) == 2 else (None, None)
+    if isinstance(ref, WrappedRef):
+        ref = ref.ref
+    if not isinstance(ref, StoredRef | EntityRef):
+        given = type(ask if ref is None else ref).__name__
+        raise ConfigError(
+            f"transact: expected pairs of a stored actor's reference and a message, and not a"
+            f' {given}, as in transact((Wallet.ref("ada"), Wallet.debit(5)), ...)'
+        )
+    if not isinstance(ref, EntityRef):
+        check_is_message("transact", message, "Wallet.debit(5)")
+    allow_reply(message.__class__)
+    return ref, message
+
+
+class _Call:
+    """One call of `transact`. An empty `ask_id` stands for none."""
+
+    def __init__(
+        self,
+        asks: Sequence[tuple[StoredRef | EntityRef, Any]],
+        ask_id: str,
+        timeout: Duration | None,
+    ) -> None:
+        self._refs = [ref for ref, _ in asks]
+        self._messages = [message for _, message in asks]
+        self._id = ask_id
+        self._timeout = timeout
+
+    async def run(self) -> tuple[Any, ...]:
+        unbound = [ref for ref in self._refs if isinstance(ref, UnboundRef | EntityRef)]
+        if not unbound:
+            return await self._run_outside_of_job(None)
+        recorder = active_probe.get()
+        if isinstance(recorder, Recorder):
+            # The digest of a step's input ignores the classes, so their names are a part of it.
+            names = [
+                [*_name_key(ref), wire_name(type(message))]
+                for ref, message in zip(self._refs, self._messages, strict=True)
+            ]
+            return tuple(await recorder.step_for_key("transact", names, self._messages, self._step))
+        first = unbound[0]
+        engine = first._engine if isinstance(first, EntityRef) else first.own_engine
+        engine = engine or current_engine.get()
+        if engine is None:
+            return await self._run_outside_of_job(None)
+        calls: Calls = engine._stored_calls
+        run = partial(self._run_outside_of_job, calls)
+        return await calls.run(self._messages[0], run, is_ask=True)
+
+    async def _run_outside_of_job(self, calls: Calls | None) -> tuple[Any, ...]:
+        bound = [*map(_bind, self._refs)]
+        for ref, message in zip(bound, self._messages, strict=True):
+            host = ref._router.own_host
+            if host is not None:
+                host.check_not_asking_itself(ref._key, message)
+        request = Transact([], self._id, has_callers_id=bool(self._id), is_writing=bool(self._id))
+        if not any(isinstance(ref, EntityRef) for ref in self._refs):
+            return await self._ask(bound, request, self._timeout, None)
+        from holon_actors.stored.callers.entity_asks import prepare_transaction  # noqa: PLC0415  # An engine has loaded it.
+
+        assert calls is not None
+        timeout = ASK_TIMEOUT_S if self._timeout is None else self._timeout
+        waits_out = await prepare_transaction(calls, bound, request, timeout)
+        return await self._ask(bound, request, timeout, waits_out)
+
+    async def _step(self, _class_name: str) -> list[Any]:
+        from holon_actors.stored.for_engines.calls import StepCall  # noqa: PLC0415  # An engine has loaded it.
+
+        bound = [*map(_bind, self._refs)]
+        step = StepCall(bound[0])
+        request = Transact([], self._id or step.key, step.job_id, is_writing=True)
+        if self._id:
+            request.has_callers_id = True
+        else:
+            request.seed = step.key
+        timeout = math.inf if self._timeout is None else self._timeout
+        return [*await step.without_slot(self._ask(bound, request, timeout, step.waits_out))]
+
+    async def _ask(
+        self,
+        bound: Sequence[KeyRef],
+        request: Transact,
+        timeout: Duration | None,
+        waits_out: WaitsOut | None,
+    ) -> tuple[Any, ...]:
+        """Give a request its messages, and return the replies."""
+        messages = self._messages
+        keys = [(ref._router.name, ref._key) for ref in bound]
+        dumped = [
+            (*key, values.dump_command(sent)) for key, sent in zip(keys, messages, strict=True)
+        ]
+        parts, positions = plan_parts(dumped)
+        request.parts = [[*part] for part in parts]
+        if request.has_callers_id:
+            # The bytes of a message may differ between two processes, as those of a set do.
+            digests = [(*keys[at], _digest(messages[at])) for at in positions]
+            request.digest = blake2b(pack(*digests), digest_size=16).digest()
+        span = innermost_span()
+        request.trace = None if span is None else span._parts()
+        refs_by_key = dict(zip(keys, bound, strict=True))
+        refs = [refs_by_key[part.name, part.key] for part in parts]
+        data = await Attempts(refs, request, messages, timeout, waits_out).run()
+        replies: list[Any] = [None] * len(messages)
+        for position, reply in zip(positions, data, strict=True):
+            replies[position] = _load_reply(self._refs[position], reply)
+        return tuple(replies)
+
+
+def _name_key(ref: StoredRef | EntityRef) -> tuple[str, str]:
+    return (ref.type if isinstance(ref, EntityRef) else ref._type_name), ref.key
+
+
+def _bind(ref: StoredRef | EntityRef) -> KeyRef:
+    if not isinstance(ref, EntityRef):
+        return ref._bind_open()
+    calls: Calls = ref._engine._stored_calls
+    return calls.bind_entity(ref._name)
+
+
+def _digest(message: object) -> bytes:
+    return request_digest(message) or wire_digest(message)
+
+
+def _load_reply(ref: StoredRef | EntityRef, data: bytes) -> Any:
+    if isinstance(ref, EntityRef):
+        return load_with_refs(data, ref._engine, by_name=not ref._version)
+    return values.load_reply(data, by_name=isinstance(ref._actor_class, str))
