@@ -77,7 +77,7 @@ class WorkerInfo:
     """A worker, as its coordinator knows it."""
 
     name: str
-    state: str  # "ready", "draining" or "unresponsive"
+    state: str  # "ready", "draining", "unresponsive" or "lost"
     release: str  # its version of Holon
     labels: list[str]
     slots: int
@@ -86,6 +86,7 @@ class WorkerInfo:
     flows: list[WorkerFlow]
     lacks_labels: dict[str, list[str]]  # flows that it has but cannot run, with what they require
     jobs: list[str]  # the ids of some jobs whose tasks it has
+    blocked: int = 0  # the slots that threads still hold after a timeout or a cancellation
 
 
 @message(name="holon.work.DescribeJobs")
@@ -108,6 +109,8 @@ class DescribeWorkers:
     """Ask for the workers. The reply is a list of `WorkerInfo`. Only for a coordinator that has
     replied with a `JobPage`.
     """
+
+    with_lost: bool = False  # Also list those that were lost in the last five minutes.
 
 
 @message(name="holon.work.DescribeJob")

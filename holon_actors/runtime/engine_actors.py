@@ -231,21 +231,27 @@ class EngineActor(Actor):
     def _watch_flows(self) -> dict[str, Any]:
         engine = self._engine
         flows = self._monitor.keep_watching(self.system.clock).describe(self._running())
+        stats = engine.stats()
+        counts = asdict(stats)
+        for name, count in self._monitor.calls.batch_counts.items():
+            counts[name] += count
         return {
             "name": engine.name,
-            "stats": asdict(engine.stats()),
+            "stats": counts,
             "flows": flows,
             "calls": self._monitor.calls.id,
             "served": self._monitor.calls.is_served,
             "rejections": self._monitor.calls.rejections,
-            "slots": self._describe_slots(),
+            "slots": self._describe_slots(stats),
         }
 
-    def _describe_slots(self) -> dict[str, Any]:
+    def _describe_slots(self, stats: EngineStats) -> dict[str, Any]:
         """Return the longest wait for a first slot, and the three flows with the most slots."""
         now = self.system.loop.time()
         wait_s = 0.0
-        holders = Counter[str]()
+        holders = Counter(
+            lease.flow for lease in stats.leases if lease.state == "abandoned" and lease.flow
+        )
         for execution in self._engine._workload.live:
             if execution.status == "running":
                 holders[execution.flow.meta.name] += 1

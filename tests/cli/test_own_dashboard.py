@@ -107,6 +107,21 @@ def test_one_page_has_the_store_and_all_processes_also_a_replaced_one(tmp_path: 
 
 
 @pytest.mark.full
+def test_counts_after_a_reload_are_lower_bounds_and_say_since_when() -> None:
+    started = Started("serve", FLOWS, "--http=0", "--dashboard=0", "--processes=2")
+    try:
+        url, pids = started.said["dashboard"], started.said["pids"]
+        wait(lambda: read(url, "facts")["calls"]["complete"])
+        assert not read(url, "flows")["figures"]["is_partial"]
+        started.process.send_signal(signal.SIGHUP)
+        wait(lambda: pid_of(url, "process 2") not in (None, *pids))
+        wait(lambda: read(url, "flows")["figures"]["is_partial"])
+        assert read(url, "flow?name=double")["figures"]["counted_s"] < 300
+    finally:
+        started.end()
+
+
+@pytest.mark.full
 def test_a_cluster_shows_its_coordinator_and_workers(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -42,7 +42,7 @@ def _host_text(host: admin.HostSummary) -> str:
     notes = [] if host.version is None else [f"version {host.version}"]
     if host.status in ("draining", "expired"):
         notes.append(host.status)
-    text = f"{host.engine or host.system} at {host.address or 'no address'}"
+    text = f"{host.engine or host.system} at {host.endpoint}"
     return f"{text} ({', '.join(notes)})" if notes else text
 
 

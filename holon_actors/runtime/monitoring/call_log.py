@@ -10,11 +10,13 @@ was opened. Any other engine counts from its first failure or the first request 
 
 from __future__ import annotations
 
+import asyncio
 import os
 import reprlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from copy import copy
 from dataclasses import asdict, dataclass, field, is_dataclass
 from enum import Enum
 from functools import cached_property
@@ -24,6 +26,7 @@ from operator import attrgetter
 from traceback import TracebackException, walk_tb
 from typing import TYPE_CHECKING, Any, Self
 
+from holon_actors.actors.admin.stacks import format_waits
 from holon_actors.flows.errors import failure_path
 from holon_actors.flows.inputs import NO_INPUT, CallArguments, ExternalInput
 from holon_actors.flows.signatures.schema import masked_input, masked_items
@@ -59,7 +62,8 @@ _SHORT_REPRS = ("datetime", "decimal", "fractions", "ipaddress", "pathlib", "uui
 
 FLOWS_MAX = 200
 TRACED_S = 60.0  # how long calls of a served flow are traced after one has failed
-_CAUSES_MAX = 10  # for each flow
+_CAUSES_MAX = 100  # for each flow
+_FULL_CAUSES_MAX = 10  # Those of them that have not failed last keep only one sample.
 _FAILURES_MAX = 10  # for each cause
 _SLOW_MAX = 3  # for each period, counted separately for traced and untraced calls
 _PERIOD_S = 60.0
@@ -254,7 +258,8 @@ class BatchResult:
 class _Cause:
     """The failures of a flow with the same type of error from the same line."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_exact: bool) -> None:
+        self.is_exact = is_exact  # False if it may have been dropped before, with its counts.
         self.counts: dict[int, int] = {}  # the number of failures by interval, the oldest first
         self.samples: deque[CallSample] = deque(maxlen=_FAILURES_MAX)
         # These two limit how often a failure is kept as a sample, with a trace and without one.
@@ -325,6 +330,8 @@ class CallLog:
         self.secret: set[str] = set()
         self.is_served = False  # the engine serves calls; see `serve`
         self.rejections = 0  # the failed executions whose error is meant for the caller
+        # What to add to the engine's numbers of executions, so that each input of a batch counts.
+        self.batch_counts = {"succeeded": 0, "failed": 0}
         self.clock = clock
         self._began_at = clock()
         self._flows: dict[str, _FlowCalls] = {}
@@ -337,7 +344,14 @@ class CallLog:
 
     def serve(self) -> None:
         """Note that the engine serves calls."""
-        self.is_on = self.is_served = True
+        self.is_served = True
+        self.turn_on()
+
+    def turn_on(self) -> None:
+        """Count successful calls from now on."""
+        if not self.is_on:
+            self.is_on = True
+            self._began_at = self.clock()
 
     def begins(self, execution: Execution[Any]) -> None:
         """Trace a new execution, if its flow has failed recently and the `Sampler` picks it."""
@@ -383,15 +397,28 @@ class CallLog:
         value = masked_input(execution.flow, execution.value)
         self.add(name, took_s, value, error, execution.trace)
 
+    def timed_out(self, execution: Execution[Any], error: BaseException) -> None:
+        """Count an execution that has timed out. If it ran in a task, its sample says where that
+        waited. The caller's error stays as it is.
+        """
+        task = getattr(execution.stop, "__self__", None)  # The `cancel` of a task stops such a run.
+        if isinstance(task, asyncio.Task):
+            error = copy(error)
+            error.add_note(f"The flow waited at:\n{format_waits(task)}")
+        self.failed(execution, error)
+
     def _add_batch(self, name: str, took_s: float, inputs: Any, batch: BatchResult) -> None:
         """Count each input of a batch as a call, with an equal share of the batch's time."""
         succeeded = len(batch.results)
         each_s = took_s / max(1, succeeded + (batch.error is not None))
+        self.batch_counts["succeeded"] += succeeded - 1
         if succeeded:
             value = inputs[0] if succeeded == 1 else inputs
             self.add(name, each_s, value)
             self._flows[name].counts.add(each_s, succeeded - 1)
         if batch.error is not None:
+            self.batch_counts["failed"] += 1
+            self.rejections += is_rejection(batch.error)
             self.add(name, each_s, inputs[succeeded], batch.error)
 
     def add(
@@ -404,7 +431,7 @@ class CallLog:
         job: str | None = None,
     ) -> None:
         """Count a call that has just finished. `spans` is read only if the call is kept."""
-        self.is_on = True
+        self.turn_on()
         now = self.clock()
         flow = self._flow(name, now)
         flow.counts.add(took_s)
@@ -421,6 +448,8 @@ class CallLog:
                 sampler = cause.untraced if spans is None else cause.traced
                 if sampler.takes(now):
                     cause.samples.append(self._sample(name, took_s, value, spans, job, error))
+                if took_s > flow.slow_s[spans is not None]:
+                    flow.add_slow(self._sample(name, took_s, value, spans, job, error))
 
     def refused(self, name: str, error: BaseException, *, by_caller: bool) -> None:
         """Count a call that never became an execution."""
@@ -527,6 +556,7 @@ class CallLog:
         causes = [
             {
                 "count": sum(cause.counts.values()),
+                "is_exact": cause.is_exact,
                 "counts": list(cause.counts.items()),
                 "calls": [sample.summary for sample in cause.samples],
             }
@@ -552,9 +582,12 @@ def _cause_of(flow: _FlowCalls, error: BaseException) -> _Cause:
     """Count a failure, and return its cause, which is then the flow's last one."""
     frame = find_raising_frame(list(_walk_frames(error, _LINKS_MAX)))
     key = type(error).__qualname__, failure_path(error), frame and (frame.file, frame.line)
-    cause = flow.causes.pop(key, None) or _Cause()
+    cause = flow.causes.pop(key, None) or _Cause(is_exact=len(flow.causes) < _CAUSES_MAX)
     flow.causes[key] = cause
     cause.count(flow.interval)
+    for earlier in islice(reversed(flow.causes.values()), _FULL_CAUSES_MAX, _FULL_CAUSES_MAX + 1):
+        while len(earlier.samples) > 1:
+            earlier.samples.popleft()
     if len(flow.causes) > _CAUSES_MAX:
         del flow.causes[next(iter(flow.causes))]
     return cause

@@ -46,7 +46,7 @@ class EngineMonitor:
         calls = self.calls
         if calls.watch is None:
             calls.watch = FlowWatch(clock)
-        calls.is_on = True
+        calls.turn_on()
         calls.watch.keep()
         return calls.watch
 

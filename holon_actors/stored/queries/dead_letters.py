@@ -12,6 +12,7 @@ import asyncio
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import compress
 
 from holon_actors.persistence.codec import error_text, error_traceback
 from holon_actors.persistence.connection import StoreConnection
@@ -57,6 +58,7 @@ class DeadLetterInfo:
     sender: Name | None = None
     job: str | None = None
     flow: str | None = None
+    is_erased: bool = False  # A `delete` of its key has left nothing to replay.
 
 
 async def count_dead_letters(connection: StoreConnection, limit: int | None = None) -> int:
@@ -96,9 +98,9 @@ async def find_dead_letter(
 
 async def replay_dead_letters(connection: StoreConnection, ids: Sequence[str]) -> list[str]:
     """Put each message behind those that wait for its entity, and each job back into the outbox.
-    The same write removes the dead letter, so it is replayed once. Returns the ids that were found.
+    The same write removes the dead letter, so it is replayed once. Returns the ids of those.
 
-    A dead letter that a `delete` has erased is only removed.
+    A dead letter that a `delete` has erased is only removed, and its id is not returned.
     """
 
     def rows_of(dead_letter: DeadLetter) -> list[tuple[bytes, bytes]]:
@@ -112,22 +114,24 @@ async def replay_dead_letters(connection: StoreConnection, ids: Sequence[str]) -
         stored.sent_at = now
         return entity_layouts.delivery(Name(dead_letter.type, dead_letter.key), stored, unique)
 
-    return await _remove(connection, ids, rows_of)
+    removed = await _remove(connection, ids, rows_of)
+    return [_id_of(write.key) for write in removed if write.puts]
 
 
 async def delete_dead_letters(connection: StoreConnection, ids: Sequence[str]) -> list[str]:
     """Delete dead letters. Returns the ids that were found."""
-    return await _remove(connection, ids, lambda dead_letter: [])
+    removed = await _remove(connection, ids, lambda dead_letter: [])
+    return [_id_of(write.key) for write in removed]
 
 
 async def _remove(
     connection: StoreConnection,
     ids: Sequence[str],
     rows_of: Callable[[DeadLetter], list[tuple[bytes, bytes]]],
-) -> list[str]:
+) -> list[Write]:
     """Delete dead letters, and put the rows that `rows_of` returns for each in the same write."""
     row_keys = [_key_of(dead_letter_id) for dead_letter_id in dict.fromkeys(ids)]
-    removed = []
+    removed: list[Write] = []
     for start in range(0, len(row_keys), _PAGE):
         async with connection.time_limit():
             writes = []
@@ -137,9 +141,7 @@ async def _remove(
                     puts = rows_of(DeadLetter.of(row.value))
                     writes.append(Write(row.key, row.stamp, row_version, None, puts))
             applied = await asyncio.gather(*map(connection.write, writes))
-        removed += [
-            _id_of(write.key) for write, is_done in zip(writes, applied, strict=True) if is_done
-        ]
+        removed += compress(writes, applied)
     return removed
 
 
@@ -178,4 +180,5 @@ def _info_of(row: Row, secret_flows: frozenset[str]) -> DeadLetterInfo:
         sender=sender,
         job=None if head is None else head.id,
         flow=None if head is None else head.flow,
+        is_erased=dead_letter.is_erased,
     )

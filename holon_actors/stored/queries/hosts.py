@@ -31,6 +31,7 @@ class HostSummary:
     address: str | None  # The endpoint, or None without a `bind`.
     version: int | None
     status: str
+    endpoint: str  # This is also set without a `bind`, and then tells hosts of one name apart.
 
 
 async def find_hosts(
@@ -60,7 +61,8 @@ async def find_hosts(
 
 
 def _summarize(entry: Entry, lease: Lease | None, name: str, now: float) -> HostSummary:
-    address = endpoint_url(entry.endpoint) if entry.has_bind else None
+    endpoint = endpoint_url(entry.endpoint or entry.address)
+    address = endpoint if entry.has_bind else None
     if own_socket.has_ended(entry) or (lease is not None and lease.until <= now):
         status = "expired"
     elif lease is None:
@@ -68,6 +70,6 @@ def _summarize(entry: Entry, lease: Lease | None, name: str, now: float) -> Host
     else:
         status = "draining" if Peers.DRAINING in lease.capabilities else "running"
     if lease is None:
-        return HostSummary(entry.system_name, None, address, None, status)
+        return HostSummary(entry.system_name, None, address, None, status, endpoint)
     version = lease.capabilities[Peers.STORED][name]
-    return HostSummary(entry.system_name, lease.engine, address, version, status)
+    return HostSummary(entry.system_name, lease.engine, address, version, status, endpoint)

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
@@ -24,6 +23,7 @@ from holon_actors.actors.admin import LoopBlocked, Refused
 from holon_actors.actors.admin.install import admin_of
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
+from holon_actors.viz.dashboard.visitors import hide_values
 
 if TYPE_CHECKING:
     from holon_actors.storage.store import Store
@@ -32,10 +32,6 @@ if TYPE_CHECKING:
 _TIMEOUT_S = 5.0
 _WAIT_S = 0.5  # A page waits so long for fresh facts.
 _STALE_S = 10.0  # Facts are outdated if the next ones take longer than this.
-# Matches the invalid value that an error of Holon or of pydantic quotes, and the text before it.
-_QUOTED_VALUE = re.compile(
-    r"^(.*?(?:, parameter \\?'.{0,2000}?, got |, input_value=)).*", re.MULTILINE
-)
 _Read = Callable[[], Awaitable[Mapping[str, Any]]]  # the function `facts` of an `Api`
 
 BODY_MAX = 1_000_000  # The most bytes in the body of a request.
@@ -139,18 +135,7 @@ class ApiRoute:
         except (HolonError, ValueError) as error:
             # Browsers log any status from 400 on as an error of the page.
             data = {"error": str(error)}
-        return 200, data if may_control else without_quoted_values(data)
-
-
-def without_quoted_values(data: Any) -> Any:
-    """Return JSON data for a visitor without control rights, whose errors then quote no input."""
-    if isinstance(data, str):
-        return _QUOTED_VALUE.sub(r"\1(hidden)", data) if ", " in data else data
-    if isinstance(data, dict):
-        return {key: without_quoted_values(value) for key, value in data.items()}
-    if isinstance(data, list | tuple):
-        return [without_quoted_values(value) for value in data]
-    return data
+        return 200, data if may_control else hide_values(data)
 
 
 @dataclass(frozen=True, slots=True)

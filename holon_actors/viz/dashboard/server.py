@@ -47,8 +47,8 @@ from holon_actors.viz.dashboard.routes import (
     Shown,
     SystemSource,
     apis_of,
-    without_quoted_values,
 )
+from holon_actors.viz.dashboard.visitors import hide_values
 
 PAGES_MAX = 50  # The most pages that may be open at a time.
 _UNREAD_MAX = 20  # the most messages of an actor's mailbox that are shown
@@ -145,7 +145,7 @@ class PageServer:
                 news = feed.news(await self._look(request.query, feed))
                 # A browser sends no token for a stream.
                 for name in news.keys() & {"events", "tallies", "log"}:
-                    news[name] = without_quoted_values(news[name])
+                    news[name] = hide_values(news[name])
                 await response.write(f"id: {feed.cursor}\ndata: {json.dumps(news)}\n\n".encode())
                 await self._pause(feed.pause_s)
         except ConnectionResetError:
@@ -177,7 +177,7 @@ class PageServer:
                 if (event["kind"], event["path"]) == ("ActorFailed", path):
                     answer["last_failure"] = event["text"]
         if not self._allows(request):
-            return web.json_response(without_quoted_values(answer))
+            return web.json_response(hide_values(answer))
         row = answer.get("row", {})
         # Reading the mailbox of a paused actor also puts off its automatic resume.
         if row.get("state") == "paused" or row.get("mailbox_depth"):

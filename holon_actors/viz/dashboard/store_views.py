@@ -57,7 +57,8 @@ from holon_actors.storage.store import Store, StoreFailure
 from holon_actors.stored.queries import dead_letters, entity_queries
 from holon_actors.stored.queries.entries import find_entries
 from holon_actors.viz.dashboard.many_jobs import change_many_jobs, is_for_many_jobs
-from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown, without_quoted_values
+from holon_actors.viz.dashboard.routes import Api, ApiRoute, Request, Shown
+from holon_actors.viz.dashboard.visitors import hide_values
 
 PAGE = 50  # the rows in one page of a list
 _JOBS_OF_KEY = 10  # The page of a key lists so many of its newest jobs.
@@ -162,7 +163,8 @@ async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
     letters = await dead_letters.list_dead_letters(jobs.connection, PAGE + 1, query.get("after"))
     copied = ("id", "time", "type", "key", "kind", "attempts", "error", "traceback", "job", "flow")
     rows = [
-        {name: getattr(letter, name) for name in copied} | _message(letter.message, with_values)
+        {name: getattr(letter, name) for name in (*copied, "is_erased")}
+        | _message(letter.message, with_values)
         for letter in letters[:PAGE]
     ]
     next_id = letters[PAGE - 1].id if len(letters) > PAGE else None
@@ -297,7 +299,9 @@ class _VisitorsFilter(JobFilter):
     """
 
     def matches(self, head: Head) -> bool:
-        shown_error = without_quoted_values(head.current_error)
+        shown_error = hide_values({"reason": head.pause_reason, "error": head.current_error})[
+            "error"
+        ]
         return super().matches(head) and (self.error or "").casefold() in shown_error.casefold()
 
 

@@ -174,6 +174,42 @@ async def test_the_dashboard_of_a_store_follows_its_hosts_and_shows_a_takeover(
         await operator.see_all_end_with_time()
 
 
+@pytest.mark.services("browser")
+@WITH_AND_WITHOUT_BIND
+async def test_the_dashboard_of_a_store_has_an_alert_while_the_last_host_is_dead(
+    start, store, start_holon, bind
+):
+    host = await asyncio.to_thread(start, "hosts", bind)
+    _, line = await asyncio.to_thread(started, start_holon, "--store", store, "--json")
+    async with opened() as page:
+        operator = Operator(page, None)
+        await page.goto(f"{json.loads(line)['address']}/#/keys")
+        await operator.read("valid")
+        await operator.read("hosts at 127.0.0.1:" if bind else f"hosts (pid {host.process.pid})")
+        await sees(page, "Nothing needs attention")
+        host.kill()
+        await operator.follow("Meter: no host responds", "expired")
+        assert "valid" not in await page.inner_text("#view")
+        await asyncio.to_thread(start, "next", bind)
+        await operator.see_end("no host responds")
+
+
+@pytest.mark.full
+@pytest.mark.services("browser")
+async def test_the_dashboard_of_a_store_has_an_alert_while_the_only_host_is_frozen(
+    start, store, start_holon
+):
+    host = await asyncio.to_thread(start, "hosts")
+    host.process.send_signal(signal.SIGSTOP)
+    _, line = await asyncio.to_thread(started, start_holon, "--store", store, "--json")
+    async with opened() as page:
+        operator = Operator(page, None)
+        await page.goto(json.loads(line)["address"])
+        await operator.follow("Meter: no host responds", "no reply")
+        host.process.send_signal(signal.SIGCONT)
+        await operator.see_end("no host responds")
+
+
 def test_a_copy_has_no_roster(holon, start, store):
     host = start("original")
     host.add("ada", 5)

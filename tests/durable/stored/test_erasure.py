@@ -144,7 +144,8 @@ async def test_later_dead_letters_are_erased_too_and_none_is_delivered_again(ban
         assert count_rows_with(bank, ADDRESS) == 0
     first, *others = [letter.id for letter in await bank.list_dead_letters()]
     await delete_dead_letters(bank.connect(), [first])
-    await replay_dead_letters(bank.connect(), others)
+    assert all(letter.is_erased for letter in await bank.list_dead_letters())
+    assert await replay_dead_letters(bank.connect(), others) == []
     assert bank.count_rows(b"I") == bank.count_rows(b"D") == 0
     await ref("ada").ask(cls.bounce(ADDRESS))
     await asyncio.sleep(2)

@@ -149,6 +149,25 @@ async def test_work_without_any_host_has_an_alert_until_a_host_starts(store_url,
             await operator.see_end("has been due")
 
 
+async def test_names_without_a_host_share_an_alert_although_nothing_is_due(store_url):
+    @asynccontextmanager
+    async def running_host():
+        async with ActorSystem("hosts", bind="tcp://127.0.0.1:0", heartbeat=1) as host:
+            for cls in (Account, Mailer):
+                host.cluster.host(cls, store=store_url)
+            await host.cluster.ref(Account, "ada").ask(Account.add(1), 60)
+            await ask(host, "ada", Mailer.plan(600))
+            yield
+
+    async with running_host():
+        pass
+    async with watching(store=store_url) as operator:
+        await operator.follow("Account, Mailer: no host responds", "The store lists no host")
+        async with running_host():
+            await operator.page.get_by_text("Its hosts are not checked").wait_for()
+            await operator.read("hosts at 127.0.0.1:")
+
+
 @pytest.mark.full
 async def test_a_name_whose_last_host_has_left_has_an_alert_until_it_has_another(tmp_path):
     seed = f"ipc://{tmp_path}/voter"
@@ -167,9 +186,9 @@ async def test_a_name_whose_last_host_has_left_has_an_alert_until_it_has_another
             async with running_host("first"):
                 await operator.page.get_by_role("link", name="Keys", exact=True).click()
                 await operator.read("first")
-            await operator.follow("Mailer has no host", "No member hosts")
+            await operator.follow("Mailer: no host responds", "No member hosts")
             async with running_host("second"):
-                await operator.see_end("has no host")
+                await operator.see_end("no host responds")
                 await operator.read("second")
 
 

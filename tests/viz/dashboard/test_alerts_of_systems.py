@@ -2,8 +2,10 @@
 
 import asyncio
 import logging
+import signal
 import subprocess
 import sys
+import threading
 import time
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
@@ -282,6 +284,75 @@ async def test_a_job_whose_workers_are_killed_has_an_alert_until_another_one_joi
         async with running_worker(tmp_path, address, "bob"):
             await operator.see_end("no worker")
             await job.cancel()
+
+
+@pytest.mark.parametrize(
+    "number", [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.full)]
+)
+async def test_a_lost_worker_keeps_its_row_and_has_an_alert_until_it_is_back(tmp_path, number):
+    address = f"ipc://{tmp_path}/c.sock"
+    async with (
+        Coordinator(bind=address, heartbeat=1) as coordinator,
+        running_worker(tmp_path, address, "ada") as ada,
+        watching(coordinator.system) as operator,
+    ):
+        await operator.page.get_by_role("link", name="Workers").click()
+        async with Worker(join=[address], flows=[wait], name="leaver"):
+            await operator.read("leaver")
+        ada.send_signal(number)
+        await operator.follow("1 worker was lost recently.*ada", "lost")
+        async with running_worker(tmp_path, address, "ada"):
+            await operator.see_end("lost")
+
+
+async def test_a_slot_that_a_thread_still_holds_is_shown_with_its_flow(tmp_path):
+    address = f"ipc://{tmp_path}/c.sock"
+    has_begun = threading.Event()
+    release = threading.Event()
+
+    @flow
+    def resize(size: int) -> None:
+        has_begun.set()
+        release.wait(120)
+
+    async with (
+        Coordinator(bind=address) as coordinator,
+        Worker(join=[address], flows=[resize], name="ada", max_concurrency=1) as worker,
+        watching({"coordinator": coordinator.system, "ada": worker.system}) as operator,
+    ):
+        job = await coordinator.submit(resize, 1)
+        await asyncio.to_thread(has_begun.wait)
+        await job.cancel()
+        await operator.page.get_by_role("link", name="Workers").click()
+        await operator.read("1 of 1 slot, 1 held by calls that were given up")
+        await operator.page.get_by_role("link", name="Flows").click()
+        await operator.read("1 of 1 slot in use, 1 by resize, 1 of them after a timeout")
+        release.set()
+        await operator.read("0 of 1 slot in use")
+
+
+async def test_a_call_appears_once_its_dashboard_responds_again(shop):
+    async with Engine(system=shop) as engine, watching(shop, expected="ERR_FAILED") as operator:
+        with suppress(ValueError):
+            await engine.execute(wait, -1)
+        await operator.follow("Flow wait: 1 of", "1 call since")
+        await operator.page.route("**/api/call?*", lambda route: route.abort())
+        await operator.page.click(".cause a")
+        await operator.read("The dashboard does not respond")
+        await operator.page.unroute("**/api/call?*")
+        await operator.read("Traceback")
+
+
+async def test_a_summary_counts_as_its_problems_and_a_share_is_not_rounded_to_all(shop):
+    async with Engine(system=shop) as engine, watching(shop) as operator:
+        await operator.page.get_by_role("link", name="Flows").click()
+        await operator.read("No calls yet")
+        calls = [engine.submit(wait, seconds) for seconds in [-1] * 399 + [0]]
+        calls += [engine.submit(flow(lambda: 1 / 0, name=f"f{number}")) for number in range(9)]
+        await asyncio.gather(*calls, return_exceptions=True)
+        await operator.notice(r"399 of 400 calls \(>99%\)")
+        await operator.notice("4 more problems")
+        await operator.page.get_by_role("heading", name="10 problems").wait_for()
 
 
 @pytest.mark.full

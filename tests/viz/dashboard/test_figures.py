@@ -8,12 +8,15 @@ import pytest
 from pydantic import BaseModel
 
 from holon_actors import Engine, Rejected, flow
+from holon_actors.distributed import Coordinator, Worker
 from holon_actors.durable import DurableEngine
+from holon_actors.runtime.monitoring import call_log
 from holon_actors.storage.addresses import store_at
 from holon_actors.util.error_texts import Frame, find_raising_frame, shorten_traceback
 from holon_actors.viz.dashboard import store_views
 from holon_actors.viz.dashboard.routes import OwnSystem, Shown
 from tests.durable.outage import until_count
+from tests.support.waiting import until
 from tests.viz.dashboard.test_calls import Page
 
 
@@ -54,6 +57,59 @@ async def test_failures_at_two_lines_are_two_causes_and_a_rejection_is_none(shop
     assert row["stats"]["failed"] - row["rejections"] == 41
 
 
+@pytest.mark.parametrize(("causes_max", "count"), [(100, 10), (10, 1)])
+async def test_many_causes_in_turn_keep_their_counts_or_say_so(
+    shop, monkeypatch, causes_max, count
+):
+    monkeypatch.setattr(call_log, "_CAUSES_MAX", causes_max)
+    errors = [type(f"Error{number}", (ValueError,), {}) for number in range(12)]
+
+    @flow
+    async def fail(number: int) -> None:
+        raise errors[number]
+
+    async with Engine(system=shop) as engine:
+        await call_all(engine, fail, [*range(12)] * 10)
+        causes = (await Page(shop=OwnSystem(shop)).get("flow", name="fail"))["causes"]
+    assert {(cause["count"], cause["is_exact"]) for cause in causes} == {(count, count == 10)}
+
+
+async def test_a_timeout_says_where_it_waited_and_is_among_the_slowest_calls(shop):
+    async def ask_bank() -> None:
+        await asyncio.Event().wait()
+
+    @flow
+    async def charge() -> None:
+        await ask_bank()
+
+    page = Page(shop=OwnSystem(shop))
+    async with Engine(system=shop) as engine:
+        await page.get("facts")
+        execution = engine.submit(charge, timeout=600)
+        await until(lambda: execution.stop is not None and execution.has_begun is not False)
+        await asyncio.sleep(0)
+        engine._workload.expired(execution)
+        assert not hasattr(execution.exception(), "__notes__")
+        call = await page.failure("charge")
+        (slowest,) = (await page.get("flow", name="charge"))["slow"]
+    assert call["raised"]["code"] == "await asyncio.Event().wait()"
+    assert "await ask_bank()" in call["traceback"]
+    assert slowest["error"].startswith("ExecutionTimeout")
+
+
+@pytest.mark.system
+async def test_a_worker_counts_its_items_and_not_their_batches(tmp_path):
+    address = f"ipc://{tmp_path}/c.sock"
+    double = flow(lambda number: 2 * number, name="double")
+    async with (
+        Coordinator(bind=address) as coordinator,
+        Worker(join=[address], flows=[double]) as worker,
+    ):
+        assert len([_ async for _ in coordinator.map(double, range(2_000))]) == 2_000
+        (row,) = (await Page(worker=OwnSystem(worker.system)).get("flows"))["engines"]
+    assert row["stats"]["succeeded"] == 2_000
+
+
 async def test_causes_count_within_the_window_and_an_ended_engine_is_named(shop):
     page = Page(shop=OwnSystem(shop))
     async with Engine(system=shop) as engine:
@@ -69,6 +125,7 @@ async def test_causes_count_within_the_window_and_an_ended_engine_is_named(shop)
     page.reader._found_at.clear()
     ended = await page.get("flow", name="parse")
     assert (ended["causes"], ended["figures"]["failed"], ended["has_ended_engine"]) == ([], 4, True)
+    assert ended["figures"]["is_partial"]
 
 
 async def test_a_flow_that_has_waited_for_a_slot_is_not_blamed(shop):
@@ -100,7 +157,7 @@ async def test_an_invalid_input_is_quoted_only_with_control_rights(store_url):
         for name in ("store/job", "store/jobs", "store/errors"):
             for may_control in (False, True):
                 _, data = await routes[name].serve({"id": "bad"}, b"", may_control=may_control)
-                assert "Field required" in str(data)
+                assert "FlowInputError" in str(data)
                 assert ("a secret" in str(data)) == may_control
 
 

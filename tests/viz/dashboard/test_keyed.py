@@ -37,7 +37,7 @@ async def test_only_a_system_with_keyed_actors_is_asked_for_a_survey(bank):
     bystander = CountingSource(bank.sim.node("bystander"))
     voter = CountingSource(bank.caller)
     keyed = watch(bystander, voter)
-    assert await keyed.read_facts() == {"keyed": None}
+    assert await keyed.read_facts() == {"keyed": None, "hosts_error": None}
 
     await bank.host(Account)
     await asyncio.sleep(5)

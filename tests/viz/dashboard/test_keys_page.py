@@ -177,10 +177,15 @@ async def test_each_problem_of_a_name_has_its_alert_and_a_good_day_has_none(dash
             "warn Room: a stored message has waited for 1m 30s",
         ),
     ]
-    many_names = [describe(f"Name{number}", has_lease=False) for number in range(50)]
+    many_names = [
+        describe(f"N{number}", has_lease=False, address=str(number)) for number in range(50)
+    ]
+    of_one_host = [describe(name) | {"takeovers": [{"age_s": 9, "address": "a"}]} for name in "AB"]
     async with opened() as page:
         await page.goto(dashboard.address)
         surveys = [[entry] for entry, _ in table]
         *alerts, of_many_names = await page.evaluate(ALERTS, [*surveys, many_names])
+        (merged,) = await page.evaluate(ALERTS, [of_one_host])
     assert alerts == [[] if title is None else [title] for _, title in table]
     assert len(of_many_names) == 3
+    assert merged == ["warn A, B: 1 host was taken over recently"]

@@ -1,16 +1,27 @@
 """What the views of a store show of an input, with control rights and without."""
 
+import asyncio
 import json
+import logging
 from contextlib import closing, suppress
+from dataclasses import asdict, field, make_dataclass
+from enum import Enum
+from typing import Annotated, Literal
 
 import pytest
-from pydantic import BaseModel, Field
+from holon_transports import CodecError
+from pydantic import BaseModel, Field, create_model
 
-from holon_actors import FlowInputError, flow
+from holon_actors import ActorSystem, FlowInputError, HolonError, StoredActor, flow, flows, handler
+from holon_actors.actors.admin import GetKeyed, GetSystemLog
 from holon_actors.durable import DurableEngine
+from holon_actors.flows.errors import FlowOutputError
+from holon_actors.persistence.errors import StateUnreadable
 from holon_actors.storage.addresses import store_at
 from holon_actors.viz.dashboard import store_views
-from holon_actors.viz.dashboard.routes import Shown
+from holon_actors.viz.dashboard.routes import OwnSystem, Shown
+from holon_actors.viz.dashboard.visitors import HIDDEN, VALUE_ERRORS, hide_values
+from tests.durable.kit import simulated
 
 pytestmark = pytest.mark.system
 
@@ -65,7 +76,101 @@ async def test_a_visitor_can_neither_read_nor_search_for_a_quoted_input(store, n
         assert "private" not in json.dumps(await read(store, view, may_control=False, id="job"))
     assert await search("priv", may_control=True) == ["job"]
     assert await search("priv", may_control=False) == []
-    assert await search("Valid Integer", may_control=False) == ["job"]
+    assert await search("Error", may_control=False) == ["job"]
+
+
+class Cat(BaseModel):
+    kind: Literal["cat"]
+
+
+class Dog(BaseModel):
+    kind: Literal["dog"]
+
+
+@flow
+async def pay_all(salaries: dict[str, int]) -> None: ...
+
+
+@flow
+async def adopt(pet: Annotated[Cat | Dog, Field(discriminator="kind")]) -> None: ...
+
+
+def deploy(*, is_new):
+    """Return code whose new version can read nothing that the old one has stored."""
+    number = int if is_new else str
+    approval = create_model("Approval", pin=(number, Field(repr=False)))
+    color = Enum("Color", ["red"] if is_new else ["red", "private"])
+    book = make_dataclass("Book", [("pages", dict[str, number], field(default_factory=dict))])
+
+    @flow(durable=True)
+    async def approve() -> None:
+        await flows.wait_for_event("approval", approval)
+        await flows.wait_for_event("go")
+
+    class Ledger(StoredActor[book]):
+        @handler
+        def write(self) -> None:
+            self.state.pages["private"] = "n/a"
+
+        @handler
+        def plan(self) -> None:
+            self.remind("paint", Ledger.paint(color.private), after=60)
+
+        @handler
+        def paint(self, shade: color) -> None: ...
+
+    return approve, approval, Ledger
+
+
+@simulated
+async def test_no_error_that_holon_makes_of_a_value_has_its_text_for_a_visitor(world):
+    store = world.sim.store()
+    approve, approval, ledger = deploy(is_new=False)
+    async with DurableEngine(store, [approve], entities=[ledger]) as engine:
+        await engine.submit(approve, id="paused")
+        await engine.send_event("paused", "approval", approval(pin="private"))
+        await engine.ref(ledger, "state").ask(ledger.write())
+        await engine.ref(ledger, "reminder").ask(ledger.plan())
+        await asyncio.sleep(5)
+    approve, _, ledger = deploy(is_new=True)
+    async with (
+        ActorSystem("new") as system,
+        DurableEngine(store, [approve, pay_all, adopt], entities=[ledger], system=system) as engine,
+    ):
+        source = OwnSystem(system)
+        await source.ask(GetSystemLog())
+        await engine.send_event("paused", "go")
+        await engine.submit("pay_all", {"private@example.com": "n/a"}, id="key")
+        await engine.submit("adopt", {"kind": "private"}, id="tag")
+        with suppress(HolonError):
+            await engine.ref(ledger, "state").ask(ledger.write())
+        await asyncio.sleep(70)
+        try:
+            raise CodecError("private")
+        except CodecError as error:
+            logging.getLogger("holon_actors").warning("it has failed: %s", error)
+        log = asdict(await source.ask(GetSystemLog()))
+        of_hosts = [log, await source.ask(GetKeyed("Ledger", "state"))]
+    assert all("private" in str(data) for data in of_hosts)
+    assert "private" not in str(hide_values(of_hosts))
+    assert "StateUnreadable" in str(hide_values(of_hosts))
+
+    queries = [("jobs", {}), ("errors", {}), ("entity", {"type": "Ledger", "key": "reminder"})]
+    queries += [("job", {"id": job_id}) for job_id in ("key", "tag")]
+    for view, query in queries:
+        for may_control in (True, False):
+            data = await read(store, view, may_control=may_control, **query)
+            assert ("private" in json.dumps(data)) == may_control, data
+    paused = (await read(store, "job", may_control=False, id="paused"))["job"]
+    assert (paused["reason"], paused["error"]) == ("codec", HIDDEN)
+    assert (await read(store, "jobs", may_control=False, error="pin"))["jobs"] == []
+
+
+def test_each_subclass_of_an_error_about_a_value_is_listed():
+    classes = [CodecError, FlowInputError, FlowOutputError, StateUnreadable]
+    for cls in classes:
+        classes += [sub for sub in cls.__subclasses__() if sub.__module__.startswith("holon_")]
+    assert {cls.__name__ for cls in classes} <= set(VALUE_ERRORS)
 
 
 @pytest.mark.parametrize("cents", [{"cents": 5}, {}])

@@ -1,9 +1,11 @@
 // Derives the alerts of one actor system from its news (see news.js), without touching the DOM.
 //
 // An *alert* describes a problem with `level` ("bad" or "warn"), `title` and `text`. It may have a
-// `stack`, and what a click on it opens: an `href`, or the `path` of an actor.
+// `stack`, and what a click on it opens: an `href`, or the `path` of an actor. One that sums up
+// several problems has their `count`.
 
 import { handlingAge, hasHolonClass, unreadAge } from "./actors.js";
+import { describeSlots } from "./flows.js";
 import { count, duration, errorIn, plural } from "./format.js";
 import { href } from "./router.js";
 
@@ -130,7 +132,7 @@ function alertsForRows(rows, level, problem, describe) {
     let text = classes.slice(0, SUMMARY_NAMES_MAX).join(", ");
     if (classes.length > SUMMARY_NAMES_MAX) text += ", ...";
     const title = `${plural(others.length, "more actor")} ${problem}`;
-    alerts.push({ level, title, text, href: sectionHref("actors") });
+    alerts.push({ level, title, text, href: sectionHref("actors"), count: others.length });
   }
   return alerts;
 }
@@ -206,7 +208,7 @@ function summarizeExcess(alerts, problem) {
   const title = `${qualifier}${plural(others.length, "more actor")} ${problem}`;
   const paths = others.slice(0, SUMMARY_NAMES_MAX).map((alert) => alert.path);
   const summary = { level: "warn", title, text: paths.join(", "), href: sectionHref("events") };
-  return [...alerts.slice(0, SHOWN_MAX), summary];
+  return [...alerts.slice(0, SHOWN_MAX), { ...summary, count: others.length }];
 }
 
 // Returns the tallies of one kind. The actor with the most events comes first.
@@ -218,15 +220,12 @@ function engineAlerts(engines) {
   return engines
     .map(({ found: engine }) => engine)
     .filter(isFull)
-    .map(({ name, stats, slots }) => {
-      const holders = slots?.holders.map(([flow, number]) => `${count(number)} by ${flow}`) ?? [];
-      return {
-        level: "warn",
-        title: `Engine ${name} is full: ${plural(stats.queued, "flow")} waiting`,
-        text: [`${stats.running} of ${stats.max_concurrency} slots in use`, ...holders].join(", "),
-        href: href(holders.length ? ["flows", slots.holders[0][0]] : ["flows"]),
-      };
-    });
+    .map(({ name, stats, slots }) => ({
+      level: "warn",
+      title: `Engine ${name} is full: ${plural(stats.queued, "flow")} waiting`,
+      text: describeSlots({ stats, slots }),
+      href: href(slots?.holders.length ? ["flows", slots.holders[0][0]] : ["flows"]),
+    }));
 }
 
 function isFull({ stats, slots }) {

@@ -51,10 +51,18 @@ export class Flows {
   }
 }
 
-export function engineLine({ name, stats, rejections }) {
+// Such as "2 of 2 slots in use, 2 by resize, 1 of them after a timeout or a cancellation".
+export function describeSlots({ stats: { running, abandoned, max_concurrency: size }, slots }) {
+  const parts = [`${count(running + abandoned)} of ${plural(size, "slot")} in use`];
+  for (const [flow, number] of slots?.holders ?? []) parts.push(`${count(number)} by ${flow}`);
+  if (abandoned) parts.push(`${count(abandoned)} of them after a timeout or a cancellation`);
+  return parts.join(", ");
+}
+
+export function engineLine({ name, stats, rejections, slots }) {
   const failed = stats.failed - (rejections ?? 0); // As in the charts, a rejection is no failure.
   const counts = [
-    `${stats.running} of ${plural(stats.max_concurrency, "slot")} in use`,
+    describeSlots({ stats, slots }),
     `${count(stats.queued)} waiting`,
     `${count(stats.succeeded)} done`,
   ];
@@ -66,7 +74,7 @@ export function engineLine({ name, stats, rejections }) {
   const meter = h("meter", {
     min: 0,
     max: stats.max_concurrency,
-    value: stats.running,
+    value: stats.running + stats.abandoned,
     "aria-label": `Slots of ${name} in use`,
   });
   return h("p", { class: "engine" }, h("b", {}, name), meter, counts.join(" · "));

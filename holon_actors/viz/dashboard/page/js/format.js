@@ -38,6 +38,7 @@ export function rate(perSecond) {
 // percent(0.05) is "5.0%". NaN, as from 0 failures in 0 calls, is "0%".
 export function percent(share) {
   if (share > 0 && share < 0.001) return "<0.1%";
+  if (share > 0.99 && share < 1) return ">99%";
   const decimals = share > 0 && share < 0.1 ? 1 : 0;
   return `${(100 * (share || 0)).toFixed(decimals)}%`;
 }
@@ -83,6 +84,12 @@ function twoDigits(number) {
 
 export function plural(number, one, many = `${one}s`) {
   return `${count(number)} ${number === 1 ? one : many}`;
+}
+
+// Joins the first few names, and counts the others.
+export function shortList(names) {
+  const shown = names.slice(0, 5).join(", ");
+  return names.length > 5 ? `${shown} and ${count(names.length - 5)} more` : shown;
 }
 
 export function shortened(text, lengthMax) {

@@ -11,7 +11,7 @@
 
 import { ActorDetail } from "./actor_detail.js";
 import { Actors } from "./actors.js";
-import { showAlerts } from "./alert_panel.js";
+import { countProblems, showAlerts } from "./alert_panel.js";
 import { worstFirst } from "./alerts.js";
 import { access, get, isFrozen, poll, toggleFrozen } from "./api.js";
 import { control } from "./control.js";
@@ -144,6 +144,10 @@ function staleAlert() {
 
 function findDoubt() {
   if (isFrozen()) return `Frozen at ${timeOfDay(freshAt)}`;
+  // Only the host itself can tell whether one with an address and without an engine still runs.
+  const hosts = facts.durable?.types?.flatMap((stored) => stored.hosts) ?? [];
+  const isUnchecked = hosts.some((host) => host.status === "listed" && host.address);
+  if (isUnchecked && !facts.keyed) return "The store shows no problem. Its hosts are not checked.";
   const hasNews = !facts.system || facts.hasActors !== undefined;
   return facts.complete && facts.calls?.complete && hasNews ? null : "Waiting for data";
 }
@@ -233,7 +237,7 @@ function updateAlertsAndHeader() {
   ]);
   showAlerts(find("attention"), find("findings"), alerts, selectActor, findDoubt());
   const title = parts.system ? `${parts.system.name} · Holon` : "Holon";
-  document.title = alerts.length ? `(${alerts.length}) ${title}` : title;
+  document.title = alerts.length ? `(${countProblems(alerts)}) ${title}` : title;
   updateHeader();
 }
 

@@ -3,7 +3,7 @@
 // The *trace* has a *span* for each node of the flow that ran. It is drawn as a waterfall: one bar
 // for each span, on a time axis that starts with the call.
 
-import { get } from "../api.js";
+import { get, poll } from "../api.js";
 import { control } from "../control.js";
 import { fill, h } from "../dom.js";
 import { dateTime, duration, frameLocation, nowSeconds } from "../format.js";
@@ -11,6 +11,7 @@ import { href } from "../router.js";
 import { tracebackPanel } from "../traceback.js";
 import { badge, block, link, panel, properties, quiet, showError } from "../widgets.js";
 
+const RETRY_S = 2;
 const SPANS_MAX = 200; // It must equal SPANS_MAX in node_timings.py.
 const QUEUED_SHARE_MIN = 0.02; // A smaller share of the call's time in the queue gets no bar.
 const AXIS_MIN_S = 1e-9; // It prevents a division by zero.
@@ -22,17 +23,15 @@ export function showCall(element, { flow, n, engine }, facts) {
   const body = h("div", { class: "stack" });
   const crumbs = [link("#/flows", "Flows"), " / ", link(href(["flows", flow]), flow)];
   element.append(h("h2", { class: "crumbs" }, crumbs, ` / call ${n}`), body);
-  get("call", { flow, n, engine }).then(
-    (call) =>
-      fill(
-        body,
-        summaryPanel(call, facts),
-        tracePanel(call),
-        tracebackPanel(call.traceback),
-        inputPanel(call),
-      ),
-    (error) => showError(body, error),
-  );
+  // A call does not change, so the polling ends with the first response.
+  async function load() {
+    const call = await get("call", { flow, n, engine });
+    stop();
+    const traceback = tracebackPanel(call.traceback);
+    fill(body, summaryPanel(call, facts), tracePanel(call), traceback, inputPanel(call));
+  }
+  const stop = poll(load, RETRY_S, (error) => showError(body, error));
+  return stop;
 }
 
 function summaryPanel(call, facts) {

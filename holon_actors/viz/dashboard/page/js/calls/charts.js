@@ -5,7 +5,7 @@
 // first. A *series* is one figure of the course, with null where it has no value.
 
 import { fill, h, svg } from "../dom.js";
-import { count, duration, nowSeconds, percent, rate, timeOfDay } from "../format.js";
+import { count, duration, nowSeconds, percent, plural, rate, timeOfDay } from "../format.js";
 import { href, navigate } from "../router.js";
 
 // The dimensions of a chart are in the units of its viewBox.
@@ -17,6 +17,12 @@ const DEFAULT_WINDOW = "300";
 
 export function latency(seconds) {
   return seconds === null ? "–" : duration(seconds);
+}
+
+// Such as "at least 12 calls since 09:41:07". See `describe_coverage` in call_reader.py.
+export function counted(text, { counted_s: seconds, is_partial: isPartial }) {
+  const since = seconds === null ? "" : ` since ${timeOfDay(nowSeconds() - seconds)}`;
+  return `${isPartial ? "at least " : ""}${text}${since}`;
 }
 
 export function windowSelect(segments, params) {
@@ -45,16 +51,17 @@ export function showCharts(container, figures, course) {
   const value = (text, className = "") => h("b", { class: className }, text);
   const note = (text) => h("span", { class: "quiet" }, text);
   const rejected = figures.rejected ? `, ${count(figures.rejected)} rejected` : "";
+  const calls = counted(plural(figures.calls, "call"), figures);
   const percentiles = ["p50", "p95", "p99"];
   fill(
     container,
     chart("Rate", course, { rate: seriesOf("rate") }, rate, [
       value(rate(figures.rate)),
-      note(`${count(figures.calls)} calls, ${count(figures.running)} in flight`),
+      note(`${calls}, ${count(figures.running)} in flight`),
     ]),
     chart("Errors", course, { errors: errorShares }, percent, [
       value(percent(figures.failed / figures.calls), figures.failed ? "bad" : ""),
-      note(`${count(figures.failed)} failed${rejected}`),
+      note(counted(`${count(figures.failed)} failed${rejected}`, figures)),
     ]),
     chart(
       "Latency",

@@ -8,7 +8,7 @@ import { graph } from "../flows.js";
 import { duration, frameLocation, nowSeconds, plural, timeOfDay } from "../format.js";
 import { href } from "../router.js";
 import { showTable } from "../tables.js";
-import { link, panel, quiet } from "../widgets.js";
+import { badge, link, panel, quiet } from "../widgets.js";
 import { errorLine, showCharts, windowSelect } from "./charts.js";
 
 const POLL_S = 2;
@@ -37,11 +37,10 @@ export function showFlow(element, params) {
 
   async function update() {
     const response = await get("flow", { name: flow, window: params.window });
-    const unknown = { message: "No flow with this name has had a call in the last ten minutes." };
-    error.show(response.is_known ? null : unknown);
+    error.show(response.is_known ? null : { message: explainNoCalls(response.figures) });
     showCharts(charts, response.figures, response.course);
     fill(causes, response.causes.map(causeElement), unlistedNote(response));
-    const columns = ["Duration", "Finished", "Trace"];
+    const columns = ["Duration", "Finished", "Outcome", "Trace"];
     if (response.slow.length) showTable(slow, "Slowest calls", columns, response.slow.map(slowRow));
     else fill(slow, quiet("None."));
     const hasSeveralNodes = response.graph?.nodes.length > 1;
@@ -51,15 +50,17 @@ export function showFlow(element, params) {
   return poll(update, POLL_S, error.show);
 }
 
+function explainNoCalls({ counted_s: seconds, is_partial: isPartial }) {
+  const time = seconds === null ? "in this time" : `since ${timeOfDay(nowSeconds() - seconds)}`;
+  const doubt = isPartial ? " A process that has ended may have had some." : "";
+  return `No flow with this name has had a call ${time}.${doubt}`;
+}
+
 // Accounts for the failures that the charts have, and the list of causes does not.
 function unlistedNote({ figures, causes, last_failure: last, ...engines }) {
   const unlisted = figures.failed - causes.reduce((sum, cause) => sum + cause.count, 0);
-  if (unlisted <= 0) {
-    const age = engines.engine_age_s;
-    const none = age === null ? "None." : `None since the start, ${duration(age)} ago.`;
-    return causes.length ? null : quiet(none);
-  }
-  const why = engines.has_ended_engine ? "as their process has ended" : "as they were not kept";
+  if (unlisted <= 0) return causes.length ? null : quiet("None is known.");
+  const why = engines.has_ended_engine ? "as their process has ended" : "as they have other causes";
   const where = last?.raised ? ` at ${frameLocation(last.raised)}` : "";
   const example = last && !causes.length ? ` The last was ${last.error}${where}.` : "";
   return quiet(`${plural(unlisted, "failure is", "failures are")} not listed, ${why}.${example}`);
@@ -76,7 +77,8 @@ function finishTime({ age_s: ageSeconds }) {
 function causeElement(cause, index) {
   const [first, ...others] = cause.calls;
   const { raised } = first;
-  const summary = `${plural(cause.count, "failure")}, the last at about ${finishTime(cause)}`;
+  const failures = `${cause.is_exact ? "" : "At least "}${plural(cause.count, "failure")}`;
+  const summary = `${failures}, the last at about ${finishTime(cause)}`;
   return h(
     "div",
     { class: "cause" },
@@ -99,6 +101,7 @@ function slowRow(call) {
   return [
     link(callHref(call), duration(call.took_s)),
     finishTime(call),
+    badge(call.error ? "failed" : "succeeded"),
     call.traced ? "yes" : "no",
   ];
 }

@@ -43,7 +43,7 @@ export function showFlows(element, params, facts) {
     if (q !== params.q) return; // The user has changed the filter during the request.
     error.show(null);
     showCharts(charts, response.figures, response.course);
-    const rows = response.flows.map((flow) => flowRow(flow, params));
+    const rows = response.flows.map((flow) => flowRow(flow, params, response.figures));
     const emptyText = q ? "No flow matches the filter." : "No calls yet.";
     if (rows.length) showTable(list, "Flows", COLUMNS, rows);
     else fill(list, quiet(emptyText));
@@ -59,14 +59,14 @@ export function showFlows(element, params, facts) {
   return poll(update, POLL_S, error.show);
 }
 
-function flowRow(flow, params) {
+function flowRow(flow, params, { is_partial: isPartial }) {
   const errors = `${count(flow.failed)} (${percent(flow.failed / flow.calls)})`;
   return [
     link(href(["flows", flow.name], { window: params.window }), flow.name),
     flow.failed ? h("span", { class: "tag bad" }, errors) : "0",
     rate(flow.rate),
     ...[flow.p50, flow.p95, flow.p99].map(latency),
-    count(flow.calls),
+    `${isPartial ? "at least " : ""}${count(flow.calls)}`,
     count(flow.running),
     sparkline(flow.course),
   ];

@@ -37,8 +37,9 @@ export function alerts({ calls }) {
   const shown = calls.alerts.slice(0, ALERTS_MAX).map(alertOf);
   const others = calls.alerts.slice(ALERTS_MAX).map(({ flow }) => flow);
   if (others.length) {
-    const summary = `${plural(calls.alert_count - ALERTS_MAX, "more problem")} of flows`;
-    shown.push({ level: "warn", title: summary, text: others.join(", "), href: "#/flows" });
+    const number = calls.alert_count - ALERTS_MAX;
+    const summary = { title: `${plural(number, "more problem")} of flows`, count: number };
+    shown.push({ ...summary, level: "warn", text: others.join(", "), href: "#/flows" });
   }
   return shown;
 }
@@ -60,7 +61,8 @@ function alertOf({ flow, kind, serious, calls, failed, minutes, failure, p95, be
     const text = `p95 is ${duration(p95)} in the last minute, and was ${duration(before)} before`;
     return { ...alert, title: `Flow ${flow} has become slow`, text };
   }
-  const share = `${count(failed)} of ${plural(calls, "call")} (${percent(failed / calls)})`;
+  const bound = rest.is_partial ? "at least " : "";
+  const share = `${bound}${count(failed)} of ${plural(calls, "call")} (${percent(failed / calls)})`;
   const time = minutes === 1 ? "minute" : `${minutes} minutes`;
   const where = failure?.raised ? ` at ${raisedAt(failure.raised)}` : "";
   const text = failure ? failure.error + where : "";

@@ -58,7 +58,8 @@ function failureAlerts({ failed = [], has_more_failed: hasMore }) {
   const summary = `${qualifier}${count(recent.length)} jobs failed recently`;
   const text = [...new Set(recent.map((job) => job.flow))].join(", ");
   const to = href(["jobs"], { status: "failed" });
-  return [...shown, { level: "warn", title: summary, text, href: to }];
+  const more = recent.length - ALERTS_MAX;
+  return [...shown, { level: "warn", title: summary, text, href: to, count: more }];
 }
 
 export function render(element, params) {

@@ -5,7 +5,7 @@
 
 import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
-import { count, plural } from "../format.js";
+import { count, plural, shortList } from "../format.js";
 import { href } from "../router.js";
 import { storeTable } from "../store/elements.js";
 import { showTable } from "../tables.js";
@@ -13,8 +13,8 @@ import { badge, link, pager, panel, properties, quiet, showError } from "../widg
 
 const POLL_S = 1.5;
 const PAGE_SIZE = 100;
-const SHOWN_MAX = 5; // A row of the list names so many flows, and an alert so many workers.
-const STATE_LEVELS = { ready: "good", draining: "warn", unresponsive: "bad" };
+const SHOWN_MAX = 5; // A row of the list names so many flows.
+const STATE_LEVELS = { ready: "good", draining: "warn", unresponsive: "bad", lost: "bad" };
 const COLUMNS = ["Worker", "State", "Labels", "Load", "Flows and code", "Release"];
 
 export const title = "Workers";
@@ -24,13 +24,17 @@ export function isAvailable(facts) {
   return Boolean(facts.cluster);
 }
 
-export function alerts({ cluster: { differences = [], unresponsive = [] } }) {
-  return [...unresponsiveAlerts(unresponsive), ...codeAlerts(differences)];
+export function alerts({ cluster: { differences = [], unresponsive = [], lost = [] } }) {
+  return [
+    ...workerAlerts(lost, "worker was lost recently", "workers were lost recently"),
+    ...workerAlerts(unresponsive, "worker does not respond", "workers do not respond"),
+    ...codeAlerts(differences),
+  ];
 }
 
-function unresponsiveAlerts(names) {
+function workerAlerts(names, ofOne, ofMany) {
   if (!names.length) return [];
-  const problem = `${plural(names.length, "worker does", "workers do")} not respond`;
+  const problem = plural(names.length, ofOne, ofMany);
   return [{ level: "warn", title: problem, text: shortList(names), href: href(["workers"]) }];
 }
 
@@ -72,8 +76,9 @@ function listPanel(workers, differences, page) {
     worker.release,
   ]);
   const body = h("div", { class: "cluster-workers" }, storeTable("List of workers", COLUMNS, rows));
-  const slots = workers.reduce((sum, worker) => sum + worker.slots, 0);
-  const total = quiet(`${plural(workers.length, "worker")}, ${plural(slots, "slot")}`);
+  const present = workers.filter((worker) => worker.state !== "lost");
+  const slots = present.reduce((sum, worker) => sum + worker.slots, 0);
+  const total = quiet(`${plural(present.length, "worker")}, ${plural(slots, "slot")}`);
   const pageHref = (number) => href(["workers"], { page: number });
   const previous = page > 1 ? pageHref(page - 1) : null;
   const next = page * PAGE_SIZE < workers.length ? pageHref(page + 1) : null;
@@ -126,10 +131,11 @@ function labelsOf({ labels }) {
   return labels.flatMap((label) => [h("span", { class: "tag" }, label), " "]);
 }
 
-function loadOf({ name, slots, batches }) {
-  const busy = Math.min(batches, slots);
+function loadOf({ name, slots, batches, blocked = 0 }) {
+  const busy = Math.min(batches + blocked, slots);
+  const held = blocked ? `, ${count(blocked)} held by calls that were given up` : "";
   const meter = h("progress", { max: slots || 1, value: busy, "aria-label": `Load of ${name}` });
-  return [meter, ` ${count(busy)} of ${plural(slots, "slot")}`];
+  return [meter, ` ${count(busy)} of ${plural(slots, "slot")}${held}`];
 }
 
 function nameOf({ name, version }) {
@@ -153,10 +159,4 @@ function warningOf({ name, version }, differences) {
     (difference) => difference.flow === name && difference.version === version,
   );
   return differs ? badge("code differs", "warn") : null;
-}
-
-function shortList(names) {
-  const shown = names.slice(0, SHOWN_MAX).join(", ");
-  const omitted = names.length - SHOWN_MAX;
-  return omitted > 0 ? `${shown} and ${count(omitted)} more` : shown;
 }

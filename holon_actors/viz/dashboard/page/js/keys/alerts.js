@@ -1,9 +1,10 @@
 // Derives the alerts of keyed actors (see ../alerts.js) from a survey of their cluster.
 //
-// Each problem has one alert for a name, which leads to the worst `key` if there is one.
+// A name that lacks a host is also known from the store.
 
-import { count, duration, escapeControls, plural } from "../format.js";
+import { duration, escapeControls, plural, shortList } from "../format.js";
 import { href } from "../router.js";
+import { hostName, isGone } from "./tables.js";
 
 const WAITING_S = 2; // An ask leaves at its timeout, so even in an outage no message may be old.
 const STUCK_S = 15; // A takeover after a crash is over before this time.
@@ -13,7 +14,8 @@ const OVERDUE_S = 30;
 const RECENT_S = 300; // An older fence, takeover or conflict causes no alert.
 const SHOWN_MAX = 3; // Further names with the same problem are summarized in one alert.
 
-// Each function returns the alert of one name, or null.
+// Each function gets one name of a survey, and returns null or a *finding*: an alert whose title
+// lacks the name. It may have the `key` that it leads to, or the `host` that it is about.
 const CHECKS = [
   fenced,
   takenOver,
@@ -28,23 +30,43 @@ const CHECKS = [
   unhandled,
 ];
 
-export function keyedAlerts({ keyed, store, system }) {
-  if (!keyed) return [];
-  const alerts = CHECKS.flatMap((check) => alertsOfNames(keyed.names, check));
-  // A store shows by itself whether work waits for a host.
-  const deserted = store ? [] : (keyed.deserted ?? []);
-  for (const name of deserted) {
-    const text = "Its stored messages and reminders wait until one starts.";
-    alerts.push({ level: "bad", title: `${name} has no host`, text, href: href(["keys", name]) });
+export function keyedAlerts(facts) {
+  const findings = CHECKS.map((check) => (facts.keyed?.names ?? []).flatMap(withName(check)));
+  return [...[deserted(facts), ...findings].flatMap(alertsOfNames), ...surveyAlerts(facts)];
+}
+
+// Returns the hosts that the store lists for a name. A killed or frozen one stays "listed" there,
+// so one that has not replied to the survey gets the status "no reply".
+export function listHosts({ hosts }, { keyed, hosts_error: hostsError }) {
+  const hasFailed = Boolean(keyed ? keyed.error : hostsError);
+  const isSilent = (host) => keyed?.silent.some(({ address }) => address === host.endpoint);
+  return hosts.map((host) => {
+    const isMissed = host.status === "listed" && (hasFailed || isSilent(host));
+    return isMissed ? { ...host, status: "no reply" } : host;
+  });
+}
+
+// Whether a name in the store has keys or messages, or has had a host, and now has none.
+export function lacksHost(stored, facts) {
+  const hosts = listHosts(stored, facts);
+  return stored.count + stored.waiting + hosts.length > 0 && hosts.every(isGone);
+}
+
+function deserted(facts) {
+  const { keyed, durable, store } = facts;
+  const types = (durable?.types ?? []).filter((stored) => lacksHost(stored, facts));
+  const names = store ? types.map(({ type }) => type) : (keyed?.deserted ?? []);
+  const text = "Asks fail, and stored messages and reminders wait, until one does.";
+  return names.map((name) => ({ name, level: "bad", title: "no host responds", text }));
+}
+
+function surveyAlerts({ keyed, system }) {
+  if (keyed?.error && system) {
+    return [{ level: "bad", title: "The keys cannot be surveyed", text: keyed.error }];
   }
-  if (keyed.error && system) {
-    alerts.push({ level: "bad", title: "The keys cannot be surveyed", text: keyed.error });
-  }
-  if (keyed.silent?.length) {
-    const title = `Keys may be missing, as ${listNodes(keyed.silent)} did not reply`;
-    alerts.push({ level: "warn", title, text: keyed.silent[0].reason, href: href(["keys"]) });
-  }
-  return alerts;
+  if (!keyed?.silent?.length) return [];
+  const title = `Keys may be missing, as ${listNodes(keyed.silent)} did not reply`;
+  return [{ level: "warn", title, text: keyed.silent[0].reason, href: href(["keys"]) }];
 }
 
 // Such as: a message of "ada" has failed 3 times. The page of a key passes no `key`.
@@ -58,71 +80,90 @@ function quoted(key) {
   return `"${escapeControls(key)}"`;
 }
 
-function alertsOfNames(names, check) {
-  const alerts = names.flatMap((entry) => {
-    const alert = check(entry);
-    if (!alert) return [];
-    return [{ ...alert, href: href(["keys", entry.name, ...(alert.key ? [alert.key] : [])]) }];
+function withName(check) {
+  return (entry) => {
+    const finding = check(entry);
+    return finding ? [{ ...finding, name: entry.name }] : [];
+  };
+}
+
+// The findings of several names make one alert if they have the same title and `host`, and no key.
+function alertsOfNames(findings) {
+  const groups = new Map();
+  for (const finding of findings) {
+    const id = JSON.stringify(finding.key ? finding : [finding.title, finding.host]);
+    groups.set(id, [...(groups.get(id) ?? []), finding]);
+  }
+  const alerts = [...groups.values()].map((group) => {
+    const [{ level, title, text, name, key }] = group;
+    const names = shortList(group.map((finding) => finding.name));
+    const to = href(key ? ["keys", name, key] : ["keys", name]);
+    return { level, title: `${names}: ${title}`, text, href: to };
   });
   if (alerts.length <= SHOWN_MAX) return alerts;
   const [{ level, title }, ...others] = alerts.slice(SHOWN_MAX - 1);
   const text = `The same holds for ${plural(others.length, "more name")}.`;
-  return [...alerts.slice(0, SHOWN_MAX - 1), { level, title, text, href: href(["keys"]) }];
+  const summary = { level, title, text, href: href(["keys"]), count: 1 + others.length };
+  return [...alerts.slice(0, SHOWN_MAX - 1), summary];
 }
 
-function fenced({ name, hosts }) {
+function fenced({ hosts }) {
   const recent = hosts.filter(({ fence }) => fence && fence.age_s < RECENT_S);
   if (!recent.length) return null;
-  const [{ node, fence }] = recent.sort((a, b) => a.fence.age_s - b.fence.age_s);
-  const killed = `${node} killed the actors of ${plural(fence.keys, "key")}`;
+  const [latest] = recent.sort((a, b) => a.fence.age_s - b.fence.age_s);
+  const { fence } = latest;
+  const killed = `${hostName(latest)} killed the actors of ${plural(fence.keys, "key")}`;
   return {
     level: "warn",
-    title: `${name}: ${plural(recent.length, "host was", "hosts were")} fenced recently`,
+    title: `${plural(recent.length, "host was", "hosts were")} fenced recently`,
     text: `${killed} ${duration(fence.age_s)} ago, because ${fence.reason}`,
+    host: latest.address,
   };
 }
 
-function takenOver({ name, takeovers = [] }) {
+function takenOver({ takeovers = [] }) {
   const recent = takeovers.filter((takeover) => takeover.age_s < RECENT_S);
   if (!recent.length) return null;
   const [latest] = recent;
   return {
     level: "warn",
-    title: `${name}: ${plural(recent.length, "host was", "hosts were")} taken over recently`,
-    text: `${latest.node} was removed ${duration(latest.age_s)} ago, because ${latest.reason}.`,
+    title: `${plural(recent.length, "host was", "hosts were")} taken over recently`,
+    text: `${hostName(latest)} was removed ${duration(latest.age_s)} ago, as ${latest.reason}.`,
+    host: latest.address,
   };
 }
 
-function withoutLease({ name, hosts }) {
+function withoutLease({ hosts }) {
   const lacking = hosts.filter((host) => host.has_lease === false);
   if (!lacking.length) return null;
   return {
     level: "bad",
-    title: `${name}: ${plural(lacking.length, "host has", "hosts have")} no lease`,
+    title: `${plural(lacking.length, "host has", "hosts have")} no lease`,
     text: explainMissingLease(lacking),
+    host: lacking[0].address,
   };
 }
 
 function explainMissingLease(hosts) {
-  const [{ node, stored }] = hosts;
+  const [{ stored }] = hosts;
   if (stored?.rivals.length) {
-    return `${node} takes no keys, as it cannot reach ${listNodes(stored.rivals)}.`;
+    return `${hostName(hosts[0])} takes no keys, as it cannot reach ${listNodes(stored.rivals)}.`;
   }
   const end = stored ? "the store replies" : "most voters reply";
   return `The keys of ${listNodes(hosts)} get no messages until ${end}.`;
 }
 
-function withoutStore({ name, hosts }) {
+function withoutStore({ hosts }) {
   const affected = hosts.filter(({ stored }) => stored?.problem);
   if (!affected.length) return null;
   return {
     level: "bad",
-    title: `${name}: ${plural(affected.length, "host")} cannot use the store`,
-    text: `On ${affected[0].node}, ${affected[0].stored.problem}`,
+    title: `${plural(affected.length, "host")} cannot use the store`,
+    text: `On ${hostName(affected[0])}, ${affected[0].stored.problem}`,
   };
 }
 
-function failing({ name, hosts }) {
+function failing({ hosts }) {
   const failures = hosts.flatMap((host) => host.failures ?? []);
   const [worst] = failures.sort((a, b) => b.attempts - a.attempts);
   if (!worst) return null;
@@ -130,77 +171,77 @@ function failing({ name, hosts }) {
   const others = otherCount ? `, and at least ${plural(otherCount, "more key")} too` : "";
   return {
     level: worst.kind === "start" ? "bad" : "warn",
-    title: `${name}: ${describeFailure(worst)}${others}`,
+    title: `${describeFailure(worst)}${others}`,
     text: worst.error,
     key: worst.key,
   };
 }
 
-function stuck({ name, hosts }) {
-  const handlers = hosts.flatMap(({ node, slow_handlers: slow = [] }) =>
-    slow.map((handler) => ({ ...handler, node })),
+function stuck({ hosts }) {
+  const handlers = hosts.flatMap((host) =>
+    (host.slow_handlers ?? []).map((handler) => ({ ...handler, host })),
   );
   const [oldest] = handlers.sort((a, b) => b.age_s - a.age_s);
   if (!oldest || oldest.age_s <= HANDLING_S) return null;
   return {
     level: "bad",
-    title: `${name}: a key has been handling one message for ${duration(oldest.age_s)}`,
-    text: `The other messages of ${oldest.key} wait on ${oldest.node}.`,
+    title: `a key has been handling one message for ${duration(oldest.age_s)}`,
+    text: `The other messages of ${oldest.key} wait on ${hostName(oldest.host)}.`,
     key: oldest.key,
   };
 }
 
-function waiting({ name, waiting: waits }) {
+function waiting({ waiting: waits }) {
   const late = waits.filter((wait) => wait.age_s > WAITING_S).sort((a, b) => b.age_s - a.age_s);
   if (!late.length) return null;
   const messages = plural(sum(late.map((wait) => wait.messages)), "message");
   return {
     level: late[0].age_s > STUCK_S ? "bad" : "warn",
-    title: `${name}: ${messages} waiting, for up to ${duration(late[0].age_s)}`,
-    text: `On ${late[0].node}: ${late[0].reason}`,
+    title: `${messages} waiting, for up to ${duration(late[0].age_s)}`,
+    text: `On ${hostName(late[0])}: ${late[0].reason}`,
   };
 }
 
-function unsaved({ name, hosts }) {
+function unsaved({ hosts }) {
   const ageOf = ({ stored }) => stored?.slow_writes[0]?.age_s ?? 0;
   const late = hosts.filter((host) => ageOf(host) > UNSAVED_S);
   if (!late.length) return null;
   const keys = plural(sum(late.map(({ stored }) => stored.unsaved)), "key");
   return {
     level: "bad",
-    title: `${name}: ${keys} unsaved, for up to ${duration(Math.max(...late.map(ageOf)))}`,
+    title: `${keys} unsaved, for up to ${duration(Math.max(...late.map(ageOf)))}`,
     text: `The writes of ${listNodes(late)} wait for the store or the lease.`,
     key: late[0].stored.slow_writes[0].key,
   };
 }
 
-function conflicting({ name, hosts }) {
+function conflicting({ hosts }) {
   const recent = hosts.filter(({ stored }) => (stored?.conflict_age_s ?? Infinity) < RECENT_S);
   if (!recent.length) return null;
   return {
     level: "warn",
-    title: `${name}: writes have conflicted recently`,
+    title: "writes have conflicted recently",
     text: `Keys on ${listNodes(recent)} dropped unsaved changes, as another writer came first.`,
   };
 }
 
-function overdue({ name, hosts }) {
+function overdue({ hosts }) {
   const stored = findLatest(hosts, "reminder_delay_s", "reminder_key");
   if (!stored) return null;
   return {
     level: "warn",
-    title: `${name}: reminders are overdue by up to ${duration(stored.reminder_delay_s)}`,
+    title: `reminders are overdue by up to ${duration(stored.reminder_delay_s)}`,
     text: explainDelay(stored.reminder_key),
     key: stored.reminder_key,
   };
 }
 
-function unhandled({ name, hosts }) {
+function unhandled({ hosts }) {
   const stored = findLatest(hosts, "message_age_s", "message_key");
   if (!stored) return null;
   return {
     level: "warn",
-    title: `${name}: a stored message has waited for ${duration(stored.message_age_s)}`,
+    title: `a stored message has waited for ${duration(stored.message_age_s)}`,
     text: explainDelay(stored.message_key),
     key: stored.message_key,
   };
@@ -218,9 +259,7 @@ function explainDelay(key) {
 }
 
 function listNodes(hosts) {
-  const nodes = hosts.slice(0, SHOWN_MAX).map((host) => host.node);
-  const omitted = hosts.length - nodes.length;
-  return omitted ? `${nodes.join(", ")} and ${count(omitted)} more` : nodes.join(", ");
+  return shortList(hosts.map(hostName));
 }
 
 function sum(numbers) {

@@ -21,7 +21,7 @@ import { badge, block, link, pager, panel, properties, quiet, relativeTime } fro
 import { describeFailure } from "./alerts.js";
 import { Entries } from "./entries.js";
 import { followSurvey, lookUpForm, silentNotes, unknownNameNote } from "./survey.js";
-import { nodeText, section, waitsTable } from "./tables.js";
+import { hostName, section, waitsTable } from "./tables.js";
 
 export function renderKey(element, params, facts) {
   const { name, key, after } = params;
@@ -60,7 +60,7 @@ export function renderKey(element, params, facts) {
 function keyFacts(stored, survey) {
   const report = survey?.key;
   return [
-    ["Host", report?.host ? nodeText(report.host) : null],
+    ["Host", report?.host ? hostName(report.host) : null],
     ["Actor", report ? explainMissingActor(survey) : null],
     ["A new message would wait, as", report?.waiting.length ? null : report?.reason],
     ["Stored messages that wait", stored?.waiting ? count(stored.waiting) : null],
@@ -112,7 +112,7 @@ function activity(survey) {
       ["Path", h("code", {}, actor.path)],
       ["Move", actor.is_moving ? "The key moves once this actor has stopped." : null],
     ];
-    return section(`Actor on ${actor.node}`, properties(pairs));
+    return section(`Actor on ${hostName(actor)}`, properties(pairs));
   });
   return [...details, ...section("Messages on their way", waitsTable(name, waiting))];
 }

@@ -5,7 +5,7 @@ import { get, poll } from "../api.js";
 import { h } from "../dom.js";
 import { href, navigate } from "../router.js";
 import { panel, quiet } from "../widgets.js";
-import { nodeText } from "./tables.js";
+import { hostName } from "./tables.js";
 
 const POLL_S = 2;
 const KEY_LENGTH_MAX = 512;
@@ -25,7 +25,7 @@ export function followSurvey(route, query, show) {
 
 export function silentNotes({ silent }) {
   if (!silent.length) return null;
-  const notes = silent.map((member) => quiet(nodeText(member), ` is missing, as ${member.reason}`));
+  const notes = silent.map((member) => quiet(hostName(member), ` is missing, as ${member.reason}`));
   return panel("Nodes that have not replied", null, notes);
 }
 

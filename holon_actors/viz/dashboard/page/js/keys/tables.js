@@ -8,6 +8,8 @@ import { entityLink, storeTable } from "../store/elements.js";
 import { numeric } from "../tables.js";
 import { badge, quiet } from "../widgets.js";
 
+// A host without `bind` has this socket file (see `socket_endpoint` in keyed/socket_file.py).
+const PRIVATE_SOCKET = /^ipc:.*\/(\d+)-[\da-f]{8}\.\w+$/;
 const HOST_COLUMNS = ["Host", "Lease", ...["Actors", "Shards", "Moving", "Clients"].map(numeric)];
 const STORED_COLUMNS = [
   "Unsaved keys",
@@ -21,8 +23,16 @@ function keyLink(name, key) {
   return entityLink(name, key, key);
 }
 
-export function nodeText({ node, address }) {
-  return h("span", {}, node, " ", h("span", { class: "quiet" }, address));
+// All hosts that run one program may have the same name, so their addresses tell them apart.
+export function hostName({ node, address }) {
+  const pid = address?.match(PRIVATE_SOCKET)?.[1];
+  if (pid) return `${node} (pid ${pid})`;
+  return address ? `${node} at ${address.replace("tcp://", "")}` : node;
+}
+
+// Whether a host that the store lists has ended, as far as the dashboard can tell.
+export function isGone({ status }) {
+  return status === "expired" || status === "no reply";
 }
 
 // Returns the hosts of a name, and a table for each kind of delay that it has.
@@ -44,10 +54,10 @@ export function section(title, table) {
 }
 
 // The hosts that the store lists, for a name of which no survey knows any.
-export function listedHostsTable({ type, hosts }) {
+export function listedHostsTable(type, hosts) {
   const rows = hosts.map((host) => [
-    nodeText({ node: host.engine ?? host.system, address: host.address }),
-    badge(host.status, host.status === "expired" ? "bad" : ""),
+    hostName({ node: host.engine ?? host.system, address: host.endpoint }),
+    badge(host.status, isGone(host) ? "bad" : ""),
   ]);
   return storeTable(`Hosts of ${type}`, ["Host", "Status"], rows, "The store lists no host.");
 }
@@ -56,7 +66,7 @@ function hostsTable({ name, hosts }) {
   const isStored = hosts.some((host) => host.stored);
   const rows = hosts.map((host) => {
     const counts = [host.actors, host.shards, host.moving, host.clients].map(countOrBlank);
-    const cells = [nodeText(host), leaseBadge(host), ...counts];
+    const cells = [hostName(host), leaseBadge(host), ...counts];
     return isStored ? [...cells, ...storedCells(host.stored)] : cells;
   });
   const columns = isStored ? [...HOST_COLUMNS, ...STORED_COLUMNS] : HOST_COLUMNS;
@@ -64,7 +74,7 @@ function hostsTable({ name, hosts }) {
 }
 
 function countOrBlank(number) {
-  return number === null ? null : count(number);
+  return (number ?? null) === null ? null : count(number);
 }
 
 function leaseBadge(host) {
@@ -90,21 +100,22 @@ function delayOrBlank(seconds) {
 
 function fenceNotes({ hosts }) {
   const fencedHosts = hosts.filter((host) => host.fence);
-  return fencedHosts.map(({ node, fence }) => {
-    const killed = `killed the actors of ${plural(fence.keys, "key")}`;
-    return quiet(`${duration(fence.age_s)} ago, ${node} ${killed}, because ${fence.reason}.`);
+  return fencedHosts.map((host) => {
+    const { age_s: ageSeconds, keys, reason } = host.fence;
+    const killed = `killed the actors of ${plural(keys, "key")}`;
+    return quiet(`${duration(ageSeconds)} ago, ${hostName(host)} ${killed}, because ${reason}.`);
   });
 }
 
 function troubleNotes({ hosts }) {
   const suspects = hosts.filter((host) => host.trouble);
-  return suspects.map((host) => quiet(nodeText(host), ` is suspected, because ${host.trouble}.`));
+  return suspects.map((host) => quiet(hostName(host), ` is suspected, because ${host.trouble}.`));
 }
 
 function failuresTable({ name, hosts }) {
-  const rows = hosts.flatMap(({ node, failures = [] }) =>
-    failures.map(({ key, kind, attempts, error }) => {
-      return [keyLink(name, key), node, kind, count(attempts), escapeControls(error)];
+  const rows = hosts.flatMap((host) =>
+    (host.failures ?? []).map(({ key, kind, attempts, error }) => {
+      return [keyLink(name, key), hostName(host), kind, count(attempts), escapeControls(error)];
     }),
   );
   const columns = ["Key", "Host", "Failed", numeric("Attempts"), "Error"];
@@ -113,7 +124,7 @@ function failuresTable({ name, hosts }) {
 
 function takeoversTable({ name, takeovers = [] }) {
   const rows = takeovers.map((takeover) => [
-    nodeText(takeover),
+    hostName(takeover),
     `${duration(takeover.age_s)} ago`,
     takeover.reason,
   ]);
@@ -124,7 +135,7 @@ function takeoversTable({ name, takeovers = [] }) {
 export function waitsTable(name, waits) {
   if (!waits.length) return null;
   const rows = waits.map((wait) => [
-    nodeText(wait),
+    hostName(wait),
     count(wait.messages),
     duration(wait.age_s),
     wait.reason,
@@ -134,12 +145,12 @@ export function waitsTable(name, waits) {
 }
 
 function unsavedTable({ name, hosts }) {
-  const rows = hosts.flatMap(({ node, stored, has_lease: hasLease }) =>
-    (stored?.slow_writes ?? []).map((write) => [
+  const rows = hosts.flatMap((host) =>
+    (host.stored?.slow_writes ?? []).map((write) => [
       keyLink(name, write.key),
-      node,
+      hostName(host),
       duration(write.age_s),
-      stored.problem ?? (hasLease ? "the store has not responded" : "its host has no lease"),
+      host.stored.problem ?? (host.has_lease ? "the store has not responded" : "it has no lease"),
     ]),
   );
   const columns = ["Key", "Host", numeric("Unsaved for"), "Cause"];
@@ -149,7 +160,7 @@ function unsavedTable({ name, hosts }) {
 function slowTable({ name, slow }) {
   const rows = slow.map((actor) => [
     keyLink(name, actor.key),
-    actor.node,
+    hostName(actor),
     count(actor.unread),
     actor.doing,
   ]);
@@ -160,7 +171,7 @@ function slowTable({ name, slow }) {
 export function busiestTable({ name, busiest }) {
   const rows = busiest.map((actor) => [
     keyLink(name, actor.key),
-    actor.node,
+    hostName(actor),
     rate(actor.rate),
     count(actor.unread),
     count(actor.handled),

@@ -11,7 +11,7 @@ import { atLeast, entityLink, searchField, selectField, storeTable } from "../st
 import { patch, PolledRegion } from "../store/polled_region.js";
 import { numeric } from "../tables.js";
 import { link, pager, panel, properties, quiet, relativeTime } from "../widgets.js";
-import { keyedAlerts } from "./alerts.js";
+import { keyedAlerts, lacksHost, listHosts } from "./alerts.js";
 import { renderKey } from "./key.js";
 import { followSurvey, lookUpForm, silentNotes, unknownNameNote } from "./survey.js";
 import { busiestTable, listedHostsTable, nameTables } from "./tables.js";
@@ -52,7 +52,8 @@ function renderNames(element, params, facts) {
 }
 
 // What the facts have about a name: its figures in the store, and its hosts with their problems.
-function namePanel(heading, name, { keyed, durable }) {
+function namePanel(heading, name, facts) {
+  const { keyed, durable } = facts;
   const entry = keyed?.names.find((candidate) => candidate.name === name);
   const stored = durable?.types?.find(({ type }) => type === name);
   const parts = [];
@@ -63,11 +64,20 @@ function namePanel(heading, name, { keyed, durable }) {
     ];
     parts.push(properties(figures));
   }
-  if (entry) parts.push(...nameTables(entry));
-  else parts.push(stored ? listedHostsTable(stored) : unknownNameNote(keyed ?? NO_SURVEY));
+  // A survey takes some seconds to notice that the host which it asks has ended.
+  const isOfStore = entry?.hosts.some((host) => host.stored?.store === durable?.identity);
+  const isOutdated = stored && isOfStore && lacksHost(stored, facts);
+  if (entry && !isOutdated) parts.push(...nameTables(entry));
+  else if (stored) parts.push(listedHostsTable(name, listHosts(stored, facts)), errorNote(facts));
+  else parts.push(unknownNameNote(keyed ?? NO_SURVEY));
   const element = panel(heading, lookUpForm(name), ...parts);
   element.classList.add("key-name");
   return element;
+}
+
+function errorNote({ keyed, hosts_error: hostsError }) {
+  const error = keyed ? keyed.error : hostsError;
+  return error ? quiet(error) : null;
 }
 
 function renderName(element, params, facts) {

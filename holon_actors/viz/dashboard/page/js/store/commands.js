@@ -59,10 +59,10 @@ export class Commands {
     return control.allowed ? button(verb, flow, change) : null;
   }
 
-  replayButton({ id, kind, type, key }) {
+  replayButton({ id, kind, type, key, is_erased: isErased }) {
     const subject = `the ${kind} of ${type} ${key}`;
     const replay = () => this.confirmAndSend("Replay", subject, REPLAY, { do: "replay", id });
-    return control.allowed ? button("Replay", id, replay) : null;
+    return isErased ? null : button("Replay", id, replay);
   }
 
   deleteButton({ id, kind, type, key }) {

@@ -31,8 +31,9 @@ function content({ letters: deadLetters, next }, after, commands) {
   const firstPage = after ? pageHref({}) : null;
   const nextPage = next ? pageHref({ after: next }) : null;
   const emptyText = after ? "There are no more dead letters." : "There are no dead letters.";
-  const canReplayAll = control.allowed && deadLetters.length > 1;
-  const replayAll = canReplayAll ? commands.replayAllButton(deadLetters) : null;
+  const replayable = deadLetters.filter((deadLetter) => !deadLetter.is_erased);
+  const canReplayAll = control.allowed && replayable.length > 1;
+  const replayAll = canReplayAll ? commands.replayAllButton(replayable) : null;
   return [
     h("div", { class: "store-buttons" }, replayAll),
     storeTable(title, columns, rows, emptyText),
