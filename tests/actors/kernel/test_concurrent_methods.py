@@ -175,16 +175,18 @@ async def test_the_messages_of_a_call_stay_in_its_own_trace(place, scene):
     assert sorted(Counter(span.trace_id for span in spans).values()) == [4, 4, 4]
 
 
-@pytest.mark.parametrize("dispatcher", ["loop", Remote("sim://host")])
-def test_a_snapshot_shows_the_oldest_call(dispatcher):
+@pytest.mark.parametrize(
+    ("dispatcher", "count"), [("loop", 2), ("loop", 20), (Remote("sim://host"), 2)]
+)
+def test_a_snapshot_shows_the_oldest_call(dispatcher, count):
     async def scenario(sim):
         app = sim.node("app")
         sim.node("host")
         silent = app.spawn(Scripted, lambda me, *_: me.defer_reply())
         courier = app.spawn(Courier, silent, dispatcher=dispatcher)
-        for _ in range(2):
+        for _ in range(count):
             courier.tell(Courier.deliver("slow"))
-            await asyncio.sleep(5)
+            await asyncio.sleep(10 / count)
         (row,) = [row for row in app.snapshot() if row.path == courier.path]
         assert (row.current_message, round(row.current_age)) == ("Clerk.deliver", 10)
         courier.kill()
