@@ -26,7 +26,6 @@ from operator import attrgetter
 from traceback import TracebackException, walk_tb
 from typing import TYPE_CHECKING, Any, Self
 
-from holon_actors.actors.admin.stacks import format_waits
 from holon_actors.flows.errors import failure_path
 from holon_actors.flows.inputs import NO_INPUT, CallArguments, ExternalInput
 from holon_actors.flows.signatures.schema import masked_input, masked_items
@@ -40,6 +39,7 @@ from holon_actors.util.error_texts import (
     shorten,
     shorten_traceback,
 )
+from holon_actors.util.user_errors import add_note
 from holon_actors.util.values.hidden_fields import shown_fields
 from holon_actors.util.values.secret_errors import without_secrets
 
@@ -403,8 +403,10 @@ class CallLog:
         """
         task = getattr(execution.stop, "__self__", None)  # The `cancel` of a task stops such a run.
         if isinstance(task, asyncio.Task):
+            from holon_actors.actors.admin.stacks import format_waits  # noqa: PLC0415  # for a fast start
+
             error = copy(error)
-            error.add_note(f"The flow waited at:\n{format_waits(task)}")
+            add_note(error, f"The flow waited at:\n{format_waits(task)}")
         self.failed(execution, error)
 
     def _add_batch(self, name: str, took_s: float, inputs: Any, batch: BatchResult) -> None:

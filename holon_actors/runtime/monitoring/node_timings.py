@@ -89,6 +89,12 @@ class NodeTimings(Trace):
         if self._has_capacity(span):
             self._spans.append(span)
 
+    def _note_rejection(self, path: str) -> None:
+        timing = self._timing(path)
+        if timing is not None:
+            with self._lock:
+                timing.failed -= 1
+
     def _has_capacity(self, span: Span) -> bool:
         """Return whether the span can be kept. Outermost and failed spans get extra room."""
         is_notable = span.parent is None or span.status == "failed"

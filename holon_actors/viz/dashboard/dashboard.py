@@ -62,10 +62,10 @@ class Dashboard(Lifecycle):
 
     - A server, consumer or worker counts calls from its start. Any other `Engine` counts from its
       first failure, or from when a page is opened.
-    - Each engine keeps up to 200 flows in memory. For each flow, it keeps 10 calls for each of the
-      last 10 causes of failure, and the slowest calls of each minute. Up to 20 calls a second of
-      each flow are traced, with their first 200 spans: while a page is open, and for a minute after
-      a served flow has failed. Other calls have a traceback and a total time only.
+    - Each engine keeps up to 200 flows in memory. For each flow, it counts 100 causes of failure,
+      and keeps 10 calls for each of the last 10, and the slowest calls of each minute. Up to 20
+      calls a second of each flow are traced, with their first 200 spans: while a page is open, and
+      for a minute after a served flow has failed. Other calls have a traceback and a total time.
     - Records and items that run as one batch each count with the batch's mean time.
     - It shows 4,000 characters of an input, and 2,000 of each value of a job's output.
     - Besides a coordinator's submitted jobs, it lists the last 100 failed and 100 other ones.

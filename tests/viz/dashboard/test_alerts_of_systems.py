@@ -280,7 +280,7 @@ async def test_a_job_whose_workers_are_killed_has_an_alert_until_another_one_joi
         await operator.read("report")
         await operator.page.get_by_text("Nothing needs attention").wait_for()
         ada.kill()
-        await operator.follow("1 job has no worker", "No worker is connected")
+        await operator.follow("1 job has no worker", "0 workers, 0 slots")
         async with running_worker(tmp_path, address, "bob"):
             await operator.see_end("no worker")
             await job.cancel()

@@ -10,6 +10,7 @@ from pydantic import BaseModel
 from holon_actors import Engine, Rejected, flow
 from holon_actors.distributed import Coordinator, Worker
 from holon_actors.durable import DurableEngine
+from holon_actors.flows.combinators.keep_going import keep_going
 from holon_actors.runtime.monitoring import call_log
 from holon_actors.storage.addresses import store_at
 from holon_actors.util.error_texts import Frame, find_raising_frame, shorten_traceback
@@ -57,6 +58,16 @@ async def test_failures_at_two_lines_are_two_causes_and_a_rejection_is_none(shop
     assert row["stats"]["failed"] - row["rejections"] == 41
 
 
+async def test_the_graph_of_a_flow_counts_no_rejection_as_a_failure(shop):
+    page = Page(shop=OwnSystem(shop))
+    async with Engine(system=shop) as engine:
+        await page.get("facts")
+        await call_all(engine, in_place, ["head", "refused", "refused"])
+        page.reader._found_at.clear()
+        (node,) = (await page.get("flow", name="parse"))["graph"]["nodes"]
+    assert (node["timing"]["runs"], node["timing"]["failed"]) == (3, 1)
+
+
 @pytest.mark.parametrize(("causes_max", "count"), [(100, 10), (10, 1)])
 async def test_many_causes_in_turn_keep_their_counts_or_say_so(
     shop, monkeypatch, causes_max, count
@@ -98,16 +109,18 @@ async def test_a_timeout_says_where_it_waited_and_is_among_the_slowest_calls(sho
 
 
 @pytest.mark.system
-async def test_a_worker_counts_its_items_and_not_their_batches(tmp_path):
+@pytest.mark.parametrize("wrap", [lambda called: called, keep_going])
+async def test_a_worker_counts_the_items_of_a_flow_and_not_their_batches(tmp_path, wrap):
     address = f"ipc://{tmp_path}/c.sock"
     double = flow(lambda number: 2 * number, name="double")
     async with (
         Coordinator(bind=address) as coordinator,
         Worker(join=[address], flows=[double]) as worker,
     ):
-        assert len([_ async for _ in coordinator.map(double, range(2_000))]) == 2_000
-        (row,) = (await Page(worker=OwnSystem(worker.system)).get("flows"))["engines"]
-    assert row["stats"]["succeeded"] == 2_000
+        assert len([_ async for _ in coordinator.map(wrap(double), range(2_000))]) == 2_000
+        shown = await Page(worker=OwnSystem(worker.system)).get("flows")
+    assert [row["stats"]["succeeded"] for row in shown["engines"]] == [2_000]
+    assert [(row["name"], row["calls"]) for row in shown["flows"]] == [("double", 2_000)]
 
 
 async def test_causes_count_within_the_window_and_an_ended_engine_is_named(shop):

@@ -214,7 +214,7 @@ async def test_an_operator_filters_jobs_and_resumes_or_cancels_a_selection(tmp_p
         await page.get_by_label("Select w0").wait_for(state="detached")
         assert not await checked.count()
         await press(page, "Cancel all matching")
-        await confirm(page, "Cancel")  # the button that closes the dialog
+        await confirm(page, "Go back")
         assert await engine.count(status="cancelled") == 0
         await press(page, "Cancel all matching")
         await page.get_by_role("dialog").get_by_text('the key "bob"').wait_for()
