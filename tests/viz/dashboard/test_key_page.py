@@ -1,6 +1,7 @@
 """The page of one key in a real browser, with a host and without one."""
 
 from holon_actors import ActorSystem
+from holon_actors.persistence.rows import key_buffer
 from tests.viz.dashboard.halls import JAMMED, open_theatre
 from tests.viz.dashboard.test_keys_page import check_page
 from tests.viz.dashboard.test_page import pytestmark
@@ -35,7 +36,8 @@ async def test_the_store_alone_has_all_of_a_key_and_finds_any_entry(store_url):
         await operator.read("tickets-main")
 
 
-async def test_the_alert_of_a_failing_message_leads_to_it_and_its_sender(store_url):
+async def test_the_alert_of_a_failing_message_leads_to_it_and_its_sender(store_url, monkeypatch):
+    monkeypatch.setattr(key_buffer, "RETRY_DELAYS_S", (1.0,) * 100)
     async with ActorSystem("host", heartbeat=1, slow_handler=600) as host:
         await open_theatre(host, store_url, 1)
         async with watching(host, store=store_url) as operator:
