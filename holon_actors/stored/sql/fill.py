@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
 
 from holon_actors.errors import RowRefused
 from holon_actors.persistence.connection import StoreConnection
@@ -19,6 +20,8 @@ from holon_actors.stored.sql.stored_rows import StoredRow, StoredRows
 
 _FAILED_MAX = 100  # A fill goes no further while it has so many keys to visit again.
 _RETRY_S = 1.0
+
+StartTask = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 
 _logger = logging.getLogger("holon_actors.durable")
 
@@ -35,14 +38,26 @@ class Fill:
         progress: Progress,
     ) -> None:
         self.progress = progress
-        self.layout = layout
-        self.permit = permit
+        self._layout = layout
+        self._permit = permit
         self._stored_rows = stored_rows
         self._writer = writer
         self._logged_keys: set[str] = set()
 
-    async def run(self, on_end: Callable[[], None]) -> None:
-        """Return once all keys have their rows."""
+    def start(self, start_task: StartTask, on_end: Callable[[], None]) -> None:
+        """Begin the visits. `on_end` is called once all keys have their rows."""
+        self._task = start_task(self._run(on_end))
+
+    def stop(self) -> None:
+        """Visit no further keys."""
+        self._task.cancel()
+
+    def is_working_on(self, layout: Layout, permit: bytes) -> bool:
+        """Return whether these are the visits of some fill and host, and have not failed."""
+        has_failed = self._task.done() and not self.progress.is_over
+        return (layout, permit) == (self._layout, self._permit) and not has_failed
+
+    async def _run(self, on_end: Callable[[], None]) -> None:
         async for heads in self._stored_rows.read_pages(self.progress.after):
             await self._visit_failed(_FAILED_MAX)
             failed = await self._visit(heads)
@@ -87,14 +102,14 @@ class Fill:
     def _make_write(self, row: StoredRow) -> Write:
         head = row.head
         stamp = entity_layouts.make_command_version(head.stamp, self._writer.new_row_version())
-        table_row = TableRow(self.layout, row.key, row.values)
-        return Write(head.key, head.stamp, stamp, head.value, permit=self.permit, row=table_row)
+        table_row = TableRow(self._layout, row.key, row.values)
+        return Write(head.key, head.stamp, stamp, head.value, permit=self._permit, row=table_row)
 
     def _log(self, key: str, error: Exception) -> None:
         if key not in self._logged_keys:
             self._logged_keys.add(key)
             text = "the table of %s waits until the key %r is repaired or deleted: %s"
-            _logger.error(text, self.layout.name, key, error)
+            _logger.error(text, self._layout.name, key, error)
 
 
 def is_written_by_host(before: int, after: int) -> bool:

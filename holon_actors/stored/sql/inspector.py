@@ -28,7 +28,7 @@ class Look(NamedTuple):
     """The facts, with the status as the store has it and as it follows from them."""
 
     facts: Facts
-    stored: Status
+    stored: Status | None
     stamp: int
     status: Status
     code: Code
@@ -69,7 +69,7 @@ class Inspector:
             self._stamp = status_rows[0].stamp if status_rows else ABSENT
             if self._stamp == stamp_before:
                 break
-        stored = Status.of(status_rows[0].value) if status_rows else Status(owner)
+        stored = Status.of(status_rows[0].value) if status_rows else None
         entries = [
             entry for entry, _ in decode_entries(entry_rows).values() if owner in entry.names
         ]
@@ -81,7 +81,9 @@ class Inspector:
             has_keys=snapshot.counts[0] > 0,
             has_unknown_rows=False,
         )
-        status = rules.follow_table(stored, facts) if stored.owner == owner else stored
+        status = stored or Status(owner)
+        if status.owner == owner:
+            status = rules.follow_table(status, facts)
         table = facts.table
         if table is not None and table.is_writable and facts.is_unused and KEY not in status.done:
             has_rows = await self._store.query(lambda queries: queries.has_table_rows(table.name))
@@ -103,13 +105,22 @@ class Inspector:
         """Return what reads the rows of the stored states."""
         return StoredRows(self._connection, self._codec, self._baseline, columns)
 
-    async def compare(self, look: Look, names: Sequence[str]) -> str | None:
-        """Return the refusal if this code gives a state other values than some columns have."""
-        if tuple(names) not in self._compared:
-            self._compared[tuple(names)] = await self._compare_all(look, names)
-        return self._compared[tuple(names)]
+    async def find_refusal(self, look: Look, registration: int | None = None) -> str | None:
+        """Return why this code cannot keep the table, with the cure, or else None.
 
-    async def _compare_all(self, look: Look, names: Sequence[str]) -> str | None:
+        Before a host enters the status with its registration, that may take a read of all states.
+        """
+        refusal = rules.find_refusal(look.status, look.facts, look.code)
+        unchecked = tuple(rules.list_unchecked(look.status, look.code))
+        if refusal is not None or not unchecked or registration in look.status.hosts:
+            self._compared = {}
+            return refusal
+        if unchecked not in self._compared:
+            self._compared[unchecked] = await self._compare(look, unchecked)
+        return self._compared[unchecked]
+
+    async def _compare(self, look: Look, names: Sequence[str]) -> str | None:
+        """Return the refusal if this code gives a state other values than some columns have."""
         compared = Columns(self._codec, (), {name: look.status.columns[name] for name in names})
         stored_rows = self.open_rows(compared)
         async for page in stored_rows.read_pages(None):

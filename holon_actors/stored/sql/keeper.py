@@ -1,7 +1,7 @@
 """Keeps the table of one class on one host: it carries out the decisions of `status`.
 
 The keeper looks at the table before the host asks for keys, again for each of its registrations,
-and then once a second.
+and then once a second. Each look leads to at most one change, of the status or else of the table.
 """
 
 from __future__ import annotations
@@ -15,20 +15,21 @@ from holon_actors.actors.keyed.key_states import TableFill
 from holon_actors.errors import ConfigError, RowRefused
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.storage.sql_tables import COMPLETE, Alteration, SqlStore
-from holon_actors.storage.store import ABSENT, Layout, StoreFailure, TableRow, Write
+from holon_actors.storage.store import Layout, StoreFailure, TableRow, Write
 from holon_actors.stored.hosting.roster_rows import name_permit
 from holon_actors.stored.sql import status as rules
 from holon_actors.stored.sql.columns import Columns
 from holon_actors.stored.sql.fill import Fill
 from holon_actors.stored.sql.inspector import Inspector, Look
 from holon_actors.stored.sql.instance import TableRows
-from holon_actors.stored.sql.status import IS_COMPLETE, KEY, Status
+from holon_actors.stored.sql.status import KEY, Status
 
 if TYPE_CHECKING:
     from holon_actors.stored.hosting.key_states import StoredStates
 
 _POLL_S = 1.0
 _FIRST_POLL_S = 0.02  # After a change, the times between two looks double from this.
+_GATHER_S = 0.002  # The loads that ask for a look within this time share it.
 _QUIET_S = 5.0  # A fill that waits for longer is logged.
 
 _logger = logging.getLogger("holon_actors.durable")
@@ -57,7 +58,6 @@ class TableKeeper:
         self._entered: int | None = None  # The registration under which keys may be loaded.
         self._may_create = True  # Only a host that starts creates what is missing.
         self._fill: Fill | None = None
-        self._fill_task: asyncio.Task[None] | None = None
         self._ended_fill = 0  # No write in flight is older than the fill with this number.
         self._failed_alteration: Alteration | None = None
         self._logged: set[str] = set()
@@ -109,51 +109,45 @@ class TableKeeper:
             self._has_looked.set()
             if is_busy:
                 delay_s = _FIRST_POLL_S
-                continue
-            if not self.is_checked:
-                self.is_checked = True
-                self._states.report_change()
-            # No column can become complete beside a host that has entered without any.
-            has_no_table = self.rows is None and self.refusal is None
-            with suppress(TimeoutError):
-                async with asyncio.timeout(None if has_no_table else delay_s):
-                    await self._wants_look.wait()
-                await asyncio.sleep(_FIRST_POLL_S / 10)
-            delay_s = min(2 * delay_s, _POLL_S)
+            else:
+                await self._rest(delay_s)
+                delay_s = min(2 * delay_s, _POLL_S)
+
+    async def _rest(self, delay_s: float) -> None:
+        """Wait for the next look, as nothing is left to do."""
+        if not self.is_checked:
+            self.is_checked = True
+            self._states.report_change()
+        # No column can become complete beside a host that has entered without any.
+        has_no_table = self.rows is None and self.refusal is None
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None if has_no_table else delay_s):
+                await self._wants_look.wait()
+            await asyncio.sleep(_GATHER_S)
 
     async def _advance(self) -> bool:
-        """Take one step. Return whether another should follow at once."""
-        states = self._states
-        own = states.host.ownership.registration
+        """Look, and take one step. Return whether another should follow at once."""
+        own = self._states.host.ownership.registration
         look = await self._inspector.look()
-        status = look.status
-        if status.owner != look.code.owner and not look.code.declared:
+        self._set_refusal(await self._inspector.find_refusal(look, own))
+        # A host acts only on a stored status. Another host that has missed the first status is
+        # listed by then, so the next look shows it.
+        if look.status != look.stored:
+            await self._store_status(look, look.status)
+            return True
+        if self.refusal is not None:
+            return False
+        if look.status.owner != look.code.owner:  # This class has no columns, and no table.
             self._entered = own
             return False
-        refusal = rules.find_refusal(status, look.facts, look.code)
-        unchecked = [] if own in status.hosts else rules.list_unchecked(status, look.code)
-        if refusal is None and unchecked:
-            refusal = await self._inspector.compare(look, unchecked)
-            status = rules.note_checked(status, look.code, unchecked)
-        self._set_refusal(refusal)
-        if refusal is not None:
-            self._follow_fill(None, own)
-            return await self._store_status(look, look.status)
-        if look.stamp == ABSENT or status != look.stored:
-            # A host that has missed the status is listed by now, so the next look shows it.
-            return await self._store_status(look, status)
         await self._follow_status(look, own)
-        planned = rules.plan_status(
-            status, look.facts, look.code, own, self.writer.new_row_version()
-        )
-        progress = self._follow_fill(look, own)
-        is_same_fill = planned.fill == status.fill and planned.progress is not None
-        if progress is not None and is_same_fill:
-            planned = rules.note_progress(planned, progress)
-        if await self._store_status(look, planned):
-            has_only_advanced = progress is not None and planned.columns == status.columns
-            return not has_only_advanced or planned.hosts != status.hosts
-        return await self._alter_table(look)
+        status = self._follow_fill(look, own)
+        new_fill = self.writer.new_row_version()
+        status = rules.plan_status(status, look.facts, look.code, own, new_fill)
+        if status == look.stored:
+            return await self._alter_table(look)
+        await self._store_status(look, status)
+        return self._fill is None or self._fill.progress.is_over  # Progress can wait for a poll.
 
     def _set_refusal(self, problem: str | None) -> None:
         states = self._states
@@ -165,30 +159,27 @@ class TableKeeper:
             states.report_change()
             if refusal is not None:
                 _logger.error("%s", refusal)
+                self.fill_report = None
+                self._stop_fill()
 
-    async def _store_status(self, look: Look, status: Status) -> bool:
-        """Try to change the status. Return False if there is no change."""
-        if status == look.stored and look.stamp != ABSENT:
-            return False
-        states = self._states
-        stamp = states.connection.new_row_version()
+    async def _store_status(self, look: Look, status: Status) -> None:
+        """Try to change the status, behind the commit that the keys have in flight."""
+        stamp = self.writer.new_row_version()
         write = Write(self._inspector.key, look.stamp, stamp, status.packed())
-        if status.fill != look.stored.fill:
-            write = states.baseline.add_move(write)
-        if not rules.must_clear(look.stored, status):
-            await states.background.write(write)
-            return True
-        all_rows = TableRow(Layout(look.facts.name, (), status.fill), None, None)
-        await self.writer.write(write._replace(row=all_rows))
-        return True
+        if status.fill != look.status.fill:
+            write = self._states.baseline.add_move(write)
+        if rules.must_clear(look.status, status):
+            all_rows = TableRow(Layout(look.facts.name, (), status.fill), None, None)
+            write = write._replace(row=all_rows)
+        await self.writer.write(write)
 
     async def _follow_status(self, look: Look, own: int) -> None:
         """Have the keys write their rows as a stored status demands."""
         status = look.status
         table = look.facts.table
-        is_new_host = self._entered != own
-        is_outdated = self.rows is None or self.rows.columns.types != look.columns.types
-        if is_new_host and is_outdated and (look.code.declared or status.done):
+        has_no_keys = self._entered != own  # A loaded key keeps the columns that it has.
+        is_outdated = self.rows is None or self.rows.columns is not look.columns
+        if has_no_keys and is_outdated and (look.code.declared or status.done):
             self.rows = TableRows(self, look.columns)
         self.layout = None
         if self.rows is not None and KEY in status.columns:
@@ -203,31 +194,32 @@ class TableKeeper:
             await self._states.wait_for_writes()
             self._ended_fill = status.fill
 
-    def _follow_fill(self, look: Look | None, own: int) -> rules.Progress | None:
-        """Run the visits of the fill if that is up to this host, and return how far they are."""
-        progress = None if look is None else look.status.progress
-        is_own = look is not None and own == self._entered == min(look.facts.hosts, default=None)
-        layout = self.layout if is_own and progress is not None else None
+    def _follow_fill(self, look: Look, own: int) -> Status:
+        """Run the visits on the first listed host. Return the status with their progress."""
+        status = look.status
+        is_first = own == self._entered == min(look.facts.hosts, default=None)
+        if not is_first or status.progress is None or self.layout is None or self.rows is None:
+            self._stop_fill()
+            return status
         permit = name_permit(own)
-        fill = self._fill
-        task = self._fill_task
-        if fill is not None and task is not None:
-            has_failed = task.done() and not fill.progress.is_over
-            if (fill.layout, fill.permit) == (layout, permit) and not has_failed:
-                return fill.progress
-            task.cancel()
-            self._fill = None
-        if layout is not None and progress is not None and self.rows is not None:
+        if self._fill is None or not self._fill.is_working_on(self.layout, permit):
+            self._stop_fill()
             stored_rows = self._inspector.open_rows(self.rows.columns)
-            self._fill = Fill(stored_rows, self.writer, layout, permit, progress)
-            self._fill_task = self._states.start_task(self._fill.run(self._wants_look.set))
-        return None
+            self._fill = Fill(stored_rows, self.writer, self.layout, permit, status.progress)
+            self._fill.start(self._states.start_task, on_end=self._wants_look.set)
+        return rules.note_progress(status, self._fill.progress)
+
+    def _stop_fill(self) -> None:
+        if self._fill is not None:
+            self._fill.stop()
+            self._fill = None
 
     async def _alter_table(self, look: Look) -> bool:
         """Create what is missing, and rename what is filled. Return whether to look again."""
         assert self._store is not None
         facts = look.facts
-        self._may_create &= not all(map(facts.has_column, look.code.declared))
+        if all(map(facts.find_type, look.code.declared)):
+            self._may_create = False
         alteration = rules.plan_alteration(
             look.status, facts, look.code, may_create=self._may_create
         )
@@ -249,12 +241,9 @@ class TableKeeper:
 
     def _report_fill(self, look: Look) -> None:
         status = look.status
-        incomplete = [
-            name
-            for name in look.code.declared
-            if (self._may_create or look.facts.has_column(name))
-            and (name not in status.columns or status.columns[name].stage != IS_COMPLETE)
-        ]
+        incomplete = rules.list_incomplete(
+            status, look.facts, look.code, may_create=self._may_create
+        )
         before = self.fill_report
         table = COMPLETE + look.facts.name
         if not incomplete:
@@ -265,7 +254,7 @@ class TableKeeper:
         obstacle = rules.explain_wait(status, look.facts, look.code)
         if self._failed_alteration is not None:
             obstacle = "the host cannot change the table, and its log has the SQL"
-        now = self._states.clock()
+        now = self._states.system.clock()
         waiting_since = now
         if obstacle is not None and before is not None and before.obstacle is not None:
             waiting_since = before.waiting_since

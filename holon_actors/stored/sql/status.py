@@ -27,6 +27,7 @@ from holon_actors.storage.sql_tables import COMPLETE, FILLING, Alteration, Found
 KEY = "key"
 # The stages of a column. One that is filled still has to be renamed.
 IS_FILLING, IS_FILLED, IS_COMPLETE = "filling", "filled", "complete"
+_UNCHECKED = b""  # This equals no default.
 
 
 class Column(NamedTuple):
@@ -34,7 +35,7 @@ class Column(NamedTuple):
 
     path: tuple[str, ...]  # The wire names that lead to its field.
     sql_type: str
-    default: object
+    default: object  # With this default of its field, the states give the column's values.
     version: int  # The version of the class that has filled it.
     checked_version: int  # No `upgrade` up to this version changes its values.
     stage: str = IS_FILLING
@@ -130,29 +131,35 @@ class Facts(NamedTuple):
         """True if the class needs no fill."""
         return not (self.hosts or self.has_keys)
 
-    def has_column(self, name: str) -> bool:
-        """Return whether a column exists, under either name."""
-        return self.table is not None and self.table.find_column(name) is not None
+    def find_type(self, name: str) -> str | None:
+        """Return the type of a column, under either name, or None if there is no such column."""
+        table = self.table
+        return None if table is None else table.columns.get(table.find_column(name) or "")
 
     def is_public(self, name: str) -> bool:
-        """Return whether a column has its final name."""
-        table = self.table
-        if table is None:
-            return False
+        """Return whether a column exists under its final name."""
         if name == KEY:
-            return table.name.startswith(COMPLETE)
-        return name in table.columns and FILLING + name not in table.columns
+            return any(table.name.startswith(COMPLETE) for table in self.tables)
+        return self.table is not None and name in self.table.columns
+
+    def is_filling(self, name: str) -> bool:
+        """Return whether a column exists under its other name. A migration can create both."""
+        if name == KEY:
+            return any(table.name.startswith(FILLING) for table in self.tables)
+        return self.table is not None and FILLING + name in self.table.columns
 
 
 def follow_table(status: Status, facts: Facts) -> Status:
     """Return the status after the renames and drops so far, and the return of an old release."""
     columns = {}
     for name, column in status.columns.items():
-        if not facts.is_public(name):
-            if facts.has_column(name) and column.stage != IS_COMPLETE:
-                columns[name] = column
-        elif column.stage != IS_FILLING:
+        is_public = facts.is_public(name)
+        is_filling = facts.is_filling(name)
+        is_renamed = column.stage == IS_FILLED and not is_filling
+        if is_public and (is_renamed or column.stage == IS_COMPLETE):
             columns[name] = column._replace(stage=IS_COMPLETE)
+        elif is_filling and not is_public and column.stage != IS_COMPLETE:
+            columns[name] = column
     status = status._replace(columns=columns if KEY in columns else {})
     if facts.has_old_release:
         status = status._replace(columns=status.done)
@@ -164,7 +171,8 @@ def find_refusal(status: Status, facts: Facts, code: Code) -> str | None:
     """Return why some code cannot keep the table right, with the cure, or else None."""
     name = COMPLETE + facts.name
     if status.owner != code.owner:
-        return f"the class {status.owner} has the table {name}, so give this one another name="
+        cure = f"the class {status.owner} has the table {name}, so give this one another name="
+        return cure if code.declared else None
     table = facts.table
     if table is None or not (code.declared or status.done):
         return None
@@ -195,20 +203,18 @@ def _find_table_problem(status: Status, facts: Facts, table: Found) -> str | Non
 
 
 def _find_column_problem(name: str, status: Status, facts: Facts, code: Code) -> str | None:
-    assert facts.table is not None
     own = code.usable.get(name)
     done = status.done.get(name)
-    present_name = facts.table.find_column(name)
-    if present_name is None:
-        return None
+    if done is None and not facts.is_public(name):
+        return None  # No query can name it. Running hosts stay while a deploy changes its type.
     if name in code.unusable:
         return f"has a field that {code.unusable[name]}"
-    if own is not None and own.sql_type != facts.table.columns[present_name]:
+    if own is not None and own.sql_type != facts.find_type(name):
         return f"does not have the type of its field, {own.sql_type}"
-    if present_name == name and not (facts.is_public(name) and (done or facts.is_unused)):
-        return f"is incomplete, as no fill has made it; a migration has to create {FILLING}{name}"
     if done is None:
-        return None
+        cure = f"a migration has to create {FILLING}{name}"
+        is_adoptable = facts.is_unused and not facts.is_filling(name)
+        return None if is_adoptable else f"is incomplete, as no fill has made it; {cure}"
     if done.version > code.version:
         return f"has been filled by version {done.version}, and this code has {code.version}"
     if own is None:
@@ -227,13 +233,20 @@ def list_unchecked(status: Status, code: Code) -> list[str]:
     ]
 
 
-def note_checked(status: Status, code: Code, names: Collection[str]) -> Status:
-    """Return the status once some columns have been compared with all states."""
+def _note_checked(status: Status, code: Code) -> Status:
+    """Return the status once a host enters, which has compared the columns of `list_unchecked`.
+
+    If it lacks a field, its new rows get the column's `DEFAULT`, which may not be the field's. So
+    the next host with that field has to compare again.
+    """
     columns = dict(status.columns)
-    for name in names:
-        version = max(code.version, columns[name].checked_version)
-        default = code.usable[name].default
-        columns[name] = columns[name]._replace(checked_version=version, default=default)
+    for name, done in status.done.items():
+        if name in code.usable:
+            version = max(code.version, done.checked_version)
+            default = code.usable[name].default
+            columns[name] = done._replace(checked_version=version, default=default)
+        elif name != KEY:
+            columns[name] = done._replace(default=_UNCHECKED)
     return status._replace(columns=columns)
 
 
@@ -241,8 +254,12 @@ def make_offer(facts: Facts, code: Code) -> dict[str, Column]:
     """Return the columns that some code names and can write."""
     if not code.declared or facts.table is None or not facts.table.is_writable:
         return {}
-    existing = {name: column for name, column in code.declared.items() if facts.has_column(name)}
-    return {KEY: _KEY_COLUMN, **existing}
+    fitting = {
+        name: column
+        for name, column in code.declared.items()
+        if facts.find_type(name) == column.sql_type
+    }
+    return {KEY: _KEY_COLUMN, **fitting}
 
 
 def plan_status(status: Status, facts: Facts, code: Code, own: int, new_fill: int) -> Status:
@@ -253,6 +270,8 @@ def plan_status(status: Status, facts: Facts, code: Code, own: int, new_fill: in
     offer = make_offer(facts, code)
     hosts = {number: entry for number, entry in status.hosts.items() if number in facts.hosts}
     if own in facts.hosts:
+        if own not in hosts:
+            status = _note_checked(status, code)
         hosts[own] = Entry(offer, status.fill)
         filling = _intersect(status.filling, offer)
         progress = status.progress if filling else None
@@ -305,7 +324,7 @@ def plan_alteration(
     missing = tuple(
         NewColumn(FILLING + name, column.sql_type, column.default)
         for name, column in code.declared.items()
-        if may_create and not facts.has_column(name)
+        if may_create and facts.find_type(name) is None
     )
     if table is None:
         return Alteration(FILLING + facts.name, is_created=True, added=missing) if missing else None
@@ -317,10 +336,20 @@ def plan_alteration(
     return Alteration(table.name, added=missing, completed=completed, new_name=new_name)
 
 
+def list_incomplete(status: Status, facts: Facts, code: Code, *, may_create: bool) -> list[str]:
+    """Return the declared columns that no query can name yet, apart from dropped ones."""
+    complete = [name for name, column in status.columns.items() if column.stage == IS_COMPLETE]
+    expected = [name for name in code.declared if may_create or facts.find_type(name)]
+    return [name for name in expected if name not in complete]
+
+
 def explain_wait(status: Status, facts: Facts, code: Code) -> str | None:
-    """Return which grant, host or key keeps the declared columns from being filled, or None."""
+    """Return what keeps the declared columns from being filled, such as a host, or else None."""
     if facts.table is not None and not facts.table.is_writable:
         return f"grant SELECT, INSERT, UPDATE and DELETE on {facts.table.name}"
+    for name, column in code.declared.items():
+        if facts.find_type(name) not in (None, column.sql_type):
+            return f"the column {FILLING}{name} does not have the type {column.sql_type}: drop it"
     if status.progress is not None and status.progress.failed:
         return f"the state of the key {status.progress.failed[0]!r} is unreadable or does not fit"
     offer = make_offer(facts, code)

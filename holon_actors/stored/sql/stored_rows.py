@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from holon_transports.errors import CodecError
 
+from holon_actors.actors.keyed.addresses import is_valid_key
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.errors import StateUnreadable
 from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
@@ -79,6 +80,8 @@ class StoredRows:
         return rows
 
     async def _read_values(self, head: EntityHead) -> Values | None:
+        if not is_valid_key(head.key):  # Early releases have accepted such keys.
+            raise CodecError("its name has half a surrogate pair, which no database takes")
         name = Name(head.type, head.key)
         whole = await read_whole_state(self.connection, name, head.version, head.state)
         if not whole.version:
