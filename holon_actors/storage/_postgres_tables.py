@@ -11,8 +11,7 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from math import isinf
 
-from holon_actors.storage.postgres_script import literal
-from holon_actors.storage.sql_tables import TIMESTAMP, Change, NewColumn, Target, quote
+from holon_actors.storage.sql_tables import TIMESTAMP, Change, Target, quote
 
 # The classes of errors for invalid data, a constraint, a limit such as that of an index entry, and
 # the exception of a trigger.
@@ -46,14 +45,6 @@ FROM pg_class t WHERE relname IN ($1::name, $2::name) AND relkind IN ('r', 'p')
 _dump = json.JSONEncoder(
     ensure_ascii=False, allow_nan=False, check_circular=False, separators=(",", ":")
 ).encode
-
-
-def define(column: NewColumn) -> str:
-    """Return the type and the default of a column."""
-    if column.default is None:
-        return column.sql_type
-    zone = "+00" if column.sql_type == TIMESTAMP else ""
-    return f"{column.sql_type} DEFAULT {literal(f'{column.default}{zone}')}"
 
 
 def make_guarded(script: str, schema: str, guard: bytes, stamp: int) -> str:

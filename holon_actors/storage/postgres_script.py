@@ -16,6 +16,7 @@ import re
 from holon_actors.errors import ConfigError
 from holon_actors.storage._postgres_schema import CREATE_FUNCTIONS, CREATE_TABLES
 from holon_actors.storage.shared_table import first_store_in
+from holon_actors.storage.sql_tables import TIMESTAMP, NewColumn
 
 _NAME_BYTES_MAX = 63
 
@@ -83,6 +84,14 @@ def literal(text: str) -> str:
     """Return a string of SQL, without anything that a driver could take for a parameter."""
     escaped = re.sub(r"['\\$%:\0-\x1f]", lambda match: f"\\x{ord(match[0]):02x}", text)
     return f"'{text}'" if escaped == text else f"E'{escaped}'"
+
+
+def define_column(column: NewColumn) -> str:
+    """Return the type and the default of a column in the table of a stored actor."""
+    if column.default is None:
+        return column.sql_type
+    zone = "+00" if column.sql_type == TIMESTAMP else ""
+    return f"{column.sql_type} DEFAULT {literal(f'{column.default}{zone}')}"
 
 
 def creation_script(schema: str | None) -> str:

@@ -168,6 +168,12 @@ DAYS = {
         {"name": "Room"},
         "Messages to Room have become dead letters",
     ),
+    "HolonTableFillWaits": (
+        {ROOM % "stored_fill_waiting_seconds": "0x10 0+60x9"},
+        {ROOM % "stored_fill_waiting_seconds": "0+60x20"},
+        {"name": "Room"},
+        "The fill of the table of Room has waited for 20m 0s",
+    ),
     "HolonRaftHasNoLeader": (
         {
             'holon_raft_leads{group="kv",instance="a"}': "1x10 0x10",

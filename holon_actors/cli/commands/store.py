@@ -26,7 +26,7 @@ _VERBS = {
         example="jobs.db postgresql:///shop",
         unused=("schema",),
     ),
-    "schema": Verb(example="--schema holon", unused=("restart", "timeout")),
+    "schema": Verb("[FILE]", ("are_new",), example="--schema holon", unused=("restart", "timeout")),
 }
 _HOW_TO_CONTINUE = (
     "The target is an incomplete copy, which Holon does not open: run this command again with"
@@ -46,6 +46,10 @@ Never start an engine on the source again, or jobs run twice.
 1 if a process writes to either store during the copy. No engine can open an incomplete copy. After
 a failure, copy again with --restart, which deletes an incomplete copy but never a complete store.
 
+With a FILE, `schema` names tables and columns `holon_filling_...`, and the hosts fill and rename
+them. That is right for any class. --new gives them their final names, which later migrations can
+use at once. Hosts refuse such a table if its class already has keys or hosts.
+
 JSON of `store copy`: `source`, `target`, `rows`, `bytes`.
 
 JSON of `store schema`: `sql`.
@@ -60,29 +64,41 @@ JSON of `store schema`: `sql`.
 )
 @click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
 @click.option("--schema", metavar="NAME", help="The PostgreSQL schema, for `store schema`.")
+@click.option("--new", "are_new", is_flag=True, help="The classes of FILE have never run.")
 @click.option("--restart", is_flag=True, help="Replace an incomplete copy in TARGET.")
 @duration_option("--timeout", "30s", "Exit with 4 if a store keeps failing for this long.")
 @json_option
 @debug_option
 def command(
-    words: tuple[str, ...], schema: str | None, restart: bool, timeout: float, as_json: bool
+    words: tuple[str, ...],
+    schema: str | None,
+    are_new: bool,
+    restart: bool,
+    timeout: float,
+    as_json: bool,
 ) -> None:
     """Copy a store, or print the SQL that creates one.
 
     \b
     copy SOURCE TARGET  Copy all jobs, entities and schedules into an empty store, and verify them.
-    schema              Print the SQL that creates a store in PostgreSQL, or adds what one lacks.
+    schema [FILE]       Print the SQL that creates a store in PostgreSQL, or the tables of FILE.
 
     For `copy`, each store is the path of a SQLite file, or postgresql://... Stop all engines, hosts
     and clients of SOURCE first. It stays unchanged. Its list of hosts is not copied.
 
-    `schema` needs no server. Without --schema, the SQL follows the search path.
+    `schema` needs no server. Without --schema, the SQL follows the search path. The SQL for a store
+    adds only what that lacks. That for a FILE creates the tables of its classes with `columns=`.
     """
     verb, rest = parse_verb("store", _VERBS, words)
     if verb == "schema":
         from holon_actors.storage.postgres_script import creation_script  # noqa: PLC0415  # keeps startup fast
 
-        sql = creation_script(schema)
+        if rest:
+            sql = _make_table_script(rest[0], schema, are_new=are_new)
+        elif are_new:
+            raise click.UsageError("--new needs a FILE")
+        else:
+            sql = creation_script(schema)
         if as_json:
             click.echo(json_line({"sql": sql}))
         else:
@@ -103,6 +119,18 @@ def command(
         click.echo(json_line(report))
     else:
         click.echo(visible(text))
+
+
+def _make_table_script(file: str, schema: str | None, *, are_new: bool) -> str:
+    # Imported here to keep startup fast.
+    from holon_actors.cli.servers.served_flows import loaded_stored_actors  # noqa: PLC0415
+    from holon_actors.stored.sql.commands import list_tables, make_script  # noqa: PLC0415
+    from holon_actors.stored.states.class_codecs import make_codec  # noqa: PLC0415
+
+    tables = list_tables(map(make_codec, loaded_stored_actors(file)))
+    if not tables:
+        raise click.UsageError("FILE has no stored actor with columns=")
+    return make_script(tables, schema, are_new=are_new)
 
 
 def _store_at(address: str, role: str) -> CopyableStore:

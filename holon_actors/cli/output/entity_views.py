@@ -195,6 +195,8 @@ def check_text(report: admin.StateReport) -> str:
 
 
 def _problem_text(problem: admin.StateProblem) -> str:
+    if problem.reason == "table-refused":
+        return f"{problem.type}: {problem.reason}: {problem.detail}"
     if problem.key is None:
         return f"{problem.type} ({problem.count} stored): {problem.reason}: {problem.detail}"
     if problem.id is not None:

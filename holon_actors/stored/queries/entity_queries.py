@@ -9,7 +9,7 @@ A key's own row is its *head*, and its *inbox* has the messages that wait for it
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
@@ -275,6 +275,9 @@ class StateProblem:
 
     With "invalid-key", the key has a lone surrogate, so no host can run it.
 
+    With "table-refused", a host could not keep the SQL table of the type. With "row-unfit", a value
+    of the key does not fit its column.
+
     With "field-unused", which is only a warning, `count` entities of a type have a stored `field`
     that their state class lacks.
     """
@@ -511,7 +514,22 @@ async def check_states(connection: StoreConnection, classes: Iterable[StateOwner
             detail = f"FILE has no class with the name {info.type!r}; let it define or import that"
             checked += info.count
             problems.append(StateProblem(info.type, None, "type-missing", None, detail, info.count))
+    problems += await _check_tables(connection, kinds.values())
     return StateReport(checked, problems, reminders, messages, warnings)
+
+
+async def _check_tables(
+    connection: StoreConnection, codecs: Collection[StateCodec]
+) -> list[StateProblem]:
+    from holon_actors.stored.sql import commands  # noqa: PLC0415  # Few stores have SQL tables.
+
+    commands.list_tables(codecs)  # This raises for columns that no host would take.
+    problems = []
+    for codec in codecs:
+        async for key, detail in commands.find_problems(connection, codec):
+            reason = "table-refused" if key is None else "row-unfit"
+            problems.append(StateProblem(codec.name, key, reason, None, detail))
+    return problems
 
 
 def _make_codecs(classes: Sequence[Any]) -> dict[str, StateCodec]:
