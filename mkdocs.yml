@@ -118,6 +118,7 @@ nav:
           - troubleshooting.md
   - Details:
       - Actors:
+          - queries.md
           - stored-details.md
           - large-states.md
           - cluster-client.md
