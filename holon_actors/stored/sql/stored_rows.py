@@ -22,7 +22,7 @@ from holon_actors.stored.states.codec import StateCodec
 from holon_actors.stored.states.table_reading import add_large_states, read_whole_state
 
 PAGE_KEYS = 250  # The write of an ask may have to wait for the commit of so many rows.
-_SLICE_S = 0.002  # The host's actors get a turn after so much decoding.
+_SLICE_S = 0.001  # An ask needs dozens of turns, and may wait for so much decoding before each.
 
 
 class StoredRow(NamedTuple):
