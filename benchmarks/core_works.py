@@ -49,10 +49,26 @@ _MIXED_POOL = Work(
     ),
     targets=(Relative(factor=0.95, peers=("ProcessPoolExecutor",)),),
 )
+_LISTS = {
+    OURS: "process-lists",
+    "ProcessPoolExecutor": "process-pool",
+    "Executor, chunksize": "process-chunks",
+}
+_MAP_OF_LISTS = Work(
+    name="map-lists-1ms",
+    title="map of lists in processes, 1 ms",
+    unit=THOUSANDS_PER_S,
+    entrants=tuple(
+        Entrant(system=system, worker="all_cores", size=2_000, options=("1000", way))
+        for system, way in _LISTS.items()
+    ),
+    targets=(Relative(factor=1, peers=("ProcessPoolExecutor",)),),
+)
 
 CORE_WORKS = (
     _MIXED_POOL,
     _work("map-process", "map in processes", 1_000, factor=0.7),
+    _MAP_OF_LISTS,
     _work("map-process", "map in processes", 10_000, factor=0.95),
     _work("map-cpu", "parent's CPU for a map's item", 1_000, factor=0.83),
     _work("map-thread", "map in threads, no GIL", 100, factor=0.6),

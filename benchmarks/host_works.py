@@ -9,8 +9,6 @@ __all__ = ["HOST_WORKS"]
 
 _UNSUPERVISED = "holon, spawn_remote"
 _KEYED = "holon, keyed actor"
-_ENTITY = "holon, entity"
-_KINDS = {_KEYED: "keyed", _ENTITY: "entity"}
 
 
 def _child(name: str, title: str, size: int, most: float) -> Work:
@@ -28,11 +26,9 @@ def _child(name: str, title: str, size: int, most: float) -> Work:
     )
 
 
-def _stored(
-    name: str, title: str, kind: str, factors: dict[str, float | None]
-) -> tuple[Work, Work]:
+def _stored(name: str, title: str, kind: str, factor: float | None) -> tuple[Work, Work]:
     """Return a work with a state of one integer, and the same with an order and without targets."""
-    systems = {OURS: kind} | {peer: _KINDS[peer] for peer in factors}
+    systems = {OURS: kind, _KEYED: "keyed"}
     entrants = tuple(
         Entrant(system=system, worker="holon_stored", size=12_000, options=(option, "postgres"))
         for system, option in systems.items()
@@ -42,9 +38,7 @@ def _stored(
         title=f"stored actors: {title}",
         unit=MICROSECONDS,
         entrants=entrants,
-        targets=tuple(
-            Relative(factor=factor, peers=(peer,)) for peer, factor in factors.items() if factor
-        ),
+        targets=() if factor is None else (Relative(factor=factor, peers=(_KEYED,)),),
     )
     return work, replace(work, name=f"{name}-order", title=f"{work.title}, 2 kB", targets=())
 
@@ -111,9 +105,9 @@ HOST_WORKS = (
         ),
         targets=(Relative(factor=4, peers=("xoscar",)),),
     ),
-    *_stored("stored-read", "read", "stored", {_KEYED: 0.85, _ENTITY: None}),
-    *_stored("stored-write", "write", "stored", {_ENTITY: None}),
-    *_stored("stored-write-behind", "save_every", "save-every", {_KEYED: 0.6}),
+    *_stored("stored-read", "read", "stored", 0.85),
+    *_stored("stored-write", "write", "stored", None),
+    *_stored("stored-write-behind", "save_every", "save-every", 0.6),
     _objects("write", "write", MICROSECONDS, 12, (20_000, 4_000)),
     _objects("write-order", "write, 2 kB", MICROSECONDS, 5, (10_000, 4_000)),
     _objects("read-order", "read, 2 kB", MICROSECONDS, None, (20_000, 4_000)),
@@ -121,6 +115,6 @@ HOST_WORKS = (
     _objects("transfer", "transfer", MICROSECONDS, 6, (6_000, 2_000)),
     _objects("write-1", "write, one caller", MICROSECONDS, 4, (1_000, 500)),
     _objects("entry", "one entry of 10,000", MICROSECONDS, None, (1_000, 500)),
-    _objects("start", "first reply", SECONDS, None),
-    _objects("kill", "gap after a crash", SECONDS, None),
+    _objects("start", "first reply", SECONDS, 0.7),
+    _objects("kill", "gap after a crash", SECONDS, 0.75),
 )

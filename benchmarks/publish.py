@@ -21,7 +21,6 @@ from benchmarks.work import OURS
 
 PAGES = ("README.md", "docs/performance.md")
 _README_TABLE = "headlines"
-_REPEAT = 3
 _HEAD = "| Benchmark | Holon | Compared with | Its result | Ratio |\n|---|---|---|---|---|\n"
 _MARKED_TABLE = re.compile(r"<!-- figures: (\w+) -->\n\n(?:\|.*\n)+")
 
@@ -32,7 +31,7 @@ def _measure_row(row: Row) -> list[str]:
     ours, *others = work.entrants
     rivals = [entrant for entrant in others if entrant.is_among(row.peers)]
     work = replace(work, entrants=(ours, *rivals))
-    outcomes = run_work(work, repeat=_REPEAT, quick=False, measure=measure, absent=absent)
+    outcomes = run_work(work, repeat=row.rounds, quick=False, measure=measure, absent=absent)
     medians = {}
     for system, outcome in outcomes.items():
         if outcome.value is None:

@@ -10,6 +10,7 @@ class Row(NamedTuple):
     label: str
     # A name stands for all setups of that peer, of which the best counts.
     peers: tuple[str, ...]
+    rounds: int = 3  # The figures are the medians of so many measurements.
 
 
 class Headline(NamedTuple):
@@ -32,6 +33,11 @@ TABLES = {
         Row("map-thread-1ms", "Free-threaded: a map, 1 ms an item", ("ThreadPoolExecutor",)),
         Row("thread-tell-1ms", "Free-threaded: thread actors, 1 ms a tell", ("Pykka",)),
         Row("map-process-1ms", "Processes: a map, 1 ms an item", ("ProcessPoolExecutor",)),
+        Row(
+            "map-lists-1ms",
+            "Processes: the same items in lists of ten",
+            ("ProcessPoolExecutor", "Executor, chunksize"),
+        ),
         Row("map-process-10ms", "Processes: a map, 10 ms an item", ("ProcessPoolExecutor",)),
         Row(
             "pool-mixed",
@@ -45,7 +51,8 @@ TABLES = {
     "savina": (
         Row("savina-counting", "Counting: a message of a flood", ("Pykka", "asyncio")),
         Row("savina-ring", "A message in a ring of 100 actors", _THESPIAN_AND_ASYNCIO),
-        Row("savina-ring-async", "The ring with async handlers", _THESPIAN_AND_ASYNCIO),
+        Row("savina-ring-async-3.14", "The ring with async handlers, 3.14", _THESPIAN_AND_ASYNCIO),
+        Row("savina-ring-async", "The ring with async handlers, 3.11", _THESPIAN_AND_ASYNCIO),
         Row("savina-big", "Big: a message among 120 actors", _THESPIAN_AND_ASYNCIO),
         Row("savina-banking", "Banking: a transfer with an ask", ("xoscar", "asyncio")),
         Row("savina-fibonacci", "Fibonacci: the life of an actor", _THESPIAN_AND_ASYNCIO),
@@ -53,11 +60,14 @@ TABLES = {
     ),
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",)),
-        Row("ask-actor", "Asks between async actors", ("xoscar",)),
-        Row("ask-actor-3.14", "The same on Python 3.14", ("xoscar",)),
-        Row("ask-actor-typed", "Asks of an async `@handler` method", ("xoscar",)),
-        Row("ask-actor-waits", "Asks of an async handler that waits", ("xoscar",)),
-        Row("thread-ask", "Asks of a thread actor", ("Pykka",)),
+        Row("ask-actor-3.14", "Asks between async actors, 3.14", ("xoscar",)),
+        Row("ask-actor", "Asks between async actors, 3.11", ("xoscar",)),
+        Row("ask-actor-typed-3.14", "Asks of an async `@handler` method, 3.14", ("xoscar",)),
+        Row("ask-actor-typed", "Asks of an async `@handler` method, 3.11", ("xoscar",)),
+        Row("ask-actor-waits-3.14", "Asks of an async handler that waits, 3.14", ("xoscar",)),
+        Row("ask-actor-waits", "Asks of an async handler that waits, 3.11", ("xoscar",)),
+        # The cost of waking a thread depends on the core that it gets.
+        Row("thread-ask", "CPU time of an ask of a thread actor", ("Pykka",), rounds=15),
         Row("thread-ping-pong", "Ping-pong between thread actors", ("Pykka",)),
         Row("process-ask", "Asks of a process actor", ("xoscar",)),
         Row("process-stream", "Items of a stream from a process actor", ("xoscar",)),
@@ -76,11 +86,11 @@ TABLES = {
         Row("objects-kill", "Time without a reply after a host's crash", _RESTATE),
     ),
     "stored": (
-        Row("stored-read", "A read", ("holon, keyed", "holon, entity")),
-        Row("stored-write", "A write", ("holon, entity",)),
+        Row("stored-read", "A read", ("holon, keyed",)),
+        Row("stored-write", "A write", ("holon, keyed",)),
         Row("stored-write-behind", "A write with `save_every=1`", ("holon, keyed",)),
-        Row("stored-read-order", "A read, with an order", ("holon, keyed", "holon, entity")),
-        Row("stored-write-order", "A write, with an order", ("holon, entity",)),
+        Row("stored-read-order", "A read, with an order", ("holon, keyed",)),
+        Row("stored-write-order", "A write, with an order", ("holon, keyed",)),
         Row("stored-write-behind-order", "The same with `save_every=1`", ("holon, keyed",)),
     ),
     "clusters": (
@@ -111,7 +121,7 @@ TABLES = {
 
 HEADLINES = (
     Headline("savina-ring", "CPU time of a message between actors", "Thespian", "Thespian"),
-    Headline("thread-ask", "Calls of an actor in a thread", "Pykka", "Pykka"),
+    Headline("thread-ask", "CPU time of a call to an actor in a thread", "Pykka", "Pykka"),
     Headline("keyed-ask", "CPU time of a call to another process", "xoscar", "xoscar"),
     Headline("objects-write", "CPU time of a stored actor's write", "Restate", "Restate"),
     Headline("queue-drain-2-order", "Background jobs on two workers", "PgQueuer", "PgQueuer"),

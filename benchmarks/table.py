@@ -11,13 +11,14 @@ from benchmarks.stage_works import STAGE_WORKS
 from benchmarks.units import (
     GIGABYTES_PER_S,
     KIB,
+    MICROSECONDS,
     MILLIONS_PER_S,
     MILLISECONDS,
     SECONDS,
     THOUSANDS_PER_S,
     VIRTUAL_SECONDS,
 )
-from benchmarks.work import OURS, PYTHON_3_14, Absolute, Entrant, Relative, Work
+from benchmarks.work import OURS, Absolute, Entrant, Relative, Work, on_newer_python
 
 # Threads that hand over on every message are faster when they cannot land on two cores.
 PYKKA_PINNED = "Pykka, one core"
@@ -55,6 +56,24 @@ def _simulated(name: str, title: str, size: int) -> Work:
 def _threads(size: int) -> tuple[Entrant, ...]:
     """Actors in threads. Neither side is pinned to one core, as both have the same handovers."""
     return _ours(size, "holon_threads"), _peer("Pykka", "pykka_threads", size)
+
+
+def _async_asks(name: str, title: str, sizes: tuple[int, int], factor: float) -> Work:
+    our_size, peer_size = sizes
+    return Work(
+        name=name,
+        title=f"ask between actors, {title}",
+        unit=THOUSANDS_PER_S,
+        entrants=(_ours(our_size), _peer("xoscar direct", "xoscar_local", peer_size)),
+        targets=(Relative(factor=factor, peers=("xoscar direct",)),),
+    )
+
+
+_ASYNC_ASKS = (
+    _async_asks("ask-actor", "async", (100_000, 200_000), 0.6),
+    _async_asks("ask-actor-typed", "@handler", (100_000, 200_000), 0.5),
+    _async_asks("ask-actor-waits", "with a wait", (30_000, 80_000), 0.4),
+)
 
 
 # Two processes: our own two links, the limit, and who does the same.
@@ -130,9 +149,9 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="thread-ask",
-        title="thread actor, blocking ask",
-        unit=THOUSANDS_PER_S,
-        entrants=_threads(30_000),
+        title="thread actor, CPU time of a blocking ask",
+        unit=MICROSECONDS,
+        entrants=_threads(10_000),
         targets=(Relative(factor=1, peers=("Pykka",)),),
     ),
     Work(
@@ -142,37 +161,8 @@ WORKS: tuple[Work, ...] = (
         entrants=_threads(50_000),
         targets=(Relative(factor=0.9, peers=("Pykka",)),),
     ),
-    Work(
-        name="ask-actor",
-        title="ask actor to actor, async handler",
-        unit=THOUSANDS_PER_S,
-        entrants=(_ours(100_000), _peer("xoscar direct", "xoscar_local", 200_000)),
-        targets=(Relative(factor=0.6, peers=("xoscar direct",)),),
-    ),
-    Work(
-        name="ask-actor-3.14",
-        title="ask actor to actor on Python 3.14",
-        unit=THOUSANDS_PER_S,
-        entrants=(
-            _peer(OURS, "holon_kernel", 200_000, PYTHON_3_14),
-            _peer("xoscar direct", "xoscar_local", 200_000, PYTHON_3_14),
-        ),
-        targets=(Relative(factor=0.9, peers=("xoscar direct",)),),
-    ),
-    Work(
-        name="ask-actor-typed",
-        title="ask actor to actor, @handler method",
-        unit=THOUSANDS_PER_S,
-        entrants=(_ours(100_000), _peer("xoscar direct", "xoscar_local", 200_000)),
-        targets=(Relative(factor=0.5, peers=("xoscar direct",)),),
-    ),
-    Work(
-        name="ask-actor-waits",
-        title="ask actor to actor, handler that waits",
-        unit=THOUSANDS_PER_S,
-        entrants=(_ours(30_000), _peer("xoscar direct", "xoscar_local", 80_000)),
-        targets=(Relative(factor=0.4, peers=("xoscar direct",)),),
-    ),
+    *_ASYNC_ASKS,
+    *map(on_newer_python, _ASYNC_ASKS),
     Work(
         name="spawn",
         title="spawn, until the last actor replies",

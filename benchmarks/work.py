@@ -4,7 +4,7 @@ Plain values only. The table itself is in `table.py`; judging a result is in `ve
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from benchmarks.units import Unit
 
@@ -62,3 +62,11 @@ class Work:
     unit: Unit
     entrants: tuple[Entrant, ...]
     targets: tuple[Relative | Absolute, ...]
+
+
+def on_newer_python(work: Work) -> Work:
+    """Return the same work and targets, with all entrants on Python 3.14."""
+    entrants = tuple(
+        replace(entrant, options=(*entrant.options, PYTHON_3_14)) for entrant in work.entrants
+    )
+    return replace(work, name=f"{work.name}-3.14", title=f"{work.title}, 3.14", entrants=entrants)

@@ -18,6 +18,7 @@ WorkFunction = Callable[[int], float]
 
 LAST_RELEASE = "938fbbad141b"
 _WITH_ORDERS = "-order"
+_ON_NEWER_PYTHON = "-3.14"
 
 
 def serve(works: Mapping[str, WorkFunction]) -> None:
@@ -33,7 +34,7 @@ def serve(works: Mapping[str, WorkFunction]) -> None:
     logging.disable(logging.CRITICAL)
     name = sys.argv[1]
     if name not in works:
-        name = name.removesuffix(_WITH_ORDERS)
+        name = name.removesuffix(_WITH_ORDERS).removesuffix(_ON_NEWER_PYTHON)
     size = int(sys.argv[2])
     print(json.dumps({"value": works[name](size)}), flush=True)
 

@@ -18,6 +18,7 @@ from benchmarks.workers._serve import options, serve, warm_up_size
 from holon_actors import Actor, Engine, blocking, flow
 
 WORKERS = 2
+LIST_SIZE = 10
 Items = list[float]
 Clock = Callable[[], float]
 
@@ -33,6 +34,27 @@ def compute(seconds: float) -> float:
 in_process = flow(compute, isolation="process", max_concurrency=WORKERS)
 in_processes = in_process.map()
 in_threads = flow(compute, isolation="thread").map(concurrency=WORKERS)
+
+
+@flow
+def in_lists(items: Items) -> list[Items]:
+    """Cut the items into lists, as the manual advises for small ones."""
+    return [items[start : start + LIST_SIZE] for start in range(0, len(items), LIST_SIZE)]
+
+
+@flow(isolation="process", max_concurrency=WORKERS)
+def compute_all(items: Items) -> Items:
+    """Compute the items of one list."""
+    return [compute(item) for item in items]
+
+
+@flow
+def join(parts: list[Items]) -> Items:
+    """Return the results of all lists as one."""
+    return [result for part in parts for result in part]
+
+
+in_process_lists = in_lists | compute_all.map() | join
 
 
 class HolonComputer(Actor):
@@ -56,9 +78,13 @@ def _time(run: Callable[[Items], object], items: Items, clock: Clock) -> float:
     return clock() - started
 
 
-def _on_executor(new_executor: Callable[[int], Executor], items: Items, clock: Clock) -> float:
+def _on_executor(
+    new_executor: Callable[[int], Executor], items: Items, clock: Clock, chunk_size: int = 1
+) -> float:
     with new_executor(WORKERS) as executor:
-        return _time(lambda part: list(executor.map(compute, part)), items, clock)
+        return _time(
+            lambda part: list(executor.map(compute, part, chunksize=chunk_size)), items, clock
+        )
 
 
 def _on_engine(run: Callable[[Engine, Items], Awaitable[Any]], items: Items, clock: Clock) -> float:
@@ -110,9 +136,13 @@ def _on_pykka(items: Items, clock: Clock) -> float:
 
 WAYS: dict[str, Callable[[Items, Clock], float]] = {
     "process-map": partial(_on_engine, lambda engine, items: engine.execute(in_processes, items)),
+    "process-lists": partial(
+        _on_engine, lambda engine, items: engine.execute(in_process_lists, items)
+    ),
     "thread-map": partial(_on_engine, lambda engine, items: engine.execute(in_threads, items)),
     "calls": partial(_on_engine, _call_each),
     "process-pool": partial(_on_executor, ProcessPoolExecutor),
+    "process-chunks": partial(_on_executor, ProcessPoolExecutor, chunk_size=LIST_SIZE),
     "thread-pool": partial(_on_executor, ThreadPoolExecutor),
     "actors": _on_holon_actors,
     "first-free": partial(_on_holon_pool, "first-free"),

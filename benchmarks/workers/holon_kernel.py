@@ -280,7 +280,6 @@ if __name__ == "__main__":
             "ping-pong": on_loop(ping_pong),
             "ask": on_loop(ask),
             "ask-actor": on_loop(ask_actor),
-            "ask-actor-3.14": on_loop(ask_actor),
             "ask-actor-typed": on_loop(ask_typed_actor),
             "ask-actor-waits": on_loop(ask_waiting_actor),
             "spawn": on_loop(spawn),

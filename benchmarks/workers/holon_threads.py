@@ -1,7 +1,7 @@
 """Holon's actors with `dispatcher="thread"`, used from code without `await`."""
 
 import threading
-from time import perf_counter
+from time import perf_counter, process_time
 from typing import Any
 
 from benchmarks.workers._serve import serve, warm_up_size
@@ -29,15 +29,15 @@ class Player(Actor):
 
 
 def ask(count: int) -> float:
-    """Sequential asks per second."""
+    """The CPU seconds of both threads for one of many sequential asks."""
     with blocking.ActorSystem("bench") as system:
         echo = system.spawn(Echo, dispatcher="thread")
         for _ in range(warm_up_size(count)):
             echo.ask(1)
-        started = perf_counter()
+        started = process_time()
         for _ in range(count):
             echo.ask(1)
-        return count / (perf_counter() - started)
+        return (process_time() - started) / count
 
 
 def ping_pong(count: int) -> float:

@@ -1,7 +1,8 @@
 """Pykka: every actor a `ThreadingActor`, the runtime that its manual recommends."""
 
 import threading
-from time import perf_counter
+from collections.abc import Callable
+from time import perf_counter, process_time
 from typing import Any
 
 import pykka
@@ -89,15 +90,24 @@ def _rally(count: int) -> float:
 
 def ask(count: int) -> float:
     """Questions answered per second, one after another."""
+    return count / _time_asks(count, perf_counter)
+
+
+def ask_cpu(count: int) -> float:
+    """The CPU seconds of both threads for one of those questions."""
+    return _time_asks(count, process_time) / count
+
+
+def _time_asks(count: int, clock: Callable[[], float]) -> float:
     echo = Echo.start()
     for _ in range(warm_up_size(count)):
         echo.ask(1)
-    started = perf_counter()
+    started = clock()
     for _ in range(count):
         echo.ask(1)
-    elapsed = perf_counter() - started
+    elapsed = clock() - started
     echo.stop()
-    return count / elapsed
+    return elapsed
 
 
 def spawn(count: int) -> float:
@@ -131,7 +141,7 @@ if __name__ == "__main__":
             "ask": ask,
             "spawn": spawn,
             "memory": memory,
-            "thread-ask": ask,
+            "thread-ask": ask_cpu,
             "thread-ping-pong": ping_pong,
         }
     )

@@ -147,11 +147,6 @@ async def _kill(_count: int) -> float:
 
 
 def _main() -> None:
-    if sys.argv[1] == "node":
-        from benchmarks.workers._objects_holon import run_node
-
-        asyncio.run(run_node(*sys.argv[2:]))
-        return
     if "restate" in options():
         from benchmarks.workers._objects_restate import isolate
 

@@ -70,16 +70,22 @@ class PostgresServer(_Server):
         postgres = _program("postgres", "postgresql")
         self.programs = postgres.parent
         data = folder / "data"
-        initdb = [postgres.with_name("initdb"), "-D", data, "-U", USER, "-A", "scram-sha-256"]
-        initdb += ["--pwfile", self._write("password", PASSWORD), "-N", "-E", "UTF8", "--locale=C"]
-        made = subprocess.run(initdb, capture_output=True, text=True, **self.spawn_options)
-        if made.returncode:
-            raise RuntimeError(f"initdb failed:\n{made.stderr}")
         fixed = ("listen_addresses=127.0.0.1", "unix_socket_directories=", "shared_buffers=64MB")
         self._command = [str(postgres), "-D", str(data), "-p", str(self.port)]
         self._command += [word for setting in (*fixed, *settings) for word in ("-c", setting)]
         self._numbers = itertools.count(1)
         self._frozen: list[psutil.Process] = []
+
+    def start(self) -> None:
+        """Make the server's files if it has none, start it, and wait until it answers."""
+        data = self.folder / "data"
+        if not data.exists():
+            initdb = [self.programs / "initdb", "-D", data, "-U", USER, "-A", "scram-sha-256", "-N"]
+            initdb += ["--pwfile", self._write("password", PASSWORD), "-E", "UTF8", "--locale=C"]
+            made = subprocess.run(initdb, capture_output=True, text=True, **self.spawn_options)
+            if made.returncode:
+                raise RuntimeError(f"initdb failed:\n{made.stderr}")
+        super().start()
 
     def sql(self, statement: str, url: str | None = None) -> list[Any]:
         """Run a statement on a new connection, and return its rows."""
