@@ -12,10 +12,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import compress
 from typing import Any
 
 from holon_actors.storage.memory_store import Table
-from holon_actors.storage.store import Range, Snapshot, StoreFailure, Write
+from holon_actors.storage.store import Range, Snapshot, StoreFailure, Write, with_joined
 from holon_actors.testing._choices.chance import S, chance
 from holon_actors.testing._choices.tape import Stream
 from holon_actors.testing._loop.life import CRASHED, NODE, Life
@@ -102,9 +103,8 @@ class SimStore:
 
     def _commit(self, node: str, writes: Sequence[Write]) -> list[bool]:
         applied = self.table.commit(writes)
-        for write, is_applied in zip(writes, applied, strict=True):
-            if is_applied:
-                self._on_write(node, write)
+        for write in with_joined(compress(writes, applied)):
+            self._on_write(node, write)
         return applied
 
     def close(self) -> None:

@@ -29,7 +29,8 @@ TASKS = {
     "Survive crashes": {
         "DurableEngine": ("durable", "Run flows as jobs in a database."),
         "Schedule": ("durable", "Create a job at each time of a cron expression."),
-        "Entity": ("durable", "A `StoredActor` with other defaults."),
+        "StoredActor": ("durable", "An actor for each key, with its state in a database."),
+        "transact": ("durable", "Change several stored actors in one transaction."),
     },
     "Write actors": {
         "Actor": ("actors", "The base class of your actors."),

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from typing import reveal_type
 
-from holon_actors import Actor, ActorSystem, Entity, blocking, handler
+from holon_actors import Actor, ActorSystem, Entity, StoredActor, blocking, handler, transact
 
 
 class Account(Actor):
@@ -44,6 +44,18 @@ class Show(Entity[Seats]):
     @handler
     async def book(self, seat: int) -> bool:
         return seat > self.state.taken
+
+
+class Hall(StoredActor[Seats]):
+    @handler
+    def count(self) -> int:
+        return self.state.taken
+
+
+async def book_together() -> None:
+    count = Hall.ref("main"), Hall.count()
+    reveal_type(await transact(count, (Show.ref("friday"), Show.book(7))))  # T: tuple[int, bool]
+    reveal_type(await transact(*[count for _ in range(9)]))  # T: tuple[int, ...]
 
 
 async def use(system: ActorSystem, sync_system: blocking.ActorSystem) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from copy import deepcopy
+from itertools import compress
 from typing import Any
 
 from holon_actors.durable.testing.clock import VirtualClock, VirtualConnection
@@ -23,7 +24,7 @@ from holon_actors.jobs import FINISHED
 from holon_actors.persistence.codec.inputs import load_as_given
 from holon_actors.persistence.rows import Head, JobInput, JobRecord, keys
 from holon_actors.storage.memory_store import Table
-from holon_actors.storage.store import Range, Row, Snapshot, Write
+from holon_actors.storage.store import Range, Row, Snapshot, Write, with_joined
 
 # The last time that a `datetime` can hold.
 _LAST_TIME = 253_402_300_799.0
@@ -86,10 +87,9 @@ class ObservedStore:
         with self._lock:
             self.operations += 1
             applied = self._table.commit(writes)
-            for write, is_applied in zip(writes, applied, strict=True):
-                if is_applied:
-                    self.commits += 1
-                    started += self._observe(write)
+            self.commits += sum(applied)
+            for write in with_joined(compress(writes, applied)):
+                started += self._observe(write)
         self.on_commit()
         for head, record in started:
             if self.on_wait is not None:

@@ -57,8 +57,8 @@ class Attempts:
         if type(limit) is ExtensibleLimit:
             limit = limit.longest_s
         self._limit_s: float = parse_timeout(limit) if type(limit) in DURATION_TYPES else limit
-        self._clock = asyncio.get_running_loop().time
-        self._deadline = self._clock() + self._limit_s
+        self._loop = asyncio.get_running_loop()
+        self._deadline = self._loop.time() + self._limit_s
         self._obstacle = "the caller's earlier sends come first"
 
     async def run(self) -> Sequence[bytes]:
@@ -113,7 +113,7 @@ class Attempts:
         probes = []
         for ref, part in zip(self._refs[start:], request.parts[start:], strict=True):
             asking = self._ask(ref, replace(request, parts=[part], is_probe=True), timeout)
-            probes.append(asyncio.ensure_future(asking))
+            probes.append(self._loop.create_task(asking))
         try:
             return await asyncio.gather(*probes)
         finally:
@@ -132,7 +132,7 @@ class Attempts:
 
     def _find_timeout(self) -> float | None:
         """Return the timeout for the next ask. A default one grows during a takeover."""
-        left_s = self._deadline - self._clock()
+        left_s = self._deadline - self._loop.time()
         if left_s <= 0:
             address = self._refs[0].address
             raise AskTimeout(address, Transact.__name__, self._limit_s, 0, self._obstacle)
@@ -143,7 +143,7 @@ class Attempts:
 
     def _explain_timeout(self, cause: AskTimeout) -> AskTimeout:
         names = ", ".join(dict.fromkeys(type(message).__name__ for message in self._messages))
-        waited_s = round(self._limit_s - (self._deadline - self._clock()), 2)
+        waited_s = round(self._limit_s - (self._deadline - self._loop.time()), 2)
         if self._limit_s == math.inf:
             waited_s = cause.timeout_s
         subject = f"the transaction of {names}"

@@ -74,7 +74,7 @@ async def transact(*asks: Any, id: str | None = None, timeout: Duration | None =
     `StoredRef.ask`. In a durable function, a transaction is one step.
 
     The handlers have to be plain `def`s, which may run more than once. The manual has the
-    [rules and errors](../transactions.md).
+    [rules and errors](../transact.md).
 
     Example:
         from dataclasses import dataclass
@@ -104,7 +104,8 @@ async def transact(*asks: Any, id: str | None = None, timeout: Duration | None =
 
 
 def _check_ask(ask: Any) -> tuple[StoredRef | EntityRef, Any]:
-    ref, message = ask if isinstance(ask, tuple) and len(ask) == 2 else (None, None)
+    pair: tuple[Any, ...] = ask if isinstance(ask, tuple) and len(ask) == 2 else (None, None)
+    ref, message = pair
     if isinstance(ref, WrappedRef):
         ref = ref.ref
     if not isinstance(ref, StoredRef | EntityRef):

@@ -246,7 +246,8 @@ class JointTurn:
         try:
             # This ask is never repeated, because one attempt must name one write of each key.
             ref = self._key.states.system._keyed_actors.make_ref(name, key)
-            vote = Vote(*await ref.ask(onward, joint.HOLD_S))
+            fields: Any = await ref.ask(onward, joint.HOLD_S)
+            vote = Vote(*fields)
         except Exception as error:  # noqa: BLE001  # If it lasts, the caller gets it from that key.
             return Vote(obstacle=str(error) or repr(error), lost_process=take_lost_process(error))
         return Vote(refusal=reused(request.id, PARTLY_STORED)) if vote.is_repeat else vote
