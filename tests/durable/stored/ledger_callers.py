@@ -8,6 +8,7 @@ and prints each result as a line of JSON.
 import asyncio
 import json
 import os
+import random
 import sys
 from collections import Counter
 from contextlib import suppress
@@ -15,10 +16,10 @@ from dataclasses import asdict
 from itertools import count
 from pathlib import Path
 
-from holon_actors import ActorError, ClusterClient, Curve
+from holon_actors import ActorError, ClusterClient, Curve, Rejected, transact
 from holon_actors.durable import StoreUnavailable
 from tests.durable.stored.ledger_record import Seen, Stored
-from tests.durable.stored.ledgers import KEYS, Ledger
+from tests.durable.stored.ledgers import KEYS, PURSES, Ledger, Purse
 
 KEYS_OF_CALLER = {"seeded": KEYS[::2], "client": KEYS[1::2]}
 PAUSE_S = 0.25  # A pace like this leaves the cores to the servers.
@@ -26,8 +27,11 @@ FAILURES = (ActorError, StoreUnavailable)
 
 
 class Caller:
-    def __init__(self, ledgers):
+    def __init__(self, name, ledgers, purses):
+        self.name = name
         self.ledgers = ledgers
+        self.purses = purses
+        self.transfer_count = 0
         self.seen = {key: Seen() for key in ledgers}
         self.hosts_by_key = {}
         self.outcomes = Counter()
@@ -36,6 +40,7 @@ class Caller:
 
     def start(self, tasks):
         self.writers = [tasks.create_task(self.keep_entering(key)) for key in self.ledgers]
+        self.writers.append(tasks.create_task(self.keep_transferring()))
         for key in self.ledgers:
             tasks.create_task(self.follow(key))
 
@@ -71,6 +76,26 @@ class Caller:
         if number == self.seen[key].last_number:  # A duplicate names the host of its original.
             self.hosts_by_key[key] = receipt.host
         return True
+
+    async def keep_transferring(self):
+        """Repeat each transfer with its id, until it is made or refused."""
+        rng = random.Random(self.name)
+        for number in count(1):
+            payer, payee = rng.sample(self.purses, 2)
+            cents = rng.randint(1, 15)
+            asks = (payer, Purse.add(-cents)), (payee, Purse.add(cents))
+            while True:
+                await asyncio.sleep(PAUSE_S / 5)
+                with suppress(*FAILURES):
+                    with suppress(Rejected):
+                        await transact(*asks, id=f"{self.name}-{number}")
+                        self.transfer_count += 1
+                    break
+            if not self.is_entering:
+                return
+
+    async def count_transfers(self):
+        return {self.name: self.transfer_count}
 
     async def follow(self, key):
         async for position, event in self.ledgers[key].history(follow=True):
@@ -113,7 +138,8 @@ async def serve(name, seeds, key_directory):
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(orders), sys.stdin)
     origin = {"store": os.environ["LEDGERS_STORE"]} if name == "client" else {"seeds": seeds}
     async with ClusterClient(**origin, security=security) as cluster:
-        caller = Caller({key: cluster.ref(Ledger, key) for key in KEYS_OF_CALLER[name]})
+        ledgers = {key: cluster.ref(Ledger, key) for key in KEYS_OF_CALLER[name]}
+        caller = Caller(name, ledgers, [cluster.ref(Purse, key) for key in PURSES])
         # An unexpected error of a writer or a follower ends the process, and so fails the test.
         async with asyncio.TaskGroup() as tasks:
             caller.start(tasks)

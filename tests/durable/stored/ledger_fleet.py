@@ -155,6 +155,10 @@ class Fleet:
                 break
         return faults
 
+    async def count_transfers(self):
+        """Return how many transfers the callers have had confirmed."""
+        return sum((await self._order_all("count_transfers")).values())
+
     async def _read_seen(self):
         seen_by_key = await self._order_all("get_seen")
         return {key: Seen(**seen) for key, seen in seen_by_key.items()}

@@ -3,15 +3,18 @@
 A *ledger* has one caller, which *enters* the numbers 1, 2, 3 and so on. The ledger sends each one
 to its *partner*, which *receives* it, and sets a reminder for each tenth, which *fires*. All three
 add an event to the history, such as "entered 17", and count that event in the state.
+
+Both callers also move cents between *purses*, with `transact`.
 """
 
 import os
 import zlib
 from dataclasses import dataclass
 
-from holon_actors import StoredActor, handler
+from holon_actors import Rejected, StoredActor, handler
 
 KEYS = [f"ledger-{number}" for number in range(32)]
+PURSES = [f"purse-{number}" for number in range(8)]
 
 
 def find_partner(key):
@@ -69,5 +72,21 @@ class Ledger(StoredActor[Summary]):
         self.emit(event)
 
 
+@dataclass
+class Funds:
+    cents: int = 0
+    change_count: int = 0
+
+
+class Purse(StoredActor[Funds], columns=["cents", "change_count"]):
+    @handler
+    def add(self, cents: int) -> None:
+        if self.state.cents + cents < -20:
+            raise Rejected("overdrawn")
+        self.state.cents += cents
+        self.state.change_count += 1
+
+
 def setup(system):
-    system.cluster.host(Ledger, store=os.environ["LEDGERS_STORE"])
+    for cls in (Ledger, Purse):
+        system.cluster.host(cls, store=os.environ["LEDGERS_STORE"])

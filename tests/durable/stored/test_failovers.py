@@ -1,17 +1,30 @@
 """Jobs, entities and stored actors on a PostgreSQL with a real replica, or with a dead server."""
 
 import asyncio
+import random
 import socket
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 
 import pytest
 
-from holon_actors import ActorError, ActorSystem, DurableEngine, Entity, blocking, flow, handler
+from holon_actors import (
+    ActorError,
+    ActorSystem,
+    DurableEngine,
+    Entity,
+    blocking,
+    flow,
+    handler,
+    transact,
+)
+from holon_actors.durable import StoreUnavailable
 from holon_actors.storage import _store_threads
 from holon_actors.storage.postgres_store import PostgresStore
 from holon_actors.storage.store import ABSENT, Write
+from tests.durable.stored.audits import auditing, read_books
 from tests.durable.stored.kit import Account, Ledger
+from tests.durable.stored.ledgers import PURSES, Purse
 from tests.support.services.postgres import running_postgres
 from tests.support.waiting import until
 
@@ -129,6 +142,47 @@ async def test_a_failover_to_a_lagging_replica_is_logged_and_the_key_goes_on(ser
         assert await account.ask(Account.add(1_000)) == 1_001
     assert "may have gone back in time" in caplog.text
     assert "another writer" not in caplog.text
+
+
+@pytest.mark.parametrize("is_lagging", [False, True])
+async def test_the_books_balance_at_every_moment_of_a_failover(servers, is_lagging):
+    primary, replica = servers
+    url = list_both(primary, replica)
+    done = []
+
+    async def transfer_there_and_back(system, name):
+        rng = random.Random(name)
+        for number in range(20):
+            one, other = (system.cluster.ref(Purse, key) for key in rng.sample(PURSES, 2))
+            for cents in (1, -1):
+                asks = (one, Purse.add(-cents)), (other, Purse.add(cents))
+                while True:
+                    with suppress(ActorError, StoreUnavailable):
+                        done.append(await transact(*asks, id=f"{name}/{number}/{cents}"))
+                        break
+
+    async with AsyncExitStack() as stack:
+        sums = await stack.enter_async_context(auditing(url))
+        callers = []
+        for name in "ab":
+            system = await stack.enter_async_context(ActorSystem(name, bind="tcp://127.0.0.1:0"))
+            system.cluster.host(Purse, store=url)
+            callers += [transfer_there_and_back(system, f"{name}{number}") for number in range(4)]
+        transfers = asyncio.gather(*callers)
+        await until(lambda: len(done) > 40 and sums)
+        if is_lagging:
+            await asyncio.to_thread(replica.stop)
+            set_standbys(primary, "")
+            await until(lambda: len(done) > 80)
+        primary.kill()
+        replica.ensure_running()
+        set_standbys(replica, "")
+        replica.sql("SELECT pg_promote()")
+        await transfers
+    assert set(sums) == {0}
+    cents, change_count = await read_books(replica.url)
+    assert cents == 0
+    assert change_count < 2 * len(done) if is_lagging else change_count == 2 * len(done)
 
 
 async def test_a_silent_first_server_is_tried_only_while_no_other_works(postgres, monkeypatch):

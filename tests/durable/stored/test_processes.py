@@ -13,6 +13,7 @@ from itertools import count
 
 import pytest
 
+from tests.durable.stored.audits import auditing, read_books
 from tests.durable.stored.ledger_fleet import CALLERS, DATABASE, HOSTS, running_fleet
 from tests.support.soak import SOAK
 
@@ -128,8 +129,8 @@ FAILURES = (
 
 
 @pytest.mark.timeout(LOAD_S + 1_200)
-async def test_each_ask_message_and_event_takes_effect_once_and_in_order(record_property):
-    async with running_fleet() as fleet:
+async def test_each_ask_transfer_message_and_event_takes_effect_once(record_property):
+    async with running_fleet() as fleet, auditing(fleet.postgres.url) as sums:
         ends_at = time.monotonic() + LOAD_S
         for round_number in count(1):
             rng = random.Random(round_number)
@@ -141,5 +142,10 @@ async def test_each_ask_message_and_event_takes_effect_once_and_in_order(record_
             if time.monotonic() > ends_at:
                 break
         assert await fleet.finish() == []
+        assert set(sums) == {0}
+        # A refused attempt that had no answer may still have been made.
+        cents, change_count = await read_books(fleet.postgres.url)
+        assert cents == 0
+        assert change_count >= 2 * await fleet.count_transfers() > 0
         record_property("rounds", round_number)
         record_property("outcomes", dict(await fleet.count_outcomes()))

@@ -12,7 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from holon_actors import ActorSystem, AskTimeout, ClusterClient, ConfigError, blocking, handler
+from holon_actors import (
+    ActorSystem,
+    AskTimeout,
+    ClusterClient,
+    ConfigError,
+    blocking,
+    handler,
+    transact,
+)
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.keyed import own_socket
 from holon_actors.actors.keyed.core.entries import Entry
@@ -205,6 +213,19 @@ async def test_a_client_and_a_host_of_two_releases_meet_in_their_store(
     assert await asyncio.to_thread(host.add, "ada", 5) == ("host", 5)
     client = start("client", store, release=releases["client"])
     assert await asyncio.to_thread(client.add, "ada", 1) == ("host", 6)
+
+
+async def test_a_transaction_names_a_host_of_the_previous_release_and_changes_nothing(
+    start, tmp_path, previous_release
+):
+    store = tmp_path / "bank.db"
+    await asyncio.to_thread(start("host", store, release=previous_release).add, "ada", 5)
+    async with ActorSystem("new", ask_timeout=60) as system:
+        system.cluster.host(Account, store=store)
+        account, meter = system.cluster.ref(Account, "ada"), system.cluster.ref(Meter, "ada")
+        with pytest.raises(ConfigError, match="upgrade all hosts"):
+            await transact((account, Account.add(1)), (meter, Meter.add(1)))
+        assert [await ref.ask(Account.add(0)) for ref in (account, meter)] == [0, 5]
 
 
 def add_as_host(store, key):

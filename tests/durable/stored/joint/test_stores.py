@@ -1,0 +1,91 @@
+"""`transact` on real stores, with their tables and constraints."""
+
+import asyncio
+from contextlib import AsyncExitStack, suppress
+from itertools import permutations
+
+import pytest
+import sqlalchemy as sa
+
+from holon_actors import ActorSystem, Rejected, RowRefused, transact
+from holon_actors.viz import TraceRecorder
+from tests.durable.stored.ledgers import Purse
+from tests.support.services.postgres import running_pgbouncer
+
+pytestmark = pytest.mark.system
+
+PATIENT = {"ask_timeout": 120, "bind": "tcp://127.0.0.1:0"}
+BOOKS = "SELECT key, cents FROM holon_state_purse ORDER BY key"
+LIMITS = {
+    "sqlite": """CREATE TRIGGER ceiling BEFORE UPDATE ON holon_state_purse WHEN NEW.cents > 10
+                 BEGIN SELECT RAISE(ABORT, 'too rich'); END""",
+    "postgresql": "ALTER TABLE holon_state_purse ADD CHECK (cents <= 10)",
+}
+
+
+def run_sql(url, statement):
+    is_postgres = url.startswith("postgresql:")
+    address = url.replace(":", "+psycopg:", 1) if is_postgres else f"sqlite:///{url}"
+    database = sa.create_engine(address, poolclass=sa.NullPool)
+    with database.begin() as connection:
+        result = connection.execute(sa.text(statement))
+        return result.all() if result.returns_rows else None
+
+
+async def start_hosts(stack, url):
+    for name in "ab":
+        system = await stack.enter_async_context(ActorSystem(name, **PATIENT))
+        system.cluster.host(Purse, store=url)
+    return system.cluster
+
+
+def move(keys, payer, payee, cents, **options):
+    debit = keys.ref(Purse, payer), Purse.add(-cents)
+    return transact(debit, (keys.ref(Purse, payee), Purse.add(cents)), **options)
+
+
+async def transfer_in_all_directions(url):
+    expected = dict.fromkeys("abcde", 0)
+
+    async def pay(payer, payee, cents):
+        with suppress(Rejected):
+            await move(keys, payer, payee, cents, id=f"{payer}{payee}")
+            await move(keys, payer, payee, cents, id=f"{payer}{payee}")
+            expected[payer] -= cents
+            expected[payee] += cents
+
+    async with AsyncExitStack() as stack:
+        keys = await start_hosts(stack, url)
+        pairs = enumerate(permutations(expected, 2), 1)
+        await asyncio.gather(*(pay(*pair, cents) for cents, pair in pairs))
+    assert dict(run_sql(url, BOOKS)) == expected
+
+
+async def test_transfers_in_all_directions_count_once(store_url):
+    await transfer_in_all_directions(store_url)
+
+
+@pytest.mark.services("postgres")
+async def test_transfers_count_once_behind_pgbouncer(postgres, postgres_url):
+    with running_pgbouncer(postgres) as bouncer:
+        await transfer_in_all_directions(bouncer.url_of(postgres_url.rpartition("/")[2]))
+
+
+@pytest.mark.parametrize(("payer", "payee"), ["ab", "ba"])
+async def test_a_row_that_a_constraint_refuses_changes_no_key(store_url, payer, payee):
+    async with AsyncExitStack() as stack:
+        keys = await start_hosts(stack, store_url)
+        await move(keys, payer, payee, 5)
+        run_sql(store_url, LIMITS["postgresql" if "://" in store_url else "sqlite"])
+        with pytest.raises(RowRefused):
+            await move(keys, payer, payee, 6)
+        await move(keys, payer, payee, 1)
+    assert dict(run_sql(store_url, BOOKS)) == {payer: -6, payee: 6}
+
+
+async def test_each_span_has_the_name_of_the_users_handler():
+    async with ActorSystem("bank") as system:
+        system.cluster.host(Purse, store=":memory:")
+        with TraceRecorder(system, sample=1) as recorder:
+            await move(system.cluster, "a", "b", 5)
+    assert [span.name for span in recorder.spans] == ["Purse Purse.add"] * 2
