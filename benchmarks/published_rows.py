@@ -24,6 +24,7 @@ class Headline(NamedTuple):
 
 _DASK = ("Dask, default", "Dask, direct")
 _RESTATE = ("Restate",)
+_SQL = ("psycopg", "SQLAlchemy")
 _THESPIAN_AND_ASYNCIO = ("Thespian", "asyncio")
 
 TABLES = {
@@ -92,6 +93,11 @@ TABLES = {
         Row("stored-read-order", "A read, with an order", ("holon, keyed",)),
         Row("stored-write-order", "A write, with an order", ("holon, keyed",)),
         Row("stored-write-behind-order", "The same with `save_every=1`", ("holon, keyed",)),
+    ),
+    "transfers": (
+        Row("transfer", "CPU time of a transfer", _SQL),
+        Row("transfer-id", "CPU time of a transfer with an id", _SQL),
+        Row("transfer-hot", "Transfers to one wallet", _SQL),
     ),
     "clusters": (
         Row("cluster-jobs-order", "Cluster jobs with an order", ("Ray",)),

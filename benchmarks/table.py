@@ -8,6 +8,7 @@ from benchmarks.network_works import NETWORK_WORKS
 from benchmarks.observed_works import OBSERVED_WORKS
 from benchmarks.savina_works import SAVINA_WORKS
 from benchmarks.stage_works import STAGE_WORKS
+from benchmarks.transfer_works import TRANSFER_WORKS
 from benchmarks.units import (
     GIGABYTES_PER_S,
     KIB,
@@ -457,4 +458,5 @@ WORKS: tuple[Work, ...] = (
     *STAGE_WORKS,
     *CORE_WORKS,
     *SAVINA_WORKS,
+    *TRANSFER_WORKS,
 )
