@@ -120,6 +120,7 @@ nav:
       - Actors:
           - queries.md
           - stored-details.md
+          - transact.md
           - large-states.md
           - cluster-client.md
           - streams.md
@@ -198,7 +199,7 @@ nav:
           - Limits and keys: job-limits.md
           - Cancellation: cancellation.md
           - Code changes: code-changes.md
-          - Transactions: transactions.md
+          - Jobs in your transactions: transactions.md
           - how-to/enqueue.md
           - how-to/customer-schedules.md
           - how-to/tenants.md
