@@ -10,8 +10,8 @@ from tests.support.soak import runs
 
 HERE = Path(__file__)
 # These have no scenario for the simulation.
-WITHOUT = (HERE, HERE.with_name("test_compositions.py"), HERE.with_name("test_stored_hosts.py"))
-PROGRAMS = sorted(path.stem for path in HERE.parent.glob("test_*.py") if path not in WITHOUT)
+WITHOUT = (HERE.stem, "test_compositions", "test_sql_tables", "test_stored_hosts")
+PROGRAMS = sorted(path.stem for path in HERE.parent.glob("test_*.py") if path.stem not in WITHOUT)
 SEEDS = runs(40, quick=3)
 
 

@@ -1,0 +1,113 @@
+"""The property of SQL tables finds the absence of each rule of the fill."""
+
+import pytest
+
+from holon_actors.stored.hosting.key_states import StoredStates
+from holon_actors.stored.sql import fill, status
+from holon_actors.stored.sql.inspector import Inspector
+from holon_actors.stored.sql.keeper import TableKeeper
+from holon_actors.stored.sql.key_row import KeyRow
+from tests.durable.stored.sql.deploys import check_seed
+
+SEEDS_MAX = 200
+
+make_write = fill.Fill._make_write
+plan_alteration = status.plan_alteration
+plan_status = status.plan_status
+follow_status = TableKeeper._follow_status
+
+
+async def does_not_wait(*_):
+    pass
+
+
+def ignores_other_hosts(current, facts, code, own, new_fill):
+    alone = facts._replace(hosts={own: ""} if own in facts.hosts else facts.hosts)
+    planned = plan_status(current, alone, code, own, new_fill)
+    return planned._replace(hosts={**current.hosts, **planned.hosts})
+
+
+def lets_the_fill_go_on(current, *arguments):
+    planned = plan_status(current, *arguments)
+    if current.progress is None:
+        return planned
+    return planned._replace(columns=current.columns, progress=current.progress)
+
+
+def starts_at_once(current, *arguments):
+    planned = plan_status(current, *arguments)
+    has_begun = planned.filling and planned.progress is None
+    return planned._replace(progress=status.Progress()) if has_begun else planned
+
+
+def renames_early(current, *arguments, **options):
+    if current.progress is not None:
+        current = status.note_progress(current, status.Progress(is_over=True))
+    return plan_alteration(current, *arguments, **options)
+
+
+async def omits_unchanged_rows(keeper, *arguments):
+    await follow_status(keeper, *arguments)
+    keeper.is_filling = False
+
+
+def keeps_the_version(visits, row):
+    return make_write(visits, row)._replace(stamp=row.head.stamp)
+
+
+def keeps_no_unnamed_column(inspector, _status):
+    return inspector._columns
+
+
+def returns(value):
+    return lambda *_: value
+
+
+REFILLS = {"events": ["drop"], "releases": ["cents", "points"]}
+VISITORS = {"events": ["join a fill"], "releases": ["no columns", "points"]}
+ROLLBACKS = {"events": ["deploy"], "releases": ["no columns", "cents", "points"]}
+UPGRADES = {"events": ["deploy"], "releases": ["cents", "upgrade"]}
+COMMANDS = {"events": ["commands"], "releases": ["points"]}
+
+# The last number is a seed that has found the bug. If it no longer does, the next ones are tried.
+BUGS = {
+    "keys load before the entry": (StoredStates, "wait_for_table", does_not_wait, VISITORS, 0),
+    "an entry does not end a fill": (status, "plan_status", lets_the_fill_go_on, VISITORS, 0),
+    "a fill ignores other hosts": (status, "plan_status", ignores_other_hosts, ROLLBACKS, 0),
+    "the visits start at once": (status, "plan_status", starts_at_once, REFILLS, 0),
+    "a write in a fill lacks its row": (
+        TableKeeper,
+        "_follow_status",
+        omits_unchanged_rows,
+        REFILLS,
+        0,
+    ),
+    "a new table is not cleared": (status, "must_clear", returns(False), VISITORS, 0),
+    "a visit keeps the version": (fill.Fill, "_make_write", keeps_the_version, REFILLS, 0),
+    "a command counts as a visit": (fill, "is_written_by_host", returns(True), COMMANDS, 0),
+    "a rename comes early": (status, "plan_alteration", renames_early, REFILLS, 0),
+    "an unnamed column is not kept": (
+        Inspector,
+        "_keep_columns",
+        keeps_no_unnamed_column,
+        ROLLBACKS,
+        0,
+    ),
+    "a delete leaves other columns": (KeyRow, "note_delete", returns(None), ROLLBACKS, 0),
+    "an upgrade is not compared": (status, "list_unchecked", returns([]), UPGRADES, 0),
+}
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.matrix("a visit keeps the version", "a fill ignores other hosts")
+@pytest.mark.parametrize("bug", BUGS)
+def test_the_bug_is_found(bug, monkeypatch):
+    owner, name, replacement, choices, first_seed = BUGS[bug]
+    monkeypatch.setattr(owner, name, replacement)
+
+    def check_seeds():
+        for seed in range(first_seed, first_seed + SEEDS_MAX):
+            check_seed(seed, **choices)
+
+    with pytest.raises(AssertionError, match="are wrong"):
+        check_seeds()
