@@ -94,7 +94,7 @@ services: $(VENV)/.installed-dev ## start a real Redis, Kafka and PostgreSQL, un
 	@$(BIN)/python -m tests.support.services
 
 lock: $(VENV)/.installed-dev ## pin the development dependencies; ARGS=--upgrade moves them to the newest
-	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-annotate --custom-compile-command "make lock" \
+	$(BIN)/uv pip compile --quiet --universal --python-version 3.14 --no-annotate --custom-compile-command "make lock" \
 	    --extra dev --extra dask --extra ray --extra search --output-file $(LOCK) pyproject.toml $(ARGS)
 
 bench: $(VENV)/.installed-bench ## measure against peers
