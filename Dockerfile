@@ -1,7 +1,7 @@
 # An image with the `holon` command: `docker build -t holon .`
 # If your flows need other packages, add a layer: FROM holon, then COPY and RUN pip install.
 
-FROM python:3.13-slim AS build
+FROM python:3.15-slim AS build
 WORKDIR /source
 COPY pyproject.toml README.md LICENSE ./
 COPY transports transports
@@ -10,7 +10,7 @@ COPY holon_actors holon_actors
 RUN python -m venv /opt/holon \
     && /opt/holon/bin/pip install --no-cache-dir ".[raft,mesh,http,grpc,kafka,redis,postgres,viz,yaml,fast]"
 
-FROM python:3.13-slim
+FROM python:3.15-slim
 # The base image has no bytecode for the standard library, and the user below cannot write any.
 # Without this step, every start would compile those modules again.
 RUN python -m compileall -q /usr/local/lib

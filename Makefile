@@ -1,6 +1,6 @@
 # Everything a newcomer or CI runs. Each target prepares what it needs; nothing is set up by hand.
 #
-#   make demo     PYTHON=/path/to/python3.12   use this interpreter
+#   make demo     PYTHON=/path/to/python3.15   use this interpreter
 #   make test     ARGS="-k retry"              pass arguments to pytest
 #   make test     WORKERS=0                    one test at a time, in one process
 #   make test     ARGS=--random-order          shuffle the tests
@@ -123,12 +123,12 @@ $(VENV)/.installed-bench: pyproject.toml | $(BIN)/python
 
 $(BIN)/python:
 	@python="$$(sh -c '\
-	    for python in $(PYTHON) $(if $(PYTHON),,python3 python3.15 python3.14 python3.13 python3.12 python3.11 python); do \
-	        "$$python" -c "import sys; sys.exit(sys.version_info < (3, 11))" 2>/dev/null \
+	    for python in $(PYTHON) $(if $(PYTHON),,python3.14 python3.15 python3 python); do \
+	        "$$python" -c "import sys; sys.exit(sys.version_info < (3, 14))" 2>/dev/null \
 	            && echo "$$python" && exit; \
 	    done')"; \
 	if [ -z "$$python" ]; then \
-	    echo "make: no Python >= 3.11 found$(if $(PYTHON), at $(PYTHON)); set PYTHON=/path/to/python3" >&2; \
+	    echo "make: no Python >= 3.14 found$(if $(PYTHON), at $(PYTHON)); set PYTHON=/path/to/python3" >&2; \
 	    exit 1; \
 	fi; \
 	echo "making $(VENV) with $$python"; \

@@ -40,7 +40,7 @@ from holon_actors.actors.admin._diagnostics import facts_of
 from holon_actors.cli.servers.open_files import raise_open_files_limit
 from holon_actors.testing import Simulation
 from holon_actors.testing._loop.life import NODE
-from holon_actors.util.loops.asyncio_private import context_of, run_handle
+from holon_actors.util.loops.asyncio_private import run_handle
 
 _VOTERS = [f"voter-{number}" for number in range(5)]
 _IDLE_S = 10
@@ -99,7 +99,7 @@ class _SimulatedCluster:
             self._sim.run(self._scenario)
 
     def _run_callback(self, handle: asyncio.Handle) -> None:
-        life = context_of(handle).get(NODE)
+        life = handle.get_context().get(NODE)
         started_at = time.process_time_ns()
         run_handle(handle)
         if life is not None:

@@ -28,7 +28,7 @@ async def order(item: str, cents: int) -> str:
         await reserve(item)
         if cents > 50_000 and not await flows.wait_for_event("approved", bool, timeout="3d"):
             raise Rejected(f"the {item} was not approved")
-    except (Exception, asyncio.CancelledError):
+    except Exception, asyncio.CancelledError:
         await release(item)
         raise
     # From here on the customer may have paid, so the item stays reserved, also if the job fails.

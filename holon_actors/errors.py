@@ -187,7 +187,7 @@ def http_settings_of(error: BaseException | None) -> tuple[int | None, Mapping[s
 
     try:
         return _checked_http_settings(*json.loads(vars(error)[_HTTP_SETTINGS]))
-    except (KeyError, TypeError, ValueError, RecursionError):
+    except KeyError, TypeError, ValueError, RecursionError:
         return _checked_http_settings(None, None)
 
 

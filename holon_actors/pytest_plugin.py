@@ -65,9 +65,7 @@ def holon_engine(request: pytest.FixtureRequest) -> Iterator[Callable[..., Block
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, None, None]:
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None]:
     """Add the timeline of the engine to the exception of a test."""
     engines = item.stash.get(_engines, None)
     if call.excinfo is not None and engines:

@@ -5,8 +5,6 @@ Each call keeps the trace's id and creates a new span id. A header that is malfo
 a new trace starts, as the standard requires. W3C `baggage` is propagated unchanged.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextvars import ContextVar

@@ -61,7 +61,7 @@ async def expect(error: type[Exception], call: Awaitable[object]) -> None:
         pytest.fail(f"no {error.__name__}")
 
 
-async def read_first(items: AsyncGenerator[Any, None]) -> None:
+async def read_first(items: AsyncGenerator[Any]) -> None:
     async with aclosing(items):
         await anext(items)
 

@@ -32,7 +32,6 @@ jobs:
           - installed
           - system
           - python
-          - python 3.14
           - python 3.14t
           - torch
           - neighbours
@@ -54,13 +53,10 @@ jobs:
           fetch-depth: 0 # some tests run earlier releases, which they take from the history
       - uses: actions/setup-python@v5
         with:
-          python-version: | # the last one is the default
-            3.13
-            3.12
-            3.11
+          python-version-file: .python-version
           cache: pip
           cache-dependency-path: requirements-dev.txt
-      - if: contains(fromJSON('["system", "python", "python 3.14", "python 3.14t", "torch", "neighbours", "lowest", "services redis", "services prometheus"]'), matrix.part)
+      - if: contains(fromJSON('["system", "python", "python 3.14t", "torch", "neighbours", "lowest", "services redis", "services prometheus"]'), matrix.part)
         uses: mamba-org/setup-micromamba@v2 # for the Pythons, servers and PyTorch from conda-forge
       - if: matrix.part == 'test' # as long as that of macOS, which leaves little room for the path of a socket
         run: |
@@ -85,6 +81,6 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.12"
+          python-version: "3.15"
       - run: python -m pip install ".[http,postgres,django,celery]" pytest pytest-timeout
       - run: python -m pytest -c tests/platforms/smoke.ini tests/platforms/test_smoke.py

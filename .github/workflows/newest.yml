@@ -19,7 +19,7 @@ jobs:
       matrix:
         include:
           - python: "3.x" # the newest release
-          - python: "3.13" # Ray has no wheels for a new Python until months later
+          - python: "3.14" # Ray has no wheels for a new Python until months later
             extra: ray
     steps:
       - uses: actions/checkout@v4

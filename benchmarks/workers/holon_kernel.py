@@ -101,7 +101,7 @@ class TypedEcho(Actor):
 class Caller(Actor):
     """Asks another actor, one question after another, inside its own async handler."""
 
-    def __init__(self, other: ActorRef[Any], elapsed: "asyncio.Future[float]") -> None:
+    def __init__(self, other: ActorRef[Any], elapsed: asyncio.Future[float]) -> None:
         self.other = other
         self.elapsed = elapsed
 
@@ -127,7 +127,7 @@ class Node(Actor):
         self.awaited = 10
         self.total = 0
 
-    def receive(self, message: "Tick | int", sender: Any) -> None:
+    def receive(self, message: Tick | int, sender: Any) -> None:
         if isinstance(message, int):
             self.total += message
             self.awaited -= 1
@@ -148,7 +148,7 @@ class Node(Actor):
 class Root(Node):
     """The node with no parent; it reports when it has stopped, and nothing of the tree is left."""
 
-    def __init__(self, leaves: int, result: "asyncio.Future[int]") -> None:
+    def __init__(self, leaves: int, result: asyncio.Future[int]) -> None:
         super().__init__(0, leaves)
         self.result = result
 

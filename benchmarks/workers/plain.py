@@ -46,13 +46,13 @@ class Desk:
 
     __slots__ = ("mailbox", "player", "queued", "ready")
 
-    def __init__(self, ready: "deque[Desk]", player: "Player") -> None:
+    def __init__(self, ready: deque[Desk], player: Player) -> None:
         self.mailbox: deque[tuple[int, Desk]] = deque()
         self.ready = ready
         self.player = player
         self.queued = False
 
-    def tell(self, message: int, sender: "Desk") -> None:
+    def tell(self, message: int, sender: Desk) -> None:
         self.mailbox.append((message, sender))
         if not self.queued:
             self.queued = True

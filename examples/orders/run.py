@@ -134,5 +134,5 @@ async def main(count: int) -> None:
 if __name__ == "__main__":
     try:
         asyncio.run(main(int(sys.argv[1]) if len(sys.argv) > 1 else 100))
-    except (asyncio.CancelledError, KeyboardInterrupt):
+    except asyncio.CancelledError, KeyboardInterrupt:
         sys.exit("the shop has closed early")

@@ -10,8 +10,6 @@ A service has no `XDG_RUNTIME_DIR`, and a login shell has one. So commands also 
 directory that they would have with the other environment.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os
@@ -228,7 +226,7 @@ def _read(path: Path) -> LocalSystem | None:
         # The socket is next to the entry. The path in the entry is wrong if the file was copied.
         socket_path = str(path.with_suffix(".sock"))
         return LocalSystem(str(value["name"]), int(value["pid"]), endpoint, socket_path)
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
 
 

@@ -4,8 +4,6 @@ Python closes its own executors as soon as the main thread ends, while those act
 last step of the exit.
 """
 
-from __future__ import annotations
-
 import os
 import queue
 import threading
@@ -60,7 +58,7 @@ class DaemonExecutor(ThreadPoolExecutor):
             del call  # An idle thread must not keep the arguments or the result.
 
 
-def _run(future: Future[T], function: Callable[[], T]) -> None:
+def _run[T](future: Future[T], function: Callable[[], T]) -> None:
     if not future.set_running_or_notify_cancel():
         return
     try:

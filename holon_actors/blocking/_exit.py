@@ -4,8 +4,6 @@ All systems end at the same time, on their own threads. The exiting thread only 
 for a limited time, because a handler may block its event loop for good.
 """
 
-from __future__ import annotations
-
 import atexit
 import logging
 import sys

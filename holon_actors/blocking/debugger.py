@@ -4,8 +4,6 @@ The flow runs on an event loop in a background thread. Methods that move it, suc
 until it pauses again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar

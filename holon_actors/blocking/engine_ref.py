@@ -77,13 +77,13 @@ class EngineRef(StoredRef):
     def flush(self) -> None:
         """Return at once, as each `send` has waited for the store."""
 
-    def stream(self, *args: Any, **options: Any) -> Generator[Any, None, None]:
+    def stream(self, *args: Any, **options: Any) -> Generator[Any]:
         return self._bind().stream(*args, **options)
 
     def _open_history(self, *options: Any) -> HistoryReading:
         return self._loop.call(self.ref._open_history, *options)
 
-    def server_sent_events(self, after: int | str | None = None) -> Generator[bytes, None, None]:
+    def server_sent_events(self, after: int | str | None = None) -> Generator[bytes]:
         return self._bind().server_sent_events(after)
 
     def __copy__(self) -> Self:

@@ -1,7 +1,5 @@
 """A transaction across keys, for code without `await`."""
 
-from __future__ import annotations
-
 from typing import Any, TypeAlias, TypeVar, overload
 
 from holon_transports.codec.django_values import without_django_values
@@ -15,34 +13,38 @@ from holon_actors.stored.entity_ref import EntityRef
 from holon_actors.typed_values.setting_checks import Duration
 
 A = TypeVar("A")
-B = TypeVar("B")
-C = TypeVar("C")
-D = TypeVar("D")
-E = TypeVar("E")
-F = TypeVar("F")
 Ref: TypeAlias = ActorRef[Any] | EntityRef
 Ask: TypeAlias = tuple[Ref, Request[A]]
 
 
 # fmt: off
 @overload
-def transact(a: Ask[A], b: Ask[B], /, *,
-             id: str | None = None, timeout: Duration | None = None) -> tuple[A, B]: ...
+def transact[A, B](
+    a: Ask[A], b: Ask[B], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B]: ...
 @overload
-def transact(a: Ask[A], b: Ask[B], c: Ask[C], /, *,
-             id: str | None = None, timeout: Duration | None = None) -> tuple[A, B, C]: ...
+def transact[A, B, C](
+    a: Ask[A], b: Ask[B], c: Ask[C], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B, C]: ...
 @overload
-def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], /, *,
-             id: str | None = None, timeout: Duration | None = None) -> tuple[A, B, C, D]: ...
+def transact[A, B, C, D](
+    a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B, C, D]: ...
 @overload
-def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], /, *,
-             id: str | None = None, timeout: Duration | None = None) -> tuple[A, B, C, D, E]: ...
+def transact[A, B, C, D, E](
+    a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B, C, D, E]: ...
 @overload
-def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], f: Ask[F], /, *,
-             id: str | None = None, timeout: Duration | None = None
-             ) -> tuple[A, B, C, D, E, F]: ...
+def transact[A, B, C, D, E, F](
+    a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], f: Ask[F], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B, C, D, E, F]: ...
 @overload
-def transact(*asks: Ask[A],
+def transact[A](*asks: Ask[A],
              id: str | None = None, timeout: Duration | None = None) -> tuple[A, ...]: ...
 @overload
 def transact(*asks: tuple[Ref, object],

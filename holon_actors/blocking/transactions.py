@@ -6,20 +6,16 @@ that thread, without an event loop. The connection is wrapped in a `BlockingCall
 method can still run on a loop those parts that need one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_actors.durable.client import AfterCommit, BlockingCall, Driver
 from holon_actors.storage.app_connections import run_now
 
 __all__ = ["AfterCommit", "call_with"]
 
-T = TypeVar("T")
 
-
-def call_with(
+def call_with[T](
     connection: Any,
     call: Callable[[Any], Coroutine[Any, Any, T]],
     run: Callable[[Coroutine[Any, Any, Any]], Any],

@@ -5,8 +5,6 @@ alternately, and the median of each counts. Ratios from one run can be compared,
 from different machines. Comparisons with other libraries are in the repository's benchmarks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import statistics

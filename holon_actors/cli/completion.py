@@ -5,8 +5,6 @@ completes files only for the parameters that ask for it. `click.Path` does, but 
 value, which may be `FILE:FLOW` or the URL of a store.
 """
 
-from __future__ import annotations
-
 import click
 from click.shell_completion import CompletionItem
 

@@ -4,8 +4,6 @@
 `load_limit` interrupts it with an alarm signal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading

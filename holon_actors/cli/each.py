@@ -8,8 +8,6 @@ With `--keep-going`, each item has an *outcome*: `{"value": result}`, or a descr
 failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Sequence

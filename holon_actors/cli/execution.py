@@ -7,8 +7,6 @@ setting.
 A *span* describes one node's run in a trace.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import traceback

@@ -6,8 +6,6 @@ looked up by their class in `_table`. An error that is not listed gives 1: the c
 what was asked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import IntEnum
 

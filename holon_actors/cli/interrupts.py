@@ -6,8 +6,6 @@ signal handlers are used instead of the loop's, because they also run while user
 loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -26,7 +24,7 @@ T = TypeVar("T")
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
-def run_interruptible(
+def run_interruptible[T](
     body: Coroutine[Any, Any, T],
     notice: str = "cancelling",
     loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,

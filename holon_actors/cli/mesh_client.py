@@ -7,8 +7,6 @@ A *mesh* is a set of nodes that serve flows and call each other's. `Access` hold
 timeout for reaching a system.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -57,7 +55,7 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
     raise error
 
 
-async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGenerator[Any, None]:
+async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGenerator[Any]:
     """Yield the items of a flow that is a generator. Raises the errors of `call_flow`.
 
     The node at `endpoint` reports which nodes have the flow. These are asked directly.

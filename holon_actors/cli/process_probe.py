@@ -1,7 +1,5 @@
 """The actor with which `holon doctor` checks that process actors start."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

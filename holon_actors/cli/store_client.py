@@ -3,8 +3,6 @@
 An engine keeps retrying while its store is unavailable, so `responding` sets a time limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 

@@ -1,7 +1,5 @@
 """What `holon schedules` does with a store. Each function prints its output."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

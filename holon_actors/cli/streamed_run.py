@@ -5,8 +5,6 @@ consumes the generator. It returns the items as a list, or sends each through a 
 waits for one byte that says the item was shown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import inspect

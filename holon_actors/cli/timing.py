@@ -1,7 +1,5 @@
 """Shows how long each node of a flow took, for `holon run --trace`: as a table or as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs a flow once with tracing, so that `holon visualize --input` can show each node's time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -5,8 +5,6 @@ receiver its owner and to keep its target alive. So a pickle has only the positi
 reference in a list, and that list is sent beside the pickle.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 import sys

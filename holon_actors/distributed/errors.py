@@ -1,7 +1,5 @@
 """Errors of coordinators, workers and their clients. Flows raise errors of their own."""
 
-from __future__ import annotations
-
 from holon_actors.jobs import JobCancelled, JobError, JobNotFound, JobTimeout
 from holon_actors.util.wire_names import wire_named
 

@@ -7,20 +7,15 @@ A *slot* is the permission to run: a worker has a fixed number of them. A *batch
 tasks that a worker has been sent in one message.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TypeVar
 
 from holon_actors.runtime.execution import without_slot
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.util.loops.asyncio_private import quiet_shield
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -35,7 +30,7 @@ class Nesting:
 current_nesting: ContextVar[Nesting | None] = ContextVar("holon_job_nesting", default=None)
 
 
-async def waiting_for_job(waiting: Awaitable[T]) -> T:
+async def waiting_for_job[T](waiting: Awaitable[T]) -> T:
     """Return the result of `waiting`. A task that runs in this context has no slot until then."""
     nesting = current_nesting.get()
     execution = current_execution.get()
@@ -63,7 +58,7 @@ async def _until(over: Future[None]) -> None:
     await quiet_shield(asyncio.wrap_future(over))
 
 
-async def _counted(nesting: Nesting, waiting: Awaitable[T]) -> T:
+async def _counted[T](nesting: Nesting, waiting: Awaitable[T]) -> T:
     """Await `waiting` without a slot in the engine, and count that wait in `nesting`."""
 
     async def counting() -> T:

@@ -1,7 +1,5 @@
 """Messages that are made for every job, and that only Holon's own code sees."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeVar, dataclass_transform

@@ -8,8 +8,6 @@ A *lease* is a timer in the key-value store: its entries are deleted unless it i
 The *revision* of an entry changes with each write, and is 0 if the entry does not exist.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """What a coordinator reports about its jobs, for people and programs that look after them."""
 
-from __future__ import annotations
-
 from holon_actors.actors import message
 from holon_actors.jobs import JobInfo
 

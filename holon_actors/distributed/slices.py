@@ -4,8 +4,6 @@ A job with `partition=` spreads one large value over the workers: each call of t
 of it. Joining copies data, so it is done in steps between which the event loop can run.
 """
 
-from __future__ import annotations
-
 import sys
 from array import array
 from collections import deque

@@ -4,8 +4,6 @@ These libraries are optional, and are never imported here. If a table exists, it
 in `sys.modules`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress

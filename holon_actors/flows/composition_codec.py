@@ -14,8 +14,6 @@ A *peer* is the process that has sent a tree. A flow *goes by its kind* if it ha
 own, and is called "pipe" or "retry" after its combinator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -527,7 +525,7 @@ def _describes(nodes: list[Node], index: int, flow: AnyFlow) -> bool:
 def _equal(one: Any, other: Any) -> bool:
     try:
         return bool(one == other)
-    except (TypeError, ValueError):  # The comparison of arrays or tables has no truth value.
+    except TypeError, ValueError:  # The comparison of arrays or tables has no truth value.
         return False
 
 

@@ -5,8 +5,6 @@ tenant, a trace id. A context is an immutable mapping. Its values should be pick
 sent to threads, processes and other hosts together with the work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -3,8 +3,6 @@
 `typed_values.units` knows the units. This module adds rates, and the bounds that flows need.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from typing import NamedTuple

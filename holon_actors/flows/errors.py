@@ -5,8 +5,6 @@ and `failure_path` returns the node of the composition that raised it. The error
 from a file or module are in `loading_errors`.
 """
 
-from __future__ import annotations
-
 from typing import Self
 
 from holon_actors.errors import ConfigError, HolonError, Rejected

@@ -419,7 +419,7 @@ class AsyncFlow(Flow[In, Out]):
 
     if not TYPE_CHECKING:
         # `iscoroutinefunction` reads the flags of any callable with the attributes of a function.
-        # Python 3.11 has no `markcoroutinefunction`, and `wraps` would copy its mark to a sync one.
+        # `wraps` would copy the mark of `markcoroutinefunction` to a sync function.
         __code__ = _async_call.__code__
         __defaults__ = __kwdefaults__ = __closure__ = None
 

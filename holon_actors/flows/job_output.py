@@ -7,8 +7,6 @@ A *durable function* runs as a job of a store. Each flow that it calls is a *ste
 recorded. A *replay* runs the function again, with the recorded results.
 """
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import Protocol
 

@@ -4,8 +4,6 @@ A flow is found if a public name of the module is bound to it and the module did
 elsewhere. If a module has several flows, the default is the one that is named like the module.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import sys
@@ -96,7 +94,7 @@ def guarded_flows(source: str) -> list[str]:
 def _json_kind(data: bytes) -> str | None:
     try:
         content = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if isinstance(content, dict) and "nbformat" in content:
         return _NOTEBOOK
@@ -303,9 +301,6 @@ def _why_not(source: str, file: str | None, error: BaseException) -> FlowLoadErr
     The traceback of `error` then has only the frames of the modules that were loaded.
     """
     error.__traceback__ = _without_importers(error.__traceback__)
-    # Before Python 3.11.4, a source with null bytes raises a ValueError.
-    if type(error) is ValueError and error.__traceback__ is None:
-        error = SyntaxError(str(error))
     if isinstance(error, SyntaxError | NameError) and file is not None:
         kind = other_kind(Path(file))
         if kind is not None:
@@ -398,7 +393,7 @@ def _source_of(module: ModuleType) -> str:
     loader = module.__spec__.loader if module.__spec__ else None
     try:
         source = loader.get_source(module.__name__) if isinstance(loader, InspectLoader) else None
-    except (ImportError, SyntaxError, ValueError):  # A module may have no readable text.
+    except ImportError, SyntaxError, ValueError:  # A module may have no readable text.
         return ""
     return source or ""
 

@@ -3,8 +3,6 @@
 `kind` is a stable short word for programs; `source` is the file or module as the caller gave it.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from holon_actors.errors import HolonError

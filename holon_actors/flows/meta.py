@@ -5,8 +5,6 @@ where it is written. Metadata is pickled with its flow, by position. So a new fi
 `__setstate__` that also takes the pickles of the last release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, get_args

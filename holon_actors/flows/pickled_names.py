@@ -5,8 +5,6 @@ has to stay the same one carries a *token*: all copies with equal tokens count a
 as one concurrency limit.
 """
 
-from __future__ import annotations
-
 import sys
 from itertools import count
 from typing import Any
@@ -46,7 +44,7 @@ def find_importable(module_name: str | None, qualified: str | None) -> Any:
     assert module_name is not None
     try:
         return importable(module_name, qualified)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return None
 
 

@@ -3,8 +3,6 @@
 A composition runs on one worker, so that worker needs the labels of all its stages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -7,8 +7,6 @@ match flows.result(parse)(text):
         ...
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Generic, Literal, NoReturn, TypeVar
 

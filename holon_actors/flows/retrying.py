@@ -5,8 +5,6 @@ nested. When the innermost one has no attempt left for a `RetryAfter`, it *gives
 error, so that the outer layers treat it as an ordinary error and do not wait again.
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 import os
@@ -178,7 +176,7 @@ def asked_backoff(error: BaseException | None, layer: object = None) -> RetryWai
     try:
         until = error.until
         checked = RetryAfter(until or error.seconds)  # type: ignore[arg-type]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     if until is None:
         return RetryWait(checked.seconds)

@@ -15,8 +15,6 @@ does that of a flow which a function calls in its own code.
 Keys are computed only when code asks for one, or when a run goes to another process.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import threading

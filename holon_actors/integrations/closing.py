@@ -1,7 +1,5 @@
 """A base class for clients that are closed when their `async with` block exits."""
 
-from __future__ import annotations
-
 from typing import Self
 
 

@@ -8,8 +8,6 @@ bytes, so a string that was written for bytes is *marked* with a prefix when it 
 `typed_values.json_values`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

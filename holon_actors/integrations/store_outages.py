@@ -5,8 +5,6 @@ it was processing is not the cause. The mark is a note on the exception, so the 
 class.
 """
 
-from __future__ import annotations
-
 from holon_actors.util.user_errors import add_note
 
 _NOTE = "the store of a cache, rate limit or lock is unavailable"

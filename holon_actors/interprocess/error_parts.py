@@ -12,8 +12,6 @@ form is replaced by a description, and does not affect the others.
 A *reduction* is what `__reduce__` returns: the recipe by which pickle rebuilds an object.
 """
 
-from __future__ import annotations
-
 import copyreg
 import io
 import pickle

@@ -5,8 +5,6 @@ ignores `-c` and runs from its start again, and each copy would start further co
 program may also point `sys.executable` at a real Python, which only an attempt can show.
 """
 
-from __future__ import annotations
-
 import sys
 
 _FROZEN = (

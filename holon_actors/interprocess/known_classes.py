@@ -8,8 +8,6 @@ copies. That resets a counter in the class, and cuts its methods off from the sc
 missing, data is unpickled in the usual way.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import pickle

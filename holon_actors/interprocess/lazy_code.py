@@ -5,8 +5,6 @@ of a class. Here annotations are evaluated as far as possible. A name that canno
 sent as a `ForwardRef`.
 """
 
-from __future__ import annotations
-
 import types
 from collections.abc import Callable
 from types import FunctionType

@@ -5,8 +5,6 @@ no handler to the root logger. And nothing may reach stderr except through the l
 uncaught exceptions are logged.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import threading

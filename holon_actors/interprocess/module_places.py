@@ -8,8 +8,6 @@ A *flow file* is a Python file that the user has named, as in `load_flow(path)`.
 module is its file, or the directory of a package.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib import import_module

@@ -9,8 +9,6 @@ Worker processes import this module, so it must stay light.
 To *pin* a source is to make the import system use the kept text in place of the file.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator, Mapping

@@ -6,8 +6,6 @@ has the task's `Output`. Worker processes import this module, so it must stay li
 A *tee* wraps `sys.stdout` or `sys.stderr`, and copies what is written to the task's `Output`.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import threading

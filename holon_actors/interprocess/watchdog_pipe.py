@@ -5,8 +5,6 @@ The pipe belongs to the whole process, because every engine in it reports the re
 A durable engine renews its *lease* regularly, which keeps other engines from taking over its jobs.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

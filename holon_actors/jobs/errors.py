@@ -1,7 +1,5 @@
 """Errors that both a coordinator and a store raise. Flows raise errors of their own."""
 
-from __future__ import annotations
-
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 

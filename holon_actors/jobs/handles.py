@@ -1,7 +1,5 @@
 """The interfaces of what `submit` and `job` return, and their reports about a job."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Generator
 from dataclasses import dataclass
 from typing import Any, Literal, Protocol, TypeVar, get_args, runtime_checkable

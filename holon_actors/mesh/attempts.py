@@ -5,8 +5,6 @@ whose own attempt has failed retries. If it gives up, the calling flow fails, an
 in the chain retries that: three layers with three attempts each would turn one call into 27.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import inf
 from typing import Literal

@@ -1,7 +1,5 @@
 """Errors of calls to services. Each names the service, and the endpoints that were tried."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from holon_actors.errors import HolonError

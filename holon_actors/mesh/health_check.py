@@ -4,8 +4,6 @@ The reason is shown without authentication, so it has only the class of an excep
 the rest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

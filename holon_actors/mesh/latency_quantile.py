@@ -6,8 +6,6 @@ as flows take from microseconds to minutes. After an incident in which all calls
 hundred quick ones bring the estimate down again.
 """
 
-from __future__ import annotations
-
 _STEP = 0.1  # scales the relative step by which one call moves the estimate
 _SAMPLE = 20  # The first estimate is taken from this many calls.
 _LEAST_S = 1e-6  # The estimate stays above zero, from where no relative step could raise it.

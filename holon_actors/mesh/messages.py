@@ -8,8 +8,6 @@ defaults.
 An *offer* is a node's description of one version of a flow that it serves.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, ClassVar
 

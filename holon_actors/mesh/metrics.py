@@ -1,7 +1,5 @@
 """The metrics of a router: the calls that it has sent to other nodes."""
 
-from __future__ import annotations
-
 from holon_actors.mesh.service_table import ServiceTable
 from holon_actors.serving.call import Code
 from holon_actors.serving.statistics import BOUNDS_S

@@ -7,8 +7,6 @@ until it has served for the lifetime of a key, the key's *earlier* nodes are ask
 The router asks on the node's behalf, because a node need not know its peers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ A message with an unknown class cannot be decoded. So for such a caller the node
 dataclasses, models and enums in a result by plain dicts and values before it sends the result.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import is_dataclass

@@ -185,7 +185,7 @@ class Router(SystemUser, Startable):
 
         try:
             state = start(timeout)
-        except (NoHealthyEndpoint, ServiceNotFound):
+        except NoHealthyEndpoint, ServiceNotFound:
             state = await caller.start_with_retries(start, timeout)
         with hop(f"call {service}"):
             return await caller.run(state)
@@ -209,14 +209,10 @@ class Router(SystemUser, Startable):
     @overload
     def stream(
         self, service: str, data: Any = NO_INPUT, **options: Unpack[RoutingOptions]
-    ) -> AsyncGenerator[Any, None]: ...
+    ) -> AsyncGenerator[Any]: ...
     @overload
-    def stream(
-        self, service: str, data: Any = NO_INPUT, **options: Any
-    ) -> AsyncGenerator[Any, None]: ...
-    def stream(
-        self, service: str, data: Any = NO_INPUT, **options: Any
-    ) -> AsyncGenerator[Any, None]:
+    def stream(self, service: str, data: Any = NO_INPUT, **options: Any) -> AsyncGenerator[Any]: ...
+    def stream(self, service: str, data: Any = NO_INPUT, **options: Any) -> AsyncGenerator[Any]:
         """Yield the items of a generator flow as they arrive. `options` are those of `call`, except
         `idempotency_key`; the timeout covers the whole stream.
 

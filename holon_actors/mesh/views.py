@@ -6,8 +6,6 @@ node had served the call itself.
 An *offer* is a node's description of one version of a flow that it serves.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterable, Mapping
 from itertools import chain

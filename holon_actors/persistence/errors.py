@@ -1,7 +1,5 @@
 """Errors of durable jobs. Those that a coordinator raises too are in `holon_actors.jobs`."""
 
-from __future__ import annotations
-
 from holon_actors import errors
 from holon_actors.errors import HolonError
 from holon_actors.jobs import JobError

@@ -5,8 +5,6 @@ secrets are plain strings that no tool could recognize. Engines therefore record
 secrets, and tools mask the unvalidated input of those flows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, NamedTuple
 

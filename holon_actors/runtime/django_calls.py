@@ -7,8 +7,6 @@ Django is imported only once the application has set it up.
 
 # ruff: noqa: PLC0415
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -105,7 +103,7 @@ async def with_own_thread() -> AsyncIterator[None]:
     is_interrupted = False
     try:
         yield
-    except (asyncio.CancelledError, GeneratorExit):
+    except asyncio.CancelledError, GeneratorExit:
         is_interrupted = True  # the thread may be in a long query
         raise
     finally:

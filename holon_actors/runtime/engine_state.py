@@ -14,7 +14,7 @@ import asyncio
 import os
 from collections import deque
 from collections.abc import Callable, Hashable
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
 
 from holon_actors.actors import ActorRef
 from holon_actors.runtime.errors import ExecutorCrashed
@@ -33,9 +33,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.processes.worker_slot import WorkerSlot
 
 
-E = TypeVar("E", bound=Hashable)
-G = TypeVar("G")
-
 # Stands for the last isolation of an executor that has not run a grant yet.
 _FRESH = "fresh"
 
@@ -44,7 +41,7 @@ _WAKE = Wake()
 _STAGE_PROCESSES = 2 * max(4, os.cpu_count() or 1)
 
 
-class ExecutorPool(Generic[E, G]):
+class ExecutorPool[E: Hashable, G]:
     """The idle executors `E` of an engine, and the grants `G` of the busy ones. Does no I/O.
 
     An executor keeps its thread or worker process. A grant therefore goes to an idle executor that

@@ -10,8 +10,6 @@
 Any other error that the flow itself raises is passed on unchanged.
 """
 
-from __future__ import annotations
-
 import signal as _signal
 from typing import Any, Self
 

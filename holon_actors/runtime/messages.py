@@ -5,8 +5,6 @@ An *execution* is one submitted run of a flow. Each running flow occupies one of
 *slots*, and a *grant* is the right to run one or more executions in a slot (see `planner.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Any

@@ -3,8 +3,6 @@
 The exception of an `Err` is sent like one that was raised: see `actors.remote.error_codec`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_transports import CodecError

@@ -7,8 +7,6 @@ through `error_of_run`, which marks Holon's errors as `in_flow`. The mark is an 
 reaches other processes, nodes and the store with the error.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ The probe that measures the processes (`usage.py`) is an argument of the admissi
 does no I/O.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

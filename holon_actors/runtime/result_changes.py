@@ -13,8 +13,6 @@ This guess is frozen. The exact rule, to encode only once, would send null for a
 generates.
 """
 
-from __future__ import annotations
-
 from collections import UserList, defaultdict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -12,8 +12,6 @@ itself, but only if a new row of it is returned.
 These rules are frozen with the second encoding: see `result_changes` for why it stays.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

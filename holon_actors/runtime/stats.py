@@ -1,7 +1,5 @@
 """The statistics that `Engine.stats()` returns."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -14,8 +14,6 @@ processes that have much shmem, and only when their amounts have changed. Readin
 event loop, so the longer that takes, the later it is read again.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

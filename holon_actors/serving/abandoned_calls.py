@@ -6,8 +6,6 @@ has declared that to be safe: if the flow is `pure` or `idempotent`, or while it
 `cancellable=True`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import Context

@@ -1,7 +1,5 @@
 """The secrets that callers send as `Bearer TOKEN`."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Collection
 

@@ -9,8 +9,6 @@ The allowed classes are in the codec's *registry*, whose *generation* is a numbe
 whenever it changes.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress

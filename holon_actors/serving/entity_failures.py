@@ -4,8 +4,6 @@ Plain actors raise the same error classes as entities do. So the code that calls
 errors with `mark_as_of_entity`, and a protocol translates a marked error with `entity_failure`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from holon_actors.actors import ActorNotFound, AskTimeout, MailboxFull, NodeUnreachable

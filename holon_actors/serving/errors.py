@@ -1,7 +1,5 @@
 """Errors of serving flows, whichever way a call comes in. Flows raise errors of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from holon_actors import errors

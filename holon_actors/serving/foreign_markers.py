@@ -7,8 +7,6 @@ the value that was meant to come from the server or from a header.
 `Query`, `Path`, `Body`, `Form` and `File` pass, as their values do come from the request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, get_args
 

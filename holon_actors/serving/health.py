@@ -6,8 +6,6 @@ while the server is starting. `/readyz` returns 503, with the reason, while the 
 work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

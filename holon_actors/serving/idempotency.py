@@ -6,8 +6,6 @@ the server dies, the hold expires and the outcome of the call is unknown. Only f
 twice are then run again.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Inputs and results are first converted to JSON values, so any class with a JSON 
 Bytes, NaN and the infinities stay as they are.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 
@@ -26,7 +24,7 @@ def dumps(value: Any) -> bytes:
     """Return a list as bytes. Raises the errors of `codec.dumps` if it has no JSON form."""
     try:
         value = _walk(value)
-    except (ResultNotJson, RecursionError):
+    except ResultNotJson, RecursionError:
         # The description of an error may contain an `Address`, which only the codec can encode.
         return codec.dumps(value)
     try:

@@ -4,8 +4,6 @@ Encoding a large result on the event loop would delay all other calls. The guess
 result, so it looks only at the value and at its direct fields.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The metrics of served flows, and of what runs them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

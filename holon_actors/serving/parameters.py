@@ -4,8 +4,6 @@ A server uses this to choose among the versions of a flow, and to describe a flo
 JSON. A client reads that description to turn `Args` into a value that a request can hold.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any

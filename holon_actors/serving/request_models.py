@@ -6,8 +6,6 @@ They must also be sent if the remaining fields match several models of a union, 
 would then take the first, whichever class the caller has used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Lets a `Response` be sent between nodes. The codec imports this module at its first use."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_transports.codec.adapters import adapter

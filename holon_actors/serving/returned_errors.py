@@ -4,8 +4,6 @@ It follows the rule for a raised one. A rejection is meant for the caller, and k
 other text may have secrets, so it goes to the log, under an id that the client gets.
 """
 
-from __future__ import annotations
-
 import logging
 from uuid import uuid4
 

@@ -1,7 +1,5 @@
 """Tells the requests of a server's own pages from those of other sites, for flows and dashboard."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 

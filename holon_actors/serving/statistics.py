@@ -1,7 +1,5 @@
 """Counts the calls of each flow, and how long they took."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable

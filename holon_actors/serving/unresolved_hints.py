@@ -5,8 +5,6 @@ Holon reads a hint. Elsewhere such a hint counts as `Any`. On a server, that wou
 pass, and send all fields of a result. The hints of resources and of inner stages decide neither.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, fields, is_dataclass
 from typing import Annotated, Any, ForwardRef, Literal, get_args, get_origin
@@ -130,7 +128,7 @@ def _unresolved_in_fields(cls: Any, visited: set[int]) -> Iterator[str]:
         try:
             # pydantic also finds the class itself, and the classes within it.
             hint = evaluated(annotation, owner, {**vars(owner), owner.__name__: owner})
-        except (NameError, AttributeError, TypeError, SyntaxError):
+        except NameError, AttributeError, TypeError, SyntaxError:
             yield f"the hint {_text_of(annotation)!r} of {cls.__name__}.{name}"
         else:
             yield from _unresolved_in(hint, visited)

@@ -5,8 +5,6 @@ carries notifications, and filelock may truncate or delete it. Earlier versions 
 file open, and would not notice a lock on a new one.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -64,7 +64,7 @@ def flusher_of(loop: asyncio.AbstractEventLoop) -> Flusher:
         from caio.linux_aio import Context  # noqa: PLC0415  # exists on Linux only
 
         return KernelFlusher(loop, Context(_QUEUED_MAX))
-    except (ImportError, OSError, SystemError):
+    except ImportError, OSError, SystemError:
         # Not Linux, forbidden in this container, or all of the system's queues are in use.
         return ThreadFlusher(loop)
 

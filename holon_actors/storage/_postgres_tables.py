@@ -4,8 +4,6 @@ Rows are sent as one JSON array for each statement, in the order of `Targets.sor
 """
 
 # ruff: noqa: S608  # Each name is quoted.
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from functools import lru_cache

@@ -7,8 +7,6 @@ a statement. No read is delayed to collect others.
 A read joins only a statement that is sent after it was requested, so it sees all earlier commits.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ The module `selectors` would hide that difference, but adds Python calls to each
 store.
 """
 
-from __future__ import annotations
-
 import select
 
 READABLE: int = getattr(select, "POLLIN", 1)

@@ -1,8 +1,6 @@
 """The SQL for the tables of `sql_tables.py` in SQLite. `{rows}` is as in `sqlite_store.py`."""
 
 # ruff: noqa: S608  # Each name is quoted.
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Sequence

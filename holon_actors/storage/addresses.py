@@ -3,8 +3,6 @@
 No error repeats an address that may contain a password.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable

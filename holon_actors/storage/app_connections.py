@@ -11,8 +11,6 @@ a step's transaction, so `start_step` marks the transaction with the setting `ho
 Holon can tell afterwards. The mark is a *stamp*, a random number.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from abc import ABC, abstractmethod
@@ -326,7 +324,7 @@ def address_of(driver_connection: Any) -> Address | None:
         place = driver_connection._addr
         host, port = place.split("/.s.PGSQL.") if isinstance(place, str) else place
         return host, int(port), driver_connection._params.database
-    except (AttributeError, ValueError):
+    except AttributeError, ValueError:
         return None
 
 
@@ -370,7 +368,7 @@ def _causes(error: BaseException) -> list[BaseException]:
     return chain
 
 
-def run_now(work: Coroutine[Any, Any, T]) -> T:
+def run_now[T](work: Coroutine[Any, Any, T]) -> T:
     """Return the result of a coroutine that never waits, without an event loop."""
     try:
         work.send(None)

@@ -3,19 +3,14 @@
 A *job* is the future of one function that runs in such a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import TypeVar
 
 from holon_actors.util.loops.asyncio_private import quiet_shield, retrieve_exception
-
-T = TypeVar("T")
 
 # At this niceness a thread gets about a tenth of a CPU for which other threads compete.
 _NICE = 10
@@ -34,7 +29,7 @@ def _lower_priority() -> None:
             os.nice(_NICE)  # added to the niceness that the process already has
 
 
-def run_in_thread(threads: ThreadPoolExecutor, work: Callable[[], T]) -> asyncio.Future[T]:
+def run_in_thread[T](threads: ThreadPoolExecutor, work: Callable[[], T]) -> asyncio.Future[T]:
     """Start `work` in a thread, and return the future of its result.
 
     From Python 3.15 on, the future of `run_in_executor` may already be done when it is returned.
@@ -52,7 +47,7 @@ def run_in_thread(threads: ThreadPoolExecutor, work: Callable[[], T]) -> asyncio
     return job
 
 
-def _copy_outcome(done: Future[T], job: asyncio.Future[T]) -> None:
+def _copy_outcome[T](done: Future[T], job: asyncio.Future[T]) -> None:
     error = done.exception()
     if error is None:
         job.set_result(done.result())
@@ -62,7 +57,7 @@ def _copy_outcome(done: Future[T], job: asyncio.Future[T]) -> None:
         job.set_exception(error)
 
 
-def end_of(job: asyncio.Future[T]) -> asyncio.Future[T]:
+def end_of[T](job: asyncio.Future[T]) -> asyncio.Future[T]:
     """Return a future with the result of `job`. Cancelling the future does not cancel the job, and
     an error that no caller retrieves is not reported by asyncio.
     """

@@ -16,8 +16,6 @@ For simulations there is `holon_actors.testing.SimDisk`.
 A *journal* is a log in files, such as that of a Raft group.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

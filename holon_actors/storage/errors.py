@@ -1,7 +1,5 @@
 """Errors of files and disks, named for what the caller does next."""
 
-from __future__ import annotations
-
 import errno
 import os
 from typing import Any

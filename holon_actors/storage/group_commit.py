@@ -4,8 +4,6 @@ A *sync* makes written data survive a crash. It covers only data written before 
 later caller cannot join a running sync.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -6,8 +6,6 @@ A row's *stamp* changes with each write to it. A write *holds* if its *guarded* 
 has the stamp that the write expects. Only such writes are applied (see `store.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -5,8 +5,6 @@ A *channel* is where notifications arrive: a connection to PostgreSQL, or a watc
 A `Listener` reads the channel in a thread, and calls its callbacks.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import threading

@@ -8,8 +8,6 @@ A file is *poisoned* once a sync of it has failed. The system may then have drop
 would call the next sync a success, so all later syncs of the file raise `SyncFailed`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -558,7 +556,7 @@ def _storage_errors(path: str, operation: str) -> Iterator[None]:
     """Raise the system's errors as `StorageError`, with the path and the operation."""
     try:
         yield
-    except (SyncFailed, DiskLocked, FileMissing):
+    except SyncFailed, DiskLocked, FileMissing:
         raise
     except OSError as error:
         raise storage_error(path, operation, error) from error

@@ -9,8 +9,6 @@ job's id and a random nonce, in MessagePack. The view calls no function of the s
 restored from a dump that has only the tables.
 """
 
-from __future__ import annotations
-
 import re
 
 from holon_actors.errors import ConfigError

@@ -9,8 +9,6 @@ database, and inserts or replaces rows. A row's *stamp* is its version: a number
 each write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import NamedTuple, Protocol, TypeGuard

@@ -8,8 +8,6 @@ looks again when a statement misses a name. It leaves out what has been dropped.
 Names are always quoted, and values are always bound.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol, TypeVar, runtime_checkable

@@ -13,8 +13,6 @@ write has a *guard*: a row that must have an expected *stamp*, or version (see `
 *WAL* is SQLite's write-ahead log, and a *checkpoint* moves it into the file.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re
@@ -656,7 +654,7 @@ class _Connection:
             yield
         except HolonError:
             raise
-        except (sqlite3.ProgrammingError, sqlite3.InterfaceError):  # a bug in the caller
+        except sqlite3.ProgrammingError, sqlite3.InterfaceError:  # a bug in the caller
             raise
         except sqlite3.Error as error:
             code = getattr(error, "sqlite_errorcode", 0) & 0xFF

@@ -8,8 +8,6 @@ any number of puts and deletes.
 Queues, timers and leases are rows, and all their logic is in `holon_actors.durable`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextvars import ContextVar
 from typing import NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Records what the handlers of a stored actor would commit, if a test calls them without a host."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

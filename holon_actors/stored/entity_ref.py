@@ -4,12 +4,11 @@ A reference is only a name and a key, so it can be stored and sent. It finds its
 because it was *bound* to one, or through a context variable, and passes each call to that engine.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from dataclasses import dataclass
 from functools import cache
+from inspect import markcoroutinefunction
 from typing import Any, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import ActorRef, Request, register_message
@@ -18,7 +17,6 @@ from holon_actors.flows.durations import Duration
 from holon_actors.persistence.codec import values
 from holon_actors.persistence.rows import Name
 from holon_actors.typed_values.setting_checks import check_id, require
-from holon_actors.util.async_marks import mark_as_async
 from holon_actors.util.current_engine import current_engine
 from holon_actors.util.values.deprecated_fields import get_field
 
@@ -98,7 +96,7 @@ class EntityRef:
         return await ask_entity(self, message, timeout, id, None)
 
     # This is no `async def`, so that the caller's task learns of a send that `gather` runs.
-    @mark_as_async
+    @markcoroutinefunction
     def send(
         self,
         message: object,

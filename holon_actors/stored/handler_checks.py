@@ -1,7 +1,5 @@
 """Checks the messages that a stored actor is to handle as one transaction."""
 
-from __future__ import annotations
-
 from types import BuiltinFunctionType, FunctionType, MethodType
 
 from holon_actors.actors.kernel.handlers import find_route, routes_of

@@ -8,8 +8,6 @@ children would have a missing parent. The span of the caller is shown in its pla
 All this happens only if the application has imported OpenTelemetry. `otel_context` then does it.
 """
 
-from __future__ import annotations
-
 import sys
 from contextvars import ContextVar
 from functools import cache

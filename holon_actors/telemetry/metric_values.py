@@ -9,8 +9,6 @@ Values with the same labels add up, so that the readings of several actor system
 be combined. For a metric with `largest`, such as an age, the highest value is kept instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate

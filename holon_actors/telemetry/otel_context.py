@@ -12,8 +12,6 @@ application's span.
 This module imports OpenTelemetry, so it is loaded only after the application has imported that.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from opentelemetry import baggage, context, trace

@@ -3,8 +3,6 @@
 Stores and locks belong to no actor system, so the counts are those of the whole process.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from holon_actors.telemetry.metric_values import Metric, Readings

@@ -8,8 +8,6 @@ Whether a trace is recorded is decided where it starts. Everything that the trac
 recorded too, also on other hosts, which receive the decision with the trace's context.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext

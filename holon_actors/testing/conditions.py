@@ -4,8 +4,6 @@ A *check* is any function of the user's that judges a test, such as a predicate 
 may be sync or async, and may return False or use `assert`. `call_check` calls all of them alike.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterator

@@ -6,8 +6,6 @@ gets a run of its own. An error or a cancel may lead to compensating steps that 
 reaches. These steps get further runs, with a crash in addition to the first fault.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging

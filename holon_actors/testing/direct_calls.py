@@ -1,7 +1,5 @@
 """Shows what the handlers of a stored actor have done beside changing its state."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.errors import ConfigError

@@ -8,8 +8,6 @@ fail, bits flip.
 Programs use it as a `holon_actors.storage.Disk`, in the same way as `OsDisk`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable
@@ -240,7 +238,7 @@ class SimDisk:
             self._trace(kind, self.node, text)
 
 
-def _finish_work(work: Callable[[], T], ended: asyncio.Future[T]) -> None:
+def _finish_work[T](work: Callable[[], T], ended: asyncio.Future[T]) -> None:
     if ended.cancelled():
         return  # a real disk would still do the work in its thread, without any effect
     try:

@@ -1,7 +1,5 @@
 """`TestEngine`: a durable engine in memory, on a clock that the test moves."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ An error of the program under test is never wrapped: it is raised as it is, and 
 the same run are added to it as notes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

@@ -10,8 +10,6 @@ in the same way. A *draw* is one random choice, and a *tape* records all draws o
 *schedule* is one order of callbacks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -6,8 +6,6 @@ to find one that fails in the same way with fewer faults and with more draws of 
 choice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ call raises `UnknownCall`. States are immutable. Your own models need no base cl
 methods of `Model`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Mapping
 from typing import Any
 

@@ -8,8 +8,6 @@ A probe keeps its messages, in the order of their arrival, until the test asks f
 are in seconds of the event loop's clock, which is virtual in a simulation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Checks that jobs which were saved to files still replay on the current code."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading
@@ -10,15 +8,13 @@ from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import copy_context
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_actors.durable.admin import check_histories
 from holon_actors.durable.client import history_path
 from holon_actors.errors import ConfigError
 from holon_actors.serving.catalog import Flows
 from holon_actors.util.user_errors import add_note
-
-T = TypeVar("T")
 
 _NOTED_MAX = 20  # The most further failing files that are added to an error as notes.
 
@@ -68,7 +64,7 @@ def _is_history(path: Path) -> bool:
     return path.suffix.lower() == ".json" and not path.name.startswith(".") and not path.is_dir()
 
 
-def _run_in_thread(work: Coroutine[Any, Any, T]) -> T:
+def _run_in_thread[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on an event loop of its own, as the caller's thread may have one."""
     loop = asyncio.new_event_loop()
     task = loop.create_task(work)

@@ -7,8 +7,6 @@
 `HOLON_SIM_SEEDS=5000 pytest` tries more seeds, `HOLON_SIM_SEED=7 pytest` repeats a single seed.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import os

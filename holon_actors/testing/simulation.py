@@ -15,8 +15,6 @@ records it so that the run can be repeated. The *tape* holds the draws of all st
 *trace* holds the run's events. A *swarm* draws a plan of faults at random.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random
 import warnings
@@ -418,7 +416,7 @@ class Simulation:
         return self._choices.tape() if self._tape is None else self._tape
 
 
-async def _main(scenario: Scenario[T], simulation: Simulation) -> T:
+async def _main[T](scenario: Scenario[T], simulation: Simulation) -> T:
     return await scenario(simulation)
 
 

@@ -17,8 +17,6 @@ served), and shrinks it with the rest. If a rule has its own `order`, that seed 
 class turns on faults with `faults = ("crash", "partition")`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect

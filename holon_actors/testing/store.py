@@ -7,8 +7,6 @@ The link between the two nodes may be *cut*, which loses what is sent, or *held*
 until the link is released. A `Life` is one node from a start to its crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

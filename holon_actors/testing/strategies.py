@@ -1,7 +1,5 @@
 """Hypothesis strategies for tests of actors. Needs the extra `testing`."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -5,8 +5,6 @@ A trace can be printed as text or as a Mermaid sequence diagram. While the progr
 is read.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator, Sequence

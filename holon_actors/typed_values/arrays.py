@@ -9,8 +9,6 @@ A *core schema* is the nested dicts into which pydantic translates a type hint. 
 type of an array's elements, such as `np.float32`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -4,8 +4,6 @@ pydantic's generator of schemas takes longer to import than a small program take
 hints need only its validator, `pydantic_core`. Each schema equals the one that pydantic makes.
 """
 
-from __future__ import annotations
-
 from types import NoneType, UnionType
 from typing import Any, Union, get_args, get_origin
 

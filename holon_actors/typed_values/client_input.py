@@ -8,8 +8,6 @@ writes, as for `Base64Bytes`.
 `_Writer` walks the input. For each model or dataclass, a `_Layout` says how pydantic reads it.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import deque
@@ -341,7 +339,7 @@ class _Layout:
                 value, mode="json", include=include, by_alias=False, round_trip=True, warnings=False
             )
             return dumped if name is None else dumped[name]
-        except (PydanticSerializationError, ValueError, TypeError, KeyError):
+        except PydanticSerializationError, ValueError, TypeError, KeyError:
             return _NOTHING
 
 

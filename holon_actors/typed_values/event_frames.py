@@ -1,7 +1,5 @@
 """The form of server-sent events, for all of Holon's streams."""
 
-from __future__ import annotations
-
 # An idle stream sends a comment this often, because proxies end connections that are silent for a
 # minute.
 ALIVE_S = 15.0

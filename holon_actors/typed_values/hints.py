@@ -8,8 +8,6 @@ The *layers* of a callable are the callable itself and what it wraps, such as th
 `partial` (see `layers_of`).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
@@ -153,7 +151,7 @@ def hints_of(function: Callable[..., Any]) -> dict[str, Any]:
         hints.pop("return", None)  # the class returns an instance, not None
     try:
         signature = signature_of(target)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return hints
     for name, parameter in signature.parameters.items():
         if parameter.default is None and hints.get(name, Any) not in (Any, object):

@@ -17,8 +17,6 @@ with named fields, such as a model. A `JsonFloat` is a float that also keeps the
 text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from decimal import Decimal, InvalidOperation
 from itertools import count, repeat

@@ -6,8 +6,6 @@ describes each of them differently, and `struct_of` gives all of them one form.
 A *core schema* is the nested dicts into which pydantic translates a type hint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -9,8 +9,6 @@ it.
 A *marked text* is base64 with `MARK` in front of it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import math

@@ -4,8 +4,6 @@ Results, inputs and stored values differ in what becomes of keys, bytes, NaN and
 conversion passes that as options, and has no recursion over dicts and lists of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields
 from math import isfinite

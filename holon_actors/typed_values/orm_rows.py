@@ -7,8 +7,6 @@ loaded when it is iterated. Both need an open connection.
 No ORM is imported here. If the application has not imported one, no value can be a row.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from copy import copy

@@ -11,8 +11,6 @@ fits a member of a union. The highest score wins, and its first number is one of
 A *core schema* is the nested dicts into which pydantic translates a type hint.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
@@ -332,7 +330,7 @@ def _along(value: Any, path: list[Any]) -> Any:
     for step in path:
         try:
             value = value[step] if hasattr(value, "__getitem__") else getattr(value, step)
-        except (LookupError, AttributeError, TypeError):
+        except LookupError, AttributeError, TypeError:
             return _ABSENT
     return value
 

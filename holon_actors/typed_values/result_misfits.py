@@ -10,8 +10,6 @@ A *struct* is a model, a dataclass or a typed dict. A *core schema* is the neste
 pydantic translates a type hint.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import is_dataclass

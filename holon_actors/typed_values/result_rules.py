@@ -10,8 +10,6 @@ named part of it, to which other parts refer. A *struct* is a model, a dataclass
 for bytes until the JSON is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, time, timedelta
 from functools import partial

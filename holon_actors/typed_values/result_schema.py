@@ -5,8 +5,6 @@ one purpose: `ResultSchema` for `flow.output_schema()`, `NumberedSchema` for gRP
 for the JSON of `ResultEncoder`. This module imports pydantic, so others import it late.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

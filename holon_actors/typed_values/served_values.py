@@ -7,8 +7,6 @@ base64 behind a random prefix, which `with_escapes` then turns into the form of 
 `result_encoder` encodes declared results, and `client_input` the inputs that clients send.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

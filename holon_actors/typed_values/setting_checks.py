@@ -6,8 +6,6 @@
 Combinators import this module, so it must stay quick to import: no pydantic, no asyncio.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import timedelta
 from sys import float_info

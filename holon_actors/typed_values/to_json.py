@@ -5,8 +5,6 @@ dates ISO 8601 text, and enums their values. Floats that JSON does not have (NaN
 null, bytes base64, and exceptions their text.
 """
 
-from __future__ import annotations
-
 import json
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping

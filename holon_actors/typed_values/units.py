@@ -6,8 +6,6 @@ out. Text that could mean two things ("1,500", "1:30", "1h30", "3M", "P1M") and 
 raises a `ConfigError` that quotes it and says what was expected. A guess could set a wrong limit.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

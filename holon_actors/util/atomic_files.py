@@ -1,7 +1,5 @@
 """Writes a file that appears complete or not at all, also after a crash."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterable

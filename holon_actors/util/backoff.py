@@ -1,7 +1,5 @@
 """The delay before a retry, a reconnect or a restart."""
 
-from __future__ import annotations
-
 from typing import Literal, get_args
 
 from holon_actors.util.random_source import UniformSource

@@ -5,8 +5,6 @@ ends with its caller, as a long poll must. Actors know nothing of servers, so bo
 variable.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import ContextVar

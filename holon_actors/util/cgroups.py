@@ -4,8 +4,6 @@
 control groups. A limit of any group above that of the process counts too.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the names that the code of a function uses, and their values."""
 
-from __future__ import annotations
-
 import types
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -2,8 +2,6 @@
 code. They are typed as `Any`, and each module that reads one declares the type that it needs.
 """
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import Any
 

@@ -4,8 +4,6 @@ The frames are parsed from text, because an error from another process or from a
 traceback only in that form.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import lru_cache

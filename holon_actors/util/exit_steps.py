@@ -4,8 +4,6 @@ The handler that `import holon_actors` has registered calls `run_steps`. That im
 cheap, so each part of Holon adds its step here when it is loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 # The stages, in their order. Actors may use clients, stores and the log until they have stopped.

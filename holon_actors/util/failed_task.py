@@ -3,8 +3,6 @@
 The client of a cluster records it, and the command line reports it.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from holon_actors.util.user_errors import add_note

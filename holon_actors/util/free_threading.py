@@ -1,13 +1,8 @@
 """What differs on free-threaded Python. CONTRIBUTING.md has the rules for shared state."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextvars import Context
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # Whether this build can run without the GIL. Asking `sysconfig` would slow down each start.
 IS_FREE_THREADED = "free-threading" in sys.version
@@ -18,15 +13,13 @@ def is_gil_enabled() -> bool:
     return bool(getattr(sys, "_is_gil_enabled", lambda: True)())
 
 
-def start_without_context(start: Callable[[], T]) -> T:
+def start_without_context[T](start: Callable[[], T]) -> T:
     """Call `start`, so that the thread which it starts inherits no context variables.
 
     On free-threaded Python a new thread gets a copy of its starter's context. A thread that
     outlives a call would thus keep that call's input and result alive.
     """
-    if sys.is_finalizing():  # Python 3.11 would wait forever, where later versions raise this.
-        raise RuntimeError("can't create new thread at interpreter shutdown")
-    if getattr(sys.flags, "thread_inherit_context", False):
+    if sys.flags.thread_inherit_context:
         return Context().run(start)
     # Sentry patches `Thread.start` to pass its tags on, and finds none in an empty context.
     return start()

@@ -5,8 +5,6 @@ need 50. numpy asks for them too, but `bytes`, `bytearray` and `BytesIO` do not.
 private, like theirs, so a forked process gets its own copy.
 """
 
-from __future__ import annotations
-
 import io
 import mmap
 from contextlib import suppress

@@ -5,8 +5,6 @@ a Ctrl-C. An exit that a flow raises is only the end of that flow. Import only l
 as worker processes import flows.
 """
 
-from __future__ import annotations
-
 # The exceptions with which asyncio ends the program.
 EXITS = (SystemExit, KeyboardInterrupt)
 

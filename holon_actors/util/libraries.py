@@ -1,7 +1,5 @@
 """Finds out what is installed, and whether Django or Sentry is set up, without importing them."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -5,8 +5,6 @@ needs the name, and not the import of a module. The error names the library and 
 that the user knows what to install instead.
 """
 
-from __future__ import annotations
-
 import platform
 import sys
 from collections.abc import Callable

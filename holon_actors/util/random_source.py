@@ -3,8 +3,6 @@
 Decisions are given their randomness, so that a test or a simulation can repeat them.
 """
 
-from __future__ import annotations
-
 from collections.abc import MutableSequence, Sequence
 from typing import Any, Protocol, TypeVar
 

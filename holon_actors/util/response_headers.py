@@ -3,8 +3,6 @@
 A message never quotes the value of a header, which may be a secret.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

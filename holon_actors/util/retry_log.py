@@ -1,7 +1,5 @@
 """Logs retries: one line for each, at a bounded rate, whichever layer makes them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from threading import Lock

@@ -1,7 +1,5 @@
 """Texts that stand for a secret in an error, a log or a `repr`, and do not reveal it."""
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -2,8 +2,6 @@
 resetting a connection. Both need Linux, and do nothing elsewhere.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Limits how often something is reported. Pure: the time is an argument."""
 
-from __future__ import annotations
-
 import math
 
 

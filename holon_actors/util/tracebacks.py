@@ -4,8 +4,6 @@ A traceback starts at the application's first frame, because Holon's own frames 
 that pydantic has quoted are masked, and very long messages are shortened.
 """
 
-from __future__ import annotations
-
 import os
 import traceback
 from contextlib import suppress

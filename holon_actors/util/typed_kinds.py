@@ -12,16 +12,16 @@ a header. So use the subscripts only in annotations.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVarTuple
+from typing import TYPE_CHECKING, TypeVarTuple
 
 Fields = TypeVarTuple("Fields")
 
 if TYPE_CHECKING:
 
-    class Kind(int, Generic[*Fields]):
+    class Kind[*Fields](int):
         """The number of a kind of item, with the types of its fields."""
 
-    class NamedKind(str, Generic[*Fields]):
+    class NamedKind[*Fields](str):
         """The name of a kind of item, with the types of its fields."""
 
         __slots__ = ()

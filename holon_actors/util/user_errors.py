@@ -4,8 +4,6 @@ Their `__str__`, `__repr__` or `__setattr__` may fail, and that must not hide th
 is about to report.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Callable
 from types import TracebackType

@@ -5,8 +5,6 @@ written at the class, and stays when the class moves to another module. Names fr
 module paths, as that version derived them from the module. New ones are `holon.ClassName`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from typing import TypeVar

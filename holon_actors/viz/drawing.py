@@ -4,8 +4,6 @@
 as DOT, and `mermaid` as a Mermaid flowchart.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 

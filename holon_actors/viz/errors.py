@@ -1,7 +1,5 @@
 """The errors of `visualize`."""
 
-from __future__ import annotations
-
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 

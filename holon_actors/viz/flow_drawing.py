@@ -9,8 +9,6 @@ The graph has a *node* for each function and each composition of the flow, and a
 without parts. A *span* describes one run of a node.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

@@ -3,8 +3,6 @@
 A `Drawing` is a diagram of boxes, frames and arrows that is independent of any format.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

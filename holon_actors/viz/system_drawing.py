@@ -6,8 +6,6 @@ The *mesh* is a network of processes, its *nodes*, which offer flows to each oth
 *endpoint* is one service on one node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Protocol

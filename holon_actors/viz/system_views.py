@@ -1,7 +1,5 @@
 """Reads the state of a running system in this process, and draws it for `visualize`."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

@@ -216,7 +216,7 @@ def test_every_ask_ends_as_its_message_did(asks: list[Any], mailbox: Any, policy
             answer = await ref.ask(message, timeout=30)
         except Boom as error:
             answers[message.n] = error.args[0] if message.fails else None
-        except (ActorStopped, MailboxFull):
+        except ActorStopped, MailboxFull:
             answers[message.n] = message.n
             assert message.n not in [m.n for _, m in fates.handled]
         else:

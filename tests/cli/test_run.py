@@ -3,7 +3,6 @@
 import json
 import os
 import subprocess
-import sys
 
 import pytest
 
@@ -486,7 +485,6 @@ def test_the_installed_script_is_this_entry_point():
     if not found:
         pytest.skip(f"holon-actors is not installed here ({PackageNotFoundError.__name__})")
     assert found[0].load() is main
-    assert sys.version_info >= (3, 11)
 
 
 def test_a_report_and_a_trace_are_written_to_files(holon, flows_file, tmp_path):

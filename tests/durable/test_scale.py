@@ -6,8 +6,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import sys
-import weakref
 from collections import Counter
 
 import pytest
@@ -253,18 +251,6 @@ async def test_the_rows_that_a_claim_reads_do_not_depend_on_the_number_of_keys()
             return (await store.during(run(300 + runs.qsize())))["rows"] / 300
 
     assert await rows_per_job(1_000) < 2 * await rows_per_job(10)
-
-
-@simulated
-async def test_the_tasks_of_many_jobs_do_not_collide_in_the_set_of_all_tasks(world):
-    await world.start(flow(flows.wait_for_event("go"), name="job"))
-    for _ in range(20):
-        await world.until(await world.client.submit("job"), "waiting")
-    (engine,) = world.engines.values()
-    tasks = [run._program.code.main for run in engine._runner.runs.values()]
-    assert {hash(task) for task in tasks} == {1}
-    in_the_set = [hash(refs[-1]) for refs in map(weakref.getweakrefs, tasks) if refs]
-    assert len(set(in_the_set)) == (20 if sys.version_info < (3, 14) else 0)  # then it is a list
 
 
 @simulated

@@ -127,15 +127,6 @@ def test_one_flow_under_two_names_is_not_several(write: Write) -> None:
     assert load_flow(write(f"{ADD}\nplus = add\n")).meta.name == "add"
 
 
-def test_a_file_that_runs_but_cannot_be_read_as_text_is_no_reason_to_fail(tmp_path: Path) -> None:
-    file = tmp_path / "latin.py"
-    file.write_bytes(ADD.encode() + b"# caf\xe9\n")
-    try:
-        assert load_flow(str(file)).meta.name == "add"
-    except FlowSyntaxError:
-        assert sys.version_info >= (3, 12)  # where such a file is not Python any more
-
-
 def test_a_syntax_error_may_have_no_line() -> None:
     error = FlowSyntaxError("x.py", SyntaxError("source code string cannot contain null bytes"))
     assert str(error) == "x.py: not valid Python: source code string cannot contain null bytes"

@@ -7,7 +7,7 @@ import typing
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import pytest
 
@@ -21,7 +21,6 @@ class Day:
 
 
 DAY = Day("1.2")
-Item = TypeVar("Item")
 
 
 def plain(x: int, *rest: str, y: float = 1.5, **others: bytes) -> str | None: ...
@@ -29,7 +28,7 @@ def own(days: list[Day], /, by: dict[str, Day]) -> Day | None: ...
 def text(name: str = "data.v2.csv", mode: Literal["a.b", "c"] = "a.b") -> None: ...
 def foreign(where: Path, each: Callable[[Day], Sequence[Day]]) -> typing.Any: ...
 def unknown(x: no.such.Thing) -> Later: ...  # type: ignore[name-defined]  # noqa: F821
-def annotated(x: Annotated[int, "more than", 3], y: list[Item]) -> Item: ...
+def annotated[Item](x: Annotated[int, "more than", 3], y: list[Item]) -> Item: ...
 def defaults(kind=Day, made=DAY, key=plain): ...
 
 

@@ -189,8 +189,8 @@ def test_a_chain_that_is_too_long_for_pickle_is_left_out() -> None:
     length = 0
     while (found := found.__context__) is not None:
         length += 1
-    # From Python 3.14 on, the size of the stack decides what is too long.
-    assert length in ((0,) if sys.version_info < (3, 14) else (0, 5_000))
+    # The size of the stack decides what is too long.
+    assert length in (0, 5_000)
 
 
 @pytest.fixture

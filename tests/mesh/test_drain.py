@@ -255,7 +255,7 @@ def test_a_node_looks_for_others_while_it_is_announced() -> None:
         async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
             await asyncio.sleep(2.0)
 
-        async def watch(self) -> AsyncGenerator[Change, None]:
+        async def watch(self) -> AsyncGenerator[Change]:
             await asyncio.sleep(2.0)
             yield Change()
 

@@ -26,7 +26,7 @@ class Session:
         """Return the name and the body of the next event or response."""
         try:
             header = await self._reader.readuntil(b"\r\n\r\n")
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return "terminated", None
         message = json.loads(await self._reader.readexactly(int(header.split()[1])))
         return message.get("event") or message["command"], message.get("body")

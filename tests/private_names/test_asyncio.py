@@ -11,7 +11,6 @@ import pytest
 
 from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.util.loops import asyncio_private as private
-from holon_actors.util.loops.eager_tasks import SteppedTasks
 
 THIS_ASYNCIO = f"asyncio of Python {platform.python_version()}"
 TIMER_MEMBERS = ("_cancelled", "_scheduled")
@@ -60,7 +59,6 @@ def test_a_handle_can_be_inspected_and_run(loop) -> None:
     handle = asyncio.Handle(called.append, ("once",), loop, context)
     assert private.callback_of(handle) == called.append
     assert private.arguments_of(handle) == ("once",)
-    assert private.context_of(handle) is context
     private.run_handle(handle)
     assert called == ["once"]
 
@@ -80,47 +78,6 @@ async def test_the_current_task_can_be_left_and_entered() -> None:
     between = asyncio.current_task()
     private.enter_task(loop, task)
     assert (between, asyncio.current_task()) == (None, task)
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="later Pythons have eager tasks")
-async def test_the_table_of_current_tasks_is_the_one_that_asyncio_reads() -> None:
-    loop = asyncio.get_running_loop()
-    task = private.CURRENT_TASKS.pop(loop)
-    between = asyncio.current_task()
-    private.CURRENT_TASKS[loop] = task
-    assert (between, asyncio.current_task()) == (None, task)
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="later Pythons have eager tasks")
-@pytest.mark.parametrize("task_class", [asyncio.tasks._CTask, asyncio.tasks._PyTask])
-async def test_a_new_task_can_be_initialized_again_for_another_loop(monkeypatch, task_class):
-    monkeypatch.setattr(asyncio, "Task", task_class)  # nest_asyncio switches to the second class.
-    loop = asyncio.get_running_loop()
-    steps = []
-
-    async def work() -> None:
-        steps.append(asyncio.current_task())
-        await asyncio.sleep(0)
-        steps.append(asyncio.current_task())
-
-    task = SteppedTasks(loop).start(work(), copy_context())
-    assert (steps, task.get_loop(), type(task)) == ([task], loop, task_class)
-    await task
-    assert steps == [task, task]
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="later Pythons have eager tasks")
-@pytest.mark.parametrize("exit_class", [SystemExit, KeyboardInterrupt])
-async def test_an_exit_in_the_first_step_of_a_task_goes_only_to_its_starter(exit_class) -> None:
-    tasks = []
-
-    async def work() -> None:
-        tasks.append(asyncio.current_task())
-        raise exit_class
-
-    with pytest.raises(exit_class):
-        SteppedTasks(asyncio.get_running_loop()).start(work(), copy_context())
-    assert not private.has_unretrieved_error(tasks[0])
 
 
 async def test_a_task_shows_what_it_awaits_and_whether_its_error_was_retrieved() -> None:
@@ -237,19 +194,6 @@ async def test_gather_and_shield_have_the_same_callbacks_without_their_bookkeepi
         "_done_callback",
         "task_wakeup",
     ]
-
-
-async def test_the_cancellation_by_a_failed_task_of_a_group_is_taken_back() -> None:
-    async def fail() -> None:
-        raise OSError
-
-    with pytest.raises(ExceptionGroup):
-        async with asyncio.TaskGroup() as group:
-            group.create_task(fail())
-    assert private.has_cancelled_owner(group) == asyncio.current_task().cancelling()
-    private.uncancel_owner(group)
-    assert not private.has_cancelled_owner(group)
-    assert asyncio.current_task().cancelling() == 0
 
 
 def test_a_yielded_future_can_be_taken_over(loop) -> None:

@@ -93,7 +93,7 @@ def test_stored_bytes_digests_and_fingerprints_are_the_same(version):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("version", PYTHONS[PYTHONS.index("3.14") :])
+@pytest.mark.parametrize("version", PYTHONS)
 def test_a_script_sends_code_with_lazy_annotations_to_processes(version):
     assert printed_by(Path(__file__).with_name("lazy_script.py"), version) == [
         "10",

@@ -2,7 +2,6 @@
 imported only for type checkers.
 """
 
-import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, NotRequired, TypedDict
@@ -23,9 +22,6 @@ from holon_actors.testing.stateful import SimulationMachine, invariant, rule
 
 if TYPE_CHECKING:
     from decimal import Context, Decimal
-
-if sys.version_info < (3, 14):  # noqa: UP036
-    pytest.skip("lazy annotations came with Python 3.14", allow_module_level=True)
 
 
 @resource

@@ -504,7 +504,7 @@ def ways(tmp_path: Path, monkeypatch) -> list[tuple[bool, int]]:
     """
     try:
         os.close(os.open(tmp_path / "probe", os.O_WRONLY | os.O_CREAT | os.O_DIRECT))
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         pytest.skip("this file system has no way past the cache")
     ways: list[tuple[bool, int]] = []
 

@@ -19,7 +19,7 @@ from holon_actors import Actor, ActorRef, Request, message
 from holon_actors.testing import Simulation
 
 ROOT = Path(__file__).parents[2]
-PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.15")  # the supported ones
+PYTHONS = ("3.14", "3.15")  # the supported ones
 # Added at the end of the path of other Pythons, which can use the pure Python packages in it.
 PACKAGES = sysconfig.get_paths()["purelib"]
 

@@ -267,7 +267,7 @@ async def serves(sim: Simulation) -> None:
     async def answers() -> bool:
         try:
             return await remote.ask("hi", timeout=1.0) == "hi"
-        except (ActorStopped, AskTimeout):
+        except ActorStopped, AskTimeout:
             return False
 
     await eventually(answers, within=30)

@@ -684,7 +684,7 @@ async def troubled(sim: Simulation) -> None:
         register.tell(Put(number))
         try:
             await register.ask(Get(), timeout=1.0)
-        except (ActorStopped, AskTimeout, NodeUnreachable):
+        except ActorStopped, AskTimeout, NodeUnreachable:
             await asyncio.sleep(0.1)
 
 

@@ -87,7 +87,7 @@ class Troubled(SimulationMachine):
         counter = self.sim.node("c").ref(f"holon://{node}@sim:{node}/user/counter")
         try:
             await counter.ask(Add(1), timeout=3)
-        except (ActorStopped, AskTimeout, ConnectionError):
+        except ActorStopped, AskTimeout, ConnectionError:
             return
 
 

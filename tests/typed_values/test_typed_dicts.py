@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import pickle
 from dataclasses import dataclass
 from typing import (
     TYPE_CHECKING,
@@ -18,7 +17,7 @@ import pytest
 from pydantic import ConfigDict, Field
 
 from holon_actors.flows import FlowInputError, coerce_input, flow
-from holon_actors.typed_values.hint_checks import _SchemaOfTwin, adapter_of, check_of
+from holon_actors.typed_values.hint_checks import check_of
 
 if TYPE_CHECKING:
     from decimal import Decimal as Frame
@@ -124,15 +123,3 @@ def test_a_flow_gets_the_coerced_dict_and_shows_its_keys() -> None:
     assert double.input_schema()["properties"] == {"count": {"title": "Count", "type": "integer"}}
     with pytest.raises(FlowInputError, match="'line'"):
         coerce_input(double, 5)
-
-
-def test_the_hook_is_pickled_without_its_twin() -> None:
-    check_of(Line)
-    assert adapter_of(Line) is not None
-    copied = pickle.loads(pickle.dumps(_SchemaOfTwin()))
-    assert copied(Line, _Handler()).__name__ == "Line"
-
-
-class _Handler:
-    def generate_schema(self, source: Any) -> Any:
-        return source

@@ -8,8 +8,6 @@
 Each may end in `?peer=NAME`, the name of the system that is expected there: see `security.py`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ which no transport listens are queued until one does, up to the hub's `room`.
 A *frame* is one piece of bytes, and each send has one or more.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

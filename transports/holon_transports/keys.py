@@ -8,8 +8,6 @@ While a key is being rotated, `NAME.key_next` lists a second public key of that 
 only beside `NAME.key`, so deleting that file still locks the system out.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -7,8 +7,6 @@ Changes of the directory take effect while the node runs; a peer whose key is re
 disconnected.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 

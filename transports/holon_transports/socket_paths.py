@@ -1,7 +1,5 @@
 """Paths of socket files as processes in other directories know them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from holon_transports.endpoints import IpcEndpoint

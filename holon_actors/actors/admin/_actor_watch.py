@@ -257,7 +257,7 @@ def _resident_bytes() -> int:
     try:
         _, resident_pages, *_ = _STATM.read_text().split()
         return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")
-    except (OSError, AttributeError):  # This is not Linux.
+    except OSError, AttributeError:  # This is not Linux.
         import psutil  # noqa: PLC0415  # It is slow to import.
 
         resident: int = psutil.Process().memory_info().rss

@@ -4,8 +4,6 @@ Everything is read from the actor's *cell*, the kernel's object for it, so this 
 actor that is stuck.
 """
 
-from __future__ import annotations
-
 from holon_actors.actors.admin import stacks
 from holon_actors.actors.admin._actor_list import row_of
 from holon_actors.actors.admin.messages import ActorDetail

@@ -11,8 +11,6 @@ The server announces its socket with an *entry*, a JSON file in the runtime dire
 `runtime_folder.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -158,7 +156,7 @@ class LocalServer:
     def _accept_one(self) -> None:
         try:
             self._take(self._listener.accept()[0])
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             pass  # The client has disconnected already.
         except OSError as error:
             if error.errno in _NO_DESCRIPTOR and self._spare is not None:
@@ -213,7 +211,7 @@ class LocalServer:
         except CodecError as error:  # The rest of the stream cannot be trusted.
             with contextlib.suppress(OSError):
                 write_blocking(connection, _rejection(error))
-        except (OSError, EOFError, RuntimeError, CancelledError):
+        except OSError, EOFError, RuntimeError, CancelledError:
             pass  # The client has disconnected, or the loop has closed, so no reply is possible.
         finally:
             with self._lock:
@@ -229,7 +227,7 @@ class LocalServer:
     def _safe_respond(self, request: Any, patience_s: float) -> tuple[Any, float]:
         try:
             return self._respond_within(request, patience_s)
-        except (CancelledError, RuntimeError):
+        except CancelledError, RuntimeError:
             raise
         except Exception as error:  # noqa: BLE001  # A bug in Holon is reported to the client.
             return _rejection(error), patience_s

@@ -6,8 +6,6 @@ unknown kind becomes a label in angle brackets. The `Audience` says who reads th
 or an operator. Fields that are hidden from that audience are left out.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import math

@@ -210,7 +210,7 @@ def attempt(reply: Callable[[Any], Any], request: Any) -> Any:
     for _ in range(3):
         try:
             return reply(request)
-        except (RuntimeError, AttributeError, LookupError, TypeError, ValueError):
+        except RuntimeError, AttributeError, LookupError, TypeError, ValueError:
             continue
     return None
 

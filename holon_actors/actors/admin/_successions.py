@@ -4,8 +4,6 @@ A node that restarts on another port is a new member, so the cluster lists the o
 Several members may share a name. So only one that has joined after the loss counts as a successor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holon_actors.actors.cluster.events import (

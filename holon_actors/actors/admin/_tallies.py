@@ -1,7 +1,5 @@
 """Counts the recent events of one kind for each actor, however many the history has dropped."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -6,8 +6,6 @@ renews the trace's *lease*: a trace that nobody reads for `LEASE_S` seconds ends
 in the time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 

@@ -8,8 +8,6 @@ An *attached client* is a tool such as `holon attach` or the dashboard. A *trace
 messages of some actors, for `holon trace`.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Coroutine
 from typing import Any

@@ -5,8 +5,6 @@ So the table keeps nothing per reader, and a reader that comes back later misses
 goes over all rows: `begin`, then `put` for each row that exists, then `end`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field

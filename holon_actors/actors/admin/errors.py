@@ -1,7 +1,5 @@
 """The errors of attaching to a running system."""
 
-from __future__ import annotations
-
 from holon_actors.actors.errors import AttachError
 from holon_actors.util.wire_names import wire_named
 

@@ -5,8 +5,6 @@ and then the value in the format of the wire codec. The server's threads use the
 and the client uses the async ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

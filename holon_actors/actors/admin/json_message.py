@@ -6,8 +6,6 @@ wire name if that is unique. The fields are checked by their type hints, as the 
 and unknown fields are rejected. JSON without "type" is passed on as a plain value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import MISSING, Field, fields, is_dataclass
 from typing import Any, get_origin

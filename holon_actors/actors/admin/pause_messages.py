@@ -1,7 +1,5 @@
 """The requests that pause an actor, read its mailbox, and let it handle one message at a time."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Any
 

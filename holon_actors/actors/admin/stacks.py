@@ -5,8 +5,6 @@ coroutine to the innermost one. The kernel's frames around a handler are left ou
 change nothing and may be called from any thread; the stack of running code may be slightly old.
 """
 
-from __future__ import annotations
-
 import asyncio
 import linecache
 import sys

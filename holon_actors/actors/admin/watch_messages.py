@@ -5,8 +5,6 @@ replies have plain values. Points in time are those of the system's own clock, i
 ages, they do not change while nothing happens.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Any, ClassVar
 

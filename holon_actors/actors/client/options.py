@@ -1,7 +1,5 @@
 """Checks the arguments of a client when it is created, long before it may first connect."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from functools import partial

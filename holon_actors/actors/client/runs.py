@@ -10,8 +10,6 @@ The table of this module keeps each run until then, because the garbage collecto
 forever for open sockets of ZeroMQ.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -62,7 +60,7 @@ class ClientRun:
         with suppress(StopIteration):  # Its first step makes the generator known to the loop.
             self._cleanup.asend(None).send(None)
 
-    async def _close_with_loop(self) -> AsyncGenerator[None, None]:
+    async def _close_with_loop(self) -> AsyncGenerator[None]:
         try:
             yield
         finally:

@@ -1,7 +1,5 @@
 """The errors of cluster membership."""
 
-from __future__ import annotations
-
 from holon_actors.actors.errors import ActorError
 from holon_actors.util.wire_names import wire_named
 

@@ -16,8 +16,6 @@ A *member* is a node of the cluster. An *incarnation* is a number that grows eac
 or rejoins. The *shell*, which does the I/O, is `group_streams.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TypeAlias
@@ -36,7 +34,7 @@ def is_entry(entry: object) -> bool:
             try:
                 name.encode()
                 Address.parse(address)
-            except (UnicodeError, InvalidAddress):
+            except UnicodeError, InvalidAddress:
                 return False
             return True
     return False

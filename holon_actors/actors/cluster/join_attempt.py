@@ -5,8 +5,6 @@ same list, so this node may be among the seeds. If it is, and no other seed can 
 starts the cluster by itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ behalf of another node. An *accuser* has voted that a member has failed. A *seed
 user has named as a way into the cluster. A reply repeats the `number` of its request.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 

@@ -16,8 +16,6 @@ number that grows each time a node starts or rejoins. The *stamp* of a vote is a
 accuser.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 

@@ -13,8 +13,6 @@ against it. A poll is about one incarnation (start) and one refutation number of
 either has changed, the suspect has shown since that it lives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -7,8 +7,6 @@ The members' versions and the addressee, `Message.to`, are sent beside the body,
 release expects them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace

@@ -4,8 +4,6 @@ The error comes when the message is built, and not when the class is defined, be
 methods of the class work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from types import FunctionType

@@ -1,7 +1,5 @@
 """Converts the times that users give to actors, such as "30s", into seconds."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from holon_actors.typed_values.setting_checks import Duration, invalid_setting

@@ -5,8 +5,6 @@ The first three also report in `Terminated`, `ActorTerminated` and `ActorStopped
 ended.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 __all__ = [

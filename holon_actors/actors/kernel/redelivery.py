@@ -1,7 +1,5 @@
 """Takes unread messages out of a mailbox, so that another actor can get them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.actors.kernel.cells.cell import Cell

@@ -19,16 +19,13 @@ import threading
 import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.kernel.cells.state import State
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.system import ActorSystem
-
-
-T = TypeVar("T")
 
 
 class _OfThread(threading.local):
@@ -38,7 +35,7 @@ class _OfThread(threading.local):
 _of_thread = _OfThread()
 
 
-def call_as(cell: Cell, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+def call_as[T](cell: Cell, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
     """Call a constructor, or code in an actor's thread, as the code of `cell`."""
     outer = _of_thread.cell
     _of_thread.cell = cell

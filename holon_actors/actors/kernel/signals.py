@@ -2,8 +2,6 @@
 Only `Terminated` waits until the messages that came before it have been handled.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -4,8 +4,6 @@ A snapshot is read from the *cells*, which are the kernel's objects for the acto
 message, so it also shows actors that are stuck, and it costs the actors nothing.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.actors.kernel.cells.cell import Cell

@@ -9,8 +9,6 @@ which means that the parent fails too. `OneForOne` has a budget for each child, 
 a thousand workers is healthy even if four of them fail. The other strategies share one budget.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

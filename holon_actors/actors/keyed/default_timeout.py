@@ -5,8 +5,6 @@ again. This holds for all keys of the name, because the handler of a key that ha
 for one that has none. A timeout that the program has given is exact.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holon_actors.actors.kernel.asks.deadlines import DEFAULT_ASK_S, ExtensibleLimit

@@ -5,8 +5,6 @@ one crash during an outage must not cost all hosts their messages. A tell is nev
 another host, where later messages of its sender may have overtaken it.
 """
 
-from __future__ import annotations
-
 from holon_actors.actors.keyed.core.shards import find_shard
 from holon_actors.actors.keyed.host import Host
 from holon_actors.actors.keyed.waiting import Pending

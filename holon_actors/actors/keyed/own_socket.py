@@ -237,7 +237,7 @@ def _find_lock(entry: Entry) -> Path | None:
             return None
     try:
         return runtime_folder() / _name_bound_lock(entry.address, entry.process)
-    except (OSError, ConfigError):  # The directory is not safe, or this is Windows.
+    except OSError, ConfigError:  # The directory is not safe, or this is Windows.
         return None
 
 

@@ -1,7 +1,5 @@
 """Remembers for operators what has failed for keys that have no actor any more."""
 
-from __future__ import annotations
-
 from holon_actors.actors.keyed.key_states import Failure
 from holon_actors.util.user_errors import error_text
 

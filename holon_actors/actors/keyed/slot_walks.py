@@ -4,8 +4,6 @@ A host may have 100,000 keys. So each walk yields to the event loop after a slic
 may come and go meanwhile. The walks read counts that every actor keeps, and cost a message nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import AsyncIterator

@@ -10,15 +10,11 @@ moving to a host that comes and goes.
 *Placement* runs an actor that this system has spawned on another node, its *host*.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from holon_actors.util.backoff import backoff_s
-
-K = TypeVar("K")
 
 WINDOW_MIN = 2  # One message is handled while the next is on its way.
 WINDOW_MAX = 256
@@ -70,7 +66,7 @@ class Loads:
         return min(hosts, key=load)
 
 
-class Avoidance(Generic[K]):
+class Avoidance[K]:
     """The keys that are avoided after a failure: for `first_s`, and twice as long each time."""
 
     def __init__(self, first_s: float) -> None:
@@ -95,7 +91,7 @@ class Avoidance(Generic[K]):
         self._until.pop(key, None)
 
 
-class Probation(Generic[K]):
+class Probation[K]:
     """The time that a new host must stay before running actors are moved to it.
 
     The time doubles whenever a host gets such actors and is soon gone. So it outgrows the life of a

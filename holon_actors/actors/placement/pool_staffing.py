@@ -4,8 +4,6 @@ Each worker is a remote child that is tied to its *host*, the node that runs its
 docstring of `kernel.pools` defines the other terms.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Collection

@@ -17,8 +17,6 @@ A *link* is the socket over which an actor's process talks to the system that sp
 fork server only passes it on to the new process.
 """
 
-from __future__ import annotations
-
 import errno
 import faulthandler
 import gc
@@ -221,7 +219,7 @@ class _ForkServer:
         try:
             self._poll.unregister(self._listener)
             self._listener.shutdown(socket.SHUT_RD)
-        except (KeyError, OSError):
+        except KeyError, OSError:
             self._leaving = True
             return
         while self._accept():
@@ -402,6 +400,6 @@ def _kill_group(pid: int, number: int) -> None:
     for kill in (os.killpg, os.kill):  # A process that was just forked leads no group yet.
         try:
             kill(pid, number)
-        except (ProcessLookupError, PermissionError):
+        except ProcessLookupError, PermissionError:
             continue
         return

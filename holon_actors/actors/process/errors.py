@@ -1,7 +1,5 @@
 """Errors of actors in processes of their own, named for what the caller does next."""
 
-from __future__ import annotations
-
 import signal
 
 from holon_actors.actors.errors import ActorError

@@ -10,8 +10,6 @@ If the fork server dies, its processes die too, and the next start of an actor s
 A *link* is the socket over which the new process will talk to this system.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -13,8 +13,6 @@ example. It must then arrive as the original. Sent as code again, it would arriv
 own global variables, and `cloudpickle` would put the methods of the copy into the original class.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 import sys

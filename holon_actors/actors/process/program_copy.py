@@ -5,8 +5,6 @@ processes that a copy forks start with the program's modules and variables, and 
 They also share its open connections, which is why a program has to ask for this.
 """
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

@@ -5,8 +5,6 @@ of all actors of a system share that pipe. They are therefore asked one after th
 output belongs to the process that was asked last.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

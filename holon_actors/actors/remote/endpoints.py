@@ -5,8 +5,6 @@ an address may not contain are percent-encoded. `client:NONCE` stands for a node
 listen: such a node can be reached only over the session that the node itself has opened.
 """
 
-from __future__ import annotations
-
 import socket
 from urllib.parse import parse_qs, quote, unquote
 

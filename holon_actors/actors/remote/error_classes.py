@@ -8,8 +8,6 @@ The *stored name* of a class is the name under which the codec writes it. A clas
 module has that very class under its name, which is not so for a class that a function has made.
 """
 
-from __future__ import annotations
-
 import sys
 import sysconfig
 from contextlib import suppress

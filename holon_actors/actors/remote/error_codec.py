@@ -14,12 +14,10 @@ The *wire name* of a class is the name by which all nodes know it. A *stand-in* 
 `error_details` makes when it cannot restore an exception with its own class.
 """
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_transports import CodecError
 from holon_transports.codec import dumps, loads
@@ -34,8 +32,6 @@ from holon_actors.util.tracebacks import application_frames
 from holon_actors.util.user_errors import add_note, traceback_entries
 from holon_actors.util.values.secret_errors import without_secrets
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
-
-E = TypeVar("E", bound=type[Exception])
 
 _TRACEBACK_CHARS = 16_000
 _ENTRY_CHARS = 1_000  # of one frame or message in a traceback
@@ -59,7 +55,7 @@ _ALL_BUILTINS = frozenset(
 _BUILTINS = _ALL_BUILTINS - {"StopIteration", "StopAsyncIteration"}
 
 
-def register_error(cls: E) -> E:
+def register_error[E: type[Exception]](cls: E) -> E:
     """Let an exception class keep its type between nodes that both know it.
 
     Its `args` and attributes are sent as a job stores them, up to 64 KB.
@@ -213,7 +209,7 @@ def rebuild(value: Any) -> BaseException:
     """
     try:
         name, type_name, text, args, facts, trace = value
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return RemoteError("unknown", f"an error that cannot be decoded: {value!r:.200}", "")
     error = _of_details(name, facts, str(trace))
     if error is None:
@@ -247,7 +243,7 @@ def _of_summary(name: Any, args: Any, facts: Any) -> BaseException | None:
         is_builtin = cls.__module__ == "builtins"
         new_args = args if is_builtin else ()
         error: BaseException = builtin_base(cls).__new__(cls, *new_args)
-    except (TypeError, ValueError, OverflowError):  # the class does not take these arguments
+    except TypeError, ValueError, OverflowError:  # the class does not take these arguments
         return None
     if not is_builtin:
         error.args = tuple(args)

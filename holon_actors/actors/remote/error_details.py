@@ -8,8 +8,6 @@ If the class of an exception is not loaded, or no longer gives the same message,
 a *stand-in*: a new subclass of the nearest loaded class, with the stored name and message.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import traceback
@@ -397,7 +395,7 @@ class Reader:
                     slots[name].__set__(error, value)
                 else:
                     vars(error)[name] = value
-            except (CodecError, AttributeError, TypeError):
+            except CodecError, AttributeError, TypeError:
                 unread[name] = data
         vars(error)[DETAILS] = {**details, "unread": unread}
         return error

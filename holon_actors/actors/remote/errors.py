@@ -1,7 +1,5 @@
 """Errors in the data that a peer sends. The link is dropped, and the reason is logged."""
 
-from __future__ import annotations
-
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 

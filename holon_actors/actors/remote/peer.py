@@ -1,7 +1,5 @@
 """The description of another system that `ActorSystem.connect` returns."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.util.wire_names import wire_named

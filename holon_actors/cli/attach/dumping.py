@@ -3,8 +3,6 @@
 The dump also lists missing responses, with the node, the request and the time waited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import platform
 from dataclasses import dataclass, field

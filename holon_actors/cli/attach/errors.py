@@ -3,8 +3,6 @@
 This module imports little, because every command needs the classes for the exit codes.
 """
 
-from __future__ import annotations
-
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 

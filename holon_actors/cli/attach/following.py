@@ -4,8 +4,6 @@ A background task connects, waits until a request finds the connection lost, and
 Requests fail in between. Only an error of the first attempt ends the command.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

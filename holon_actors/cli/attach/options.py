@@ -4,8 +4,6 @@ Three decorators build on each other: `reach_options` has the timeout and the ke
 adds `--json` and `--debug`, and `access_options` passes the timeout and keys as one `Access`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from typing import Any, TypeVar
@@ -44,12 +42,12 @@ def words_argument(metavar: str) -> Callable[[F], F]:
     return click.argument("words", nargs=-1, metavar=metavar)
 
 
-def node_options(function: F, timeout_s: float | None = None) -> F:
+def node_options[F: Callable[..., Any]](function: F, timeout_s: float | None = None) -> F:
     """Add the options of `reach_options`, `--json` and `--debug`."""
     return reach_options(json_option(debug_option(function)), timeout_s)
 
 
-def reach_options(function: F, timeout_s: float | None = None) -> F:
+def reach_options[F: Callable[..., Any]](function: F, timeout_s: float | None = None) -> F:
     """Add `--timeout`, the options for keys and `--insecure`, all for `access_of`."""
     options = (
         click.option(
@@ -76,7 +74,7 @@ def reach_options(function: F, timeout_s: float | None = None) -> F:
     return add_options(options, function)
 
 
-def access_options(function: F, timeout_s: float | None = None) -> F:
+def access_options[F: Callable[..., Any]](function: F, timeout_s: float | None = None) -> F:
     """Add the options of `node_options`, with those for `access_of` passed on as one `access`."""
 
     @wraps(function)

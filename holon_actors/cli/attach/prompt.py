@@ -8,8 +8,6 @@ exit code.
 A *verb* is the first word of a line, which names the command.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -8,15 +8,13 @@ the command line does not name.
 `Access` holds the keys and the timeout for reaching a system.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -29,8 +27,6 @@ from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
-
-T = TypeVar("T")
 
 _POLL_S = 0.1  # between two searches for a system that is starting
 
@@ -118,7 +114,7 @@ def wait_for_system(endpoint: str | None, access: Access) -> None:
             return
 
 
-def run_attached(words: Words, access: Access, body: Callable[[Attached], Awaitable[T]]) -> T:
+def run_attached[T](words: Words, access: Access, body: Callable[[Attached], Awaitable[T]]) -> T:
     """Connect to the system that `words` name, and run `body` with it."""
     target = find_target(words.endpoint)
 

@@ -4,8 +4,6 @@ Any host will do, as it passes a request on to the others. An entry may have out
 the hosts are dialled in turn, and the first one that responds counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing
@@ -51,7 +49,7 @@ async def find_host(address: str, name: str | None, access: Access, *, waits: bo
                         )
                     host = await _attach_to_host(system, store, name, access.timeout_s)
                     return host.target
-            except (NoSystem, ConfigError):
+            except NoSystem, ConfigError:
                 if not waits or loop.time() >= deadline:
                     raise
             await asyncio.sleep(_POLL_S)
@@ -80,7 +78,7 @@ class AnyHost:
         host = self._host = self._host or await self._attach()
         try:
             return await host.ask(request, timeout_s)
-        except (NodeNotReached, NodeNotAnswering):
+        except NodeNotReached, NodeNotAnswering:
             self._host = None
             raise
 

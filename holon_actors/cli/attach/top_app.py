@@ -3,8 +3,6 @@
 Both screens ask the system again at a fixed interval. They need `textual`, from the `viz` extra.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, ClassVar
 

@@ -7,8 +7,6 @@ A durable job saves its progress in *commits* to its store. After a crash, a new
 job over from the last commit. A *step* is one call of a flow within the job.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

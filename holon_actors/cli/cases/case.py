@@ -6,8 +6,6 @@ A cell of a CSV file can have two *readings*: `5` is a number or a string. Its `
 first reading as `value`, and the second as `other`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Pure: values in, `Difference` objects out. An int and a float with the same valu
 JSON, but true does not equal 1. A `Tolerance` applies to numbers only.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Pure: outcomes in, text out.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A case runs as an ordinary execution. If it has events, or with `--crashes`, `as
 a durable job instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """`holon ask`: ask an actor of a running system, and print its response."""
 
-from __future__ import annotations
-
 import click
 
 from holon_actors.cli.attach.delivery import deliver, message_options, read_message, route_by_store

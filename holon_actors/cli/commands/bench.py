@@ -1,7 +1,5 @@
 """`holon bench`: measure this installation against plain Python code."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 import click

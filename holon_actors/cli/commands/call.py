@@ -1,7 +1,5 @@
 """`holon call`: call a service through any node of its mesh."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from typing import Any
 

@@ -1,11 +1,9 @@
 """`holon cluster`: a coordinator and workers on this machine, in the background."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -25,8 +23,6 @@ from holon_actors.cli.servers.thread_limits import thread_limits
 from holon_actors.typed_values.setting_checks import require_posix
 from holon_actors.util.cgroups import available_cores
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 _EPILOG = """
 Every COMMAND accepts --json and --debug. See its --help.
 
@@ -41,7 +37,7 @@ JSON of `cluster down`: `ended`, `killed`.
 """
 
 
-def _common_options(function: F) -> F:
+def _common_options[F: Callable[..., Any]](function: F) -> F:
     name = click.option(
         "--name",
         default="default",

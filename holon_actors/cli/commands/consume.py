@@ -1,7 +1,5 @@
 """`holon consume`: run a flow on a Kafka topic or a Redis stream."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

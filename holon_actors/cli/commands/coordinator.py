@@ -1,7 +1,5 @@
 """`holon coordinator`: take jobs, and spread their tasks over workers."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any, get_args
 

@@ -1,7 +1,5 @@
 """`holon debug`: run a flow node by node."""
 
-from __future__ import annotations
-
 import click
 
 from holon_actors.cli.deadline import load_limit

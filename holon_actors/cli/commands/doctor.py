@@ -1,7 +1,5 @@
 """`holon doctor`: check what is installed, and what works on this machine."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 import click

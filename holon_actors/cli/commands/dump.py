@@ -1,7 +1,5 @@
 """`holon dump`: write one file for a bug report. `attach/dumping.py` collects it."""
 
-from __future__ import annotations
-
 import gzip
 import json
 

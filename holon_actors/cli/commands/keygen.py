@@ -1,7 +1,5 @@
 """`holon keygen`: make a node's keys for encrypted links."""
 
-from __future__ import annotations
-
 import shlex
 import socket
 

@@ -1,7 +1,5 @@
 """`holon ls`: list the actors directly below a path, or the systems on this machine."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import asdict, replace
 from typing import Any

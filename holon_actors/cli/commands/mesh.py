@@ -4,8 +4,6 @@ A *mesh* is a set of nodes that serve flows and call each other's. A *service* i
 name, and its *endpoints* are the nodes that serve it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`holon ps`: show the actors of a running system, and what they are doing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

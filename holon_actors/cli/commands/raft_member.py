@@ -7,13 +7,11 @@ A Raft *group* keeps one log on several members, of which the elected *leader* d
 changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import click
 
@@ -33,7 +31,6 @@ from holon_actors.distributed.consensus.core import reasons
 from holon_actors.distributed.consensus.errors import ChangeRefused
 from holon_actors.distributed.consensus.wire.requests import objection_to
 
-T = TypeVar("T")
 Words: TypeAlias = tuple[str, ...]
 
 # Seconds for a request and its response to travel, added to the timeout that the member gets.
@@ -125,7 +122,9 @@ def _rejection(answers: dict[str, Any]) -> dict[str, Any] | None:
     return outcome if refused else None
 
 
-def run_on_member(words: Words, access: Access, body: Callable[[MemberAddress], Awaitable[T]]) -> T:
+def run_on_member[T](
+    words: Words, access: Access, body: Callable[[MemberAddress], Awaitable[T]]
+) -> T:
     """Connect to the system of `[ENDPOINT] [GROUP]`, and run `body` with the group's member there.
     Raises UsageError, `Declined`, and the errors of `run_attached`.
     """
@@ -174,7 +173,7 @@ def _split_words(words: Words, needs: Words) -> tuple[Given, str | None, Words]:
     return parsed, group, parsed.rest[len(parsed.rest) - len(needs) :]
 
 
-def _run(
+def _run[T](
     parsed: Given, group: str | None, access: Access, body: Callable[[MemberAddress], Awaitable[T]]
 ) -> T:
     async def ask(system: Attached) -> T:

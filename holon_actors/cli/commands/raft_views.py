@@ -1,7 +1,5 @@
 """Formats the responses of a Raft group's member, which arrive as plain data, for `holon raft`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.cli.output.reporting import shortened

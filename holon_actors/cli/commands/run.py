@@ -4,8 +4,6 @@ The flow runs on an engine in this process, or with `--on` on a cluster. The ite
 are printed as they come, unless the output needs the whole list.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, get_args
 

@@ -1,7 +1,5 @@
 """`holon stop`: stop an actor of a running system."""
 
-from __future__ import annotations
-
 import click
 
 from holon_actors.actors.admin import StopActor

@@ -1,7 +1,5 @@
 """`holon tell`: send a message to an actor of a running system."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import click

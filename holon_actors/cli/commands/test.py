@@ -1,7 +1,5 @@
 """`holon test`: run a flow against a file of test cases."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`holon top`: watch the actors of a running system."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

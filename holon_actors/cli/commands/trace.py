@@ -4,8 +4,6 @@ The system buffers a record of each message while a trace is open. The command p
 records, and ends the trace when it exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from datetime import UTC, datetime, timedelta

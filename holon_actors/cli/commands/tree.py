@@ -1,7 +1,5 @@
 """`holon tree`: the actors of a running system as a tree."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import click

@@ -1,7 +1,5 @@
 """`holon visualize`: draw a flow or a part of a running system, as text or as a picture."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, get_args

@@ -4,8 +4,6 @@
 Any other verb is carried out by the method of its name, so `break` by `_break`.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

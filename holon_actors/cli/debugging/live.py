@@ -7,8 +7,6 @@ A *node* is one part of the flow's graph. A *move* is a command that lets the fl
 `step`, and a `Stop` is the place where it pauses or ends.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

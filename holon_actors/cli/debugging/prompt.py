@@ -4,8 +4,6 @@ On a terminal an error ends only its line. Without one, the first error ends the
 exit code, and a flow that is still paused when the commands are over runs to its end.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator
@@ -121,7 +119,7 @@ def _responses_only(is_terminal: bool) -> Iterator[TextIO]:
         out = sys.stdout
         try:
             copy = os.dup(out.fileno())
-        except (OSError, ValueError):  # stdout has no descriptor, as in tests
+        except OSError, ValueError:  # stdout has no descriptor, as in tests
             pass
         else:
             out = opened.enter_context(open(copy, "w", encoding=out.encoding, errors=out.errors))  # noqa: PTH123

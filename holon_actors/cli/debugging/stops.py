@@ -3,8 +3,6 @@
 A `Stop` is a position in a running or a recorded flow. A *run* is one execution of one node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -7,8 +7,6 @@ With `exact`, numbers keep all their digits, and strings that stand for bytes ar
 `InputTypes.fit` later *fits* such a value: it converts it to the types of a flow.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Literal, get_args
 

@@ -4,8 +4,6 @@ Text is Unicode, in the encodings that JSON allows. Legacy code pages are reject
 meant cannot be known, and a guess would change names silently.
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

@@ -5,8 +5,6 @@ With `exact`, numbers keep all their digits, and base64 strings that stand for b
 In all functions, `where` names the source of the text for errors.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import tomllib

@@ -8,8 +8,6 @@ without recursion.
 An *anchor* (`&name`) names a value, and an *alias* (`*name`) repeats it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from copy import deepcopy

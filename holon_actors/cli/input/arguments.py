@@ -14,8 +14,6 @@ used if the flow rejects the first. To *fit* a value is to convert it to the flo
 A flow's parameters have the *shape* "many" if its input is unpacked into several arguments.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

@@ -6,8 +6,6 @@ A `Document` is the parsed value of a text. It may have a second *reading*, whic
 flow rejects the first.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -26,7 +24,7 @@ def is_file(source: str) -> bool:
     try:
         path = Path(source)
         return path.exists() and not path.is_dir()
-    except (OSError, ValueError):  # too long, or not a valid path
+    except OSError, ValueError:  # too long, or not a valid path
         return False
 
 

@@ -4,8 +4,6 @@ A *target* is `FILE[:FLOW]` or `MODULE[:FLOW]`, and its *source* is the part bef
 What a module prints while it is imported goes to stderr, as stdout is for results.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Lines that the user types at a prompt, with a history and completion by the Tab key."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 import click
@@ -40,8 +38,7 @@ def _prepare_readline(complete: Complete) -> None:
 
     readline.set_completer_delims(" ")
     readline.set_completer(completer)
-    is_libedit = "libedit" in (readline.__doc__ or "")  # `readline.backend` needs Python 3.13
-    if is_libedit:
+    if readline.backend == "editline":
         readline.parse_and_bind("bind ^I rl_complete")
     else:
         readline.parse_and_bind("tab: complete")

@@ -4,8 +4,6 @@ A *core schema* is the nested dicts into which pydantic translates a type hint. 
 with named fields, such as a model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple

@@ -10,8 +10,6 @@ list of that value. The *shape* of a flow's parameters is "one" if it takes its 
 "many" if the input is unpacked into several arguments.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ flow accepts it, and no point in a number may group thousands. Otherwise the fil
 *sheet*: see `formats.sheets`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date, datetime
 from functools import cache

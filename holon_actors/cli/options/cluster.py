@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -21,10 +21,7 @@ if TYPE_CHECKING:
     from holon_actors.cli.attach.targets import Access
 
 
-F = TypeVar("F", bound=Callable[..., Any])
-
-
-def peer_options(function: F) -> F:
+def peer_options[F: Callable[..., Any]](function: F) -> F:
     """Add the name of the process, its keys, and how it detects that a peer is lost."""
     options = (
         option(
@@ -80,7 +77,7 @@ class JobTarget:
     wait_for_workers: float | None = None
 
 
-def on_option(function: F, *, required: bool = True) -> F:
+def on_option[F: Callable[..., Any]](function: F, *, required: bool = True) -> F:
     """Add `--on`, passed on as `where`."""
     return click.option(
         "--on",
@@ -91,7 +88,7 @@ def on_option(function: F, *, required: bool = True) -> F:
     )(function)
 
 
-def each_options(function: F) -> F:
+def each_options[F: Callable[..., Any]](function: F) -> F:
     """Add `--each` and `--keep-going`, for `check_each`."""
     function = click.option(
         "--keep-going",
@@ -121,7 +118,7 @@ def check_slice_size(slice_size: int | None, partition: str | None) -> None:
         raise click.UsageError("--slice-size requires --partition")
 
 
-def job_options(function: F) -> F:
+def job_options[F: Callable[..., Any]](function: F) -> F:
     """Add `--partition`, `--slice-size` and `--reduce`, for a flow that runs on slices of its
     input, and `--wait-for-workers`.
     """
@@ -151,7 +148,7 @@ def job_options(function: F) -> F:
     )(function)
 
 
-def elsewhere_options(function: F) -> F:
+def elsewhere_options[F: Callable[..., Any]](function: F) -> F:
     """Add the options for running a flow on a cluster. Passed on as `cluster`, a `JobTarget` or
     None.
     """

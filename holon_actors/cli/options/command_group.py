@@ -1,7 +1,5 @@
 """The click classes of commands, and of groups of commands."""
 
-from __future__ import annotations
-
 import inspect
 
 import click

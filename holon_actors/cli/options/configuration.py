@@ -4,8 +4,6 @@ The command line is the *strongest* source, then the environment, then the file 
 has a table for each command. Commands that run a server declare their options with `option`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -102,7 +100,7 @@ class _Option(click.Option):
         return text_of(read_bytes(path, variable, _SIZE_MAX), variable, _SIZE_MAX).strip()
 
 
-def config_option(function: F) -> F:
+def config_option[F: Callable[..., Any]](function: F) -> F:
     """Add `--config`, a TOML file with options."""
     return option(
         "--config",

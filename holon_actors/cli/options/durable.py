@@ -4,11 +4,9 @@ A store may be set in the environment while `--on` is typed, or the other way ro
 the stronger source wins (see `configuration.py`).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -16,7 +14,6 @@ from click.core import ParameterSource
 from holon_actors.cli.options.configuration import VARIABLES, option, strongest
 from holon_actors.cli.options.params import DURATION
 
-F = TypeVar("F", bound=Callable[..., Any])
 StoreSettings = dict[str, Any]  # keyword arguments of `DurableEngine`
 
 # The parameters for the keys of encrypted connections.
@@ -33,7 +30,7 @@ store_option = option(
 )
 
 
-def engine_options(function: F) -> F:
+def engine_options[F: Callable[..., Any]](function: F) -> F:
     """Add `--store`, `--lease` and the retentions, for `settings_of`."""
     lease = option(
         "--lease",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 else:  # older versions of click have no generic class
     TimeType = click.ParamType
 
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 # The names of the filters' parameters. `--key` is "job_key", because `--security` uses "key".
 FILTERS = (
@@ -91,7 +89,7 @@ class _PastType(_DelayType):
 DELAY = _DelayType()
 
 
-def filter_options(function: F) -> F:
+def filter_options[F: Callable[..., Any]](function: F) -> F:
     """Add the options of `FILTERS`. Each is passed on as a tuple, for `only_value`."""
     described: dict[tuple[str, ...], dict[str, Any]] = {
         ("--status",): {"type": click.Choice(STATUSES), "help": "Only the jobs with this status."},

@@ -135,7 +135,7 @@ input_format_option = click.option(
 flow_argument = click.argument("target", metavar="FILE[:FLOW]")
 
 
-def add_options(options: Sequence[Callable[[Any], Any]], function: F) -> F:
+def add_options[F: Callable[..., Any]](options: Sequence[Callable[[Any], Any]], function: F) -> F:
     """Add options, which the help lists in this order."""
     for option in reversed(options):
         function = option(function)
@@ -158,7 +158,7 @@ def max_input_option(subject: str, default: str = "64MB") -> Callable[[F], F]:
     )
 
 
-def plan_options(function: F) -> F:
+def plan_options[F: Callable[..., Any]](function: F) -> F:
     """Add the options for running flows, named like the fields of `RunOptions`."""
     options = (
         click.option(

@@ -1,7 +1,5 @@
 """The value of `--tokens`, which may come from a file."""
 
-from __future__ import annotations
-
 
 def tokens_of(text: str | None) -> list[str]:
     """Return the tokens, which commas or line breaks separate. Among several lines, one that starts

@@ -7,8 +7,6 @@ one verb.
 The verb with the empty name is the command without any verb.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Mapping, Sequence

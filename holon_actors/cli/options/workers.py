@@ -4,20 +4,18 @@
 function here takes the decorator that declares an option as its argument `option`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from holon_actors.cli.options.params import DURATION
 from holon_actors.flows import ISOLATIONS
 
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-def worker_options(option: Callable[..., Callable[[F], F]]) -> Callable[[F], F]:
+def worker_options[F: Callable[..., Any]](
+    option: Callable[..., Callable[[F], F]],
+) -> Callable[[F], F]:
     """Add `--label`, passed on as `labels`, `--isolation` and `--max-tasks`."""
     label: Callable[[F], F] = label_option(option, "flows")
     isolation = option(
@@ -35,7 +33,9 @@ def worker_options(option: Callable[..., Callable[[F], F]]) -> Callable[[F], F]:
     return lambda function: label(isolation(max_tasks(function)))
 
 
-def label_option(option: Callable[..., Callable[[F], F]], required_by: str) -> Callable[[F], F]:
+def label_option[F: Callable[..., Any]](
+    option: Callable[..., Callable[[F], F]], required_by: str
+) -> Callable[[F], F]:
     """Add `--label`, passed on as `labels`."""
     text = f"A label that {required_by} can require, such as gpu (repeatable, or comma-separated)."
     return option("--label", "labels", multiple=True, callback=_labels, metavar="LABEL", help=text)
@@ -51,7 +51,9 @@ def _labels(_context: click.Context, _option: click.Parameter, values: Any) -> t
     return tuple(labels)
 
 
-def wait_for_workers_option(option: Callable[..., Callable[[F], F]]) -> Callable[[F], F]:
+def wait_for_workers_option[F: Callable[..., Any]](
+    option: Callable[..., Callable[[F], F]],
+) -> Callable[[F], F]:
     """Add `--wait-for-workers`."""
     return option(
         "--wait-for-workers",

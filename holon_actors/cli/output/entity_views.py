@@ -6,8 +6,6 @@ Here an *entity* is any stored actor, and a *host* is a process that runs those.
 stored timer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

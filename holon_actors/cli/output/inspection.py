@@ -1,7 +1,5 @@
 """Collects what `holon inspect` shows of a flow, as plain data. Runs no user code."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Any

@@ -3,8 +3,6 @@
 The helpers for fields and times at the end also serve the views of a store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import Any

@@ -3,8 +3,6 @@
 A record of a Celery task's logger has the attribute `holon_task`, with the task's name and id.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 

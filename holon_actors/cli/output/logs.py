@@ -4,8 +4,6 @@ with `--debug`.
 If a flow file sets up logging itself, its setup is left alone.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

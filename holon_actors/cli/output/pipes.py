@@ -4,8 +4,6 @@ A blocking write to a full pipe would hold up Ctrl-C and `--timeout`. And a comm
 write would never notice that its reader, such as `head`, has gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select
@@ -21,7 +19,7 @@ def kept_stdout() -> Iterator[TextIO]:
     """Yield a file that still writes to stdout while `data_only_stdout` redirects that."""
     try:
         descriptor = os.dup(sys.stdout.fileno())
-    except (OSError, ValueError):  # stdout has no descriptor
+    except OSError, ValueError:  # stdout has no descriptor
         descriptor = None
     if descriptor is None:
         yield sys.stdout

@@ -5,8 +5,6 @@ characters in exception messages and file names are made visible, so that they c
 terminal.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import traceback
@@ -170,7 +168,7 @@ def _remote_traceback(error: BaseException) -> str:
 def _write(line: str) -> None:
     try:
         click.echo(line, err=True)
-    except (BrokenPipeError, UnicodeEncodeError):
+    except BrokenPipeError, UnicodeEncodeError:
         # stderr is closed, or its encoding lacks a character: the exit code still reports the
         # failure.
         pass

@@ -1,7 +1,5 @@
 """Converts values to the rows of a table. A table is a list of rows, and a row is an object."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, TypeAlias
 

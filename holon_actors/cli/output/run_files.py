@@ -1,12 +1,10 @@
 """The files that `holon run` writes about a run: a report, and a trace for Perfetto."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -15,11 +13,10 @@ from holon_actors.cli.execution import FinishedRun
 from holon_actors.cli.output.writing import check_writable, write_file
 from holon_actors.runtime import Engine
 
-F = TypeVar("F", bound=Callable[..., Any])
 FORMATS = (".html", ".json", ".txt")
 
 
-def run_files_options(function: F) -> F:
+def run_files_options[F: Callable[..., Any]](function: F) -> F:
     """Add `--report` and `--trace-file`."""
     report = click.option(
         "--report",

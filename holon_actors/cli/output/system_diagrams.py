@@ -3,8 +3,6 @@
 Each function returns a `Picture`: the drawing, and the same facts as data for `--json`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.actors import admin

@@ -1,7 +1,5 @@
 """Draws rows as a text table. `rows.py` converts values to rows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from io import StringIO
 from typing import Any

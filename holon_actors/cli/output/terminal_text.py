@@ -4,8 +4,6 @@ Results, names and error messages can contain control characters, which would mo
 reorder what the user sees. The functions here write such characters as escape sequences.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -4,8 +4,6 @@ Each handshake checks the files, so no signal or timer is needed. Open connectio
 certificate.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import ssl
@@ -13,12 +11,10 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from holon_actors.cli.servers.logs import notice
 from holon_actors.errors import MissingExtra
-
-T = TypeVar("T")
 
 _NO_PASSWORD = ""  # with None, OpenSSL would ask for a password at the terminal
 
@@ -118,7 +114,7 @@ def _delegating(protocol: int, current: Callable[[], ssl.SSLContext]) -> ssl.SSL
     return Delegating(protocol)
 
 
-class _Files(Generic[T]):
+class _Files[T]:
     """The result of `load(*paths)`, loaded again when a file changes. Raises `OSError`."""
 
     def __init__(self, load: Callable[..., T], *paths: str | None) -> None:

@@ -7,8 +7,6 @@ The process must also have the recorded start time. Setting the system clock cha
 start time, so a process that has the member's log file open as its stderr counts too.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

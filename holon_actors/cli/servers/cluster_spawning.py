@@ -1,7 +1,5 @@
 """Launches one process of a local cluster, and reads from its output whether it has started."""
 
-from __future__ import annotations
-
 import json
 import math
 import re
@@ -100,7 +98,7 @@ def _why(state: ClusterState, member: ClusterProcess) -> str:
     last = lines[-1] if lines else "the process printed nothing"
     try:
         return str(json.loads(last)["error"]["message"])
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return last
 
 

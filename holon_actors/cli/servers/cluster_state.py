@@ -3,8 +3,6 @@
 The directory is below the runtime directory, and also has the output of the processes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -80,7 +78,7 @@ class ClusterState:
         """Load the cluster's state file. Returns False if it is missing or unreadable."""
         try:
             state = json.loads((self.folder / _STATE).read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         self.address = state["address"]
         self.dashboard = state.get("dashboard", "")

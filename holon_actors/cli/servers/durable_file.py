@@ -4,8 +4,6 @@ A file's own flows are registered with the engine. Flows that it only *imports* 
 worker runs their jobs unless another engine has declared them.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ an operator has probably asked for a reload, and the server says that it cannot 
 Windows has no such signal.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

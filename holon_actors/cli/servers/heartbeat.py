@@ -11,8 +11,6 @@ whether to kill the process.
 To *drain* is to finish the work in flight before exiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import faulthandler
 import os

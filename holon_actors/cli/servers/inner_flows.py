@@ -9,8 +9,6 @@ Steps are declared nowhere, so they are found by the names that a durable functi
 is frozen. It can only stop a server from starting, and `http=` overrides it.
 """
 
-from __future__ import annotations
-
 import dis
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@
 exits, see `worker_supervisor`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -4,8 +4,6 @@ The function may be sync or async. It may yield once, or return a context manage
 the `yield` is its *cleanup*, which runs as after a normal end, whatever has ended the node.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
 from contextlib import (
@@ -105,7 +103,7 @@ async def _enter(result: object, cleanup: AsyncExitStack) -> None:
         await result
 
 
-async def _finish_async_generator(generator: AsyncGenerator[object, None]) -> None:
+async def _finish_async_generator(generator: AsyncGenerator[object]) -> None:
     async with aclosing(generator):
         if await anext(generator, _FINISHED) is not _FINISHED:
             raise _YieldedTwice

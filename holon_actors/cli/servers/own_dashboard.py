@@ -7,8 +7,6 @@ The dashboard reads a system through a *source*, an object with an `ask` method 
 Processes and workers come and go, so a task keeps the dictionary of sources up to date.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -14,8 +14,6 @@ holds a *lease* on them, which keeps other processes from taking them over. A bl
 still holds its lease is *spared*, and not killed yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -166,7 +164,7 @@ class Distributor:
         for _ in range(_ACCEPTS_MAX):
             try:
                 self._held = self._held or self._listener.accept()[0]
-            except (BlockingIOError, ConnectionError):
+            except BlockingIOError, ConnectionError:
                 return
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):

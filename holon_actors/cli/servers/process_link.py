@@ -5,8 +5,6 @@ They share a socket pair that no other process has, and send plain values as msg
 A request is `[number, name, arguments]`, and its response is `[number, None, result]`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Mapping

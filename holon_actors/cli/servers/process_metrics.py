@@ -6,8 +6,6 @@ fields of a `Metric` as plain values. This module does no I/O.
 *Readings* are the current values of all metrics of a process.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Hashable
 from dataclasses import astuple

@@ -7,8 +7,6 @@ A process is *blocked* while its event loop stands still. If it runs durable job
 on them, which keeps other engines from taking them over.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

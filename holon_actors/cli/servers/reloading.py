@@ -7,8 +7,6 @@ A server *drains* before it exits: it lets the calls in flight finish, for at mo
 timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

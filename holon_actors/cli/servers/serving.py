@@ -29,7 +29,7 @@ from contextlib import (
 )
 from dataclasses import dataclass, fields
 from functools import cached_property, wraps
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 
@@ -81,7 +81,6 @@ TRACE_OPTIONS: tuple[Callable[[Any], Any], ...] = (
     ),
 )
 
-F = TypeVar("F", bound=Callable[..., Any])
 LAST_GRACE_S = 1.0  # how long cancelled tasks get to end, after the drain
 
 _logger = logging.getLogger("holon_actors")
@@ -262,7 +261,7 @@ SERVING = tuple(
 )
 
 
-def serving_options(function: F) -> F:
+def serving_options[F: Callable[..., Any]](function: F) -> F:
     """Add `--health`, `--log-level`, `--log-format`, `--drain-timeout`, `--traces`,
     `--trace-sample` and `--config`. Passed on as the arguments of `ServingOptions`.
     """
@@ -291,7 +290,7 @@ def serving_options(function: F) -> F:
     return params.add_options(options, function)
 
 
-def _in_server_process(command: F) -> F:
+def _in_server_process[F: Callable[..., Any]](command: F) -> F:
     """Prepare the process for a server, before the command loads any flow."""
 
     @wraps(command)

@@ -4,8 +4,6 @@ BLAS and OpenMP start one thread for each core. With one worker for each core as
 would have 1,024 threads that compete for them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 _OPENMP = "OMP_NUM_THREADS"

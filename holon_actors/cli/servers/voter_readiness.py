@@ -8,8 +8,6 @@ The voter does not dial the hosts instead. Their arrival also shows that its nam
 and the next voter needs that name to join.
 """
 
-from __future__ import annotations
-
 import logging
 
 from holon_actors.actors import ActorSystem

@@ -7,8 +7,6 @@ A worker can *keep* the results of its tasks, until a client fetches them from i
 *drain* is to accept no new tasks, and to finish the running ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import logging

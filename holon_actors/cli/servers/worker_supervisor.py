@@ -8,8 +8,6 @@ A logout removes the runtime directory, and with it the only record of the clust
 then writes the state that it has read last.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import time

@@ -4,8 +4,6 @@ Thespian actors only ever send to addresses. So the caller of an `ask`, and the 
 actors, each need an actor that receives for them.
 """
 
-from __future__ import annotations
-
 from queue import SimpleQueue
 from typing import Any
 

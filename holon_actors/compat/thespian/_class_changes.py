@@ -9,8 +9,6 @@ An actor passes the program's changes on, as a troupe's leader must to its membe
 stay in its process.
 """
 
-from __future__ import annotations
-
 import io
 from dataclasses import dataclass
 from functools import cache

@@ -5,8 +5,6 @@ handler is called by Holon's loop, and asyncio allows one running loop in a thre
 makes no progress during the call anyway, so asyncio can be told that none is running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import weakref
@@ -59,7 +57,7 @@ def as_running(loop: asyncio.AbstractEventLoop | None) -> Iterator[None]:
     if before is loop:
         yield
         return
-    # From Python 3.14 on, a thread has one current task for all its loops.
+    # A thread has one current task for all its loops.
     task = None if before is None else asyncio.current_task()
     if task is not None:
         leave_task(task.get_loop(), task)

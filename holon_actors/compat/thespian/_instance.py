@@ -7,8 +7,6 @@ of its own, Holon's loop is hidden for the second attempt, and from then on for 
 and message. The same goes for a constructor.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Makes an actor's process start and end like one of Thespian, which uses `multiprocessing`."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

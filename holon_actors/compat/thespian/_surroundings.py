@@ -5,8 +5,6 @@ each begins with the environment, directory and import path of the main process.
 sends along what it has changed since, including the changes that it has inherited itself.
 """
 
-from __future__ import annotations
-
 import sys
 from multiprocessing import current_process
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The base classes of Thespian actors. What they ask of their system is done by a `Context`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from datetime import timedelta

@@ -4,8 +4,6 @@ It wraps a Holon reference and forwards all of that reference's methods. It only
 attributes, and prints differently.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import wraps
 from typing import Any

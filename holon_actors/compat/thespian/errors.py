@@ -1,7 +1,5 @@
 """The exceptions of Thespian's interface."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.errors import HolonError

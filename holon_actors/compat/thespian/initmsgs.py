@@ -4,8 +4,6 @@
 messages in attributes, and holds back the other messages until all of them have arrived.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Callable, Sequence
 from functools import partial

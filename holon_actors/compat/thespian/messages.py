@@ -1,7 +1,5 @@
 """The messages that the system sends to Thespian actors, and those that control an actor."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any, ClassVar
 

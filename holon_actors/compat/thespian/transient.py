@@ -1,7 +1,5 @@
 """Actors that exit automatically: some time after their first message, or when they are idle."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from datetime import timedelta

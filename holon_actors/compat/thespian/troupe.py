@@ -6,8 +6,6 @@ that needs further messages to finish the work sets `self.troupe_work_in_progres
 manager sends no other work to this member until the attribute is False again.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass

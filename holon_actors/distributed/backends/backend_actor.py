@@ -9,8 +9,6 @@ A *batch* is a range of a job's tasks, and a *slot* runs one batch at a time. *L
 resources of a slot, such as "gpu". A share is a group of slots with the same labels.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any

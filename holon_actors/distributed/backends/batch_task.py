@@ -13,8 +13,6 @@ A *batch* is a range of a job's tasks. It comes with its *code*: the pickled flo
 the modules that the flow needs. A *spare process* is a child process, see `spare_processes`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import gc

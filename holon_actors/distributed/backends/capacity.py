@@ -5,8 +5,6 @@ A *slot* runs one batch at a time. Its *labels* are the resources that it has, s
 functions count slots, form shares, choose a worker for a `hash_key`, and size autoscaling requests.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from hashlib import blake2b

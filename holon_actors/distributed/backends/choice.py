@@ -3,8 +3,6 @@
 Dask and Ray are optional, so the module for either is imported only when an address names it.
 """
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 from holon_actors.distributed.backends.cluster import Cluster

@@ -7,28 +7,24 @@ resource that a batch requires, such as "gpu".
 Both adapters use `reply_of` or `in_thread` for calls that a lost cluster may never answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from threading import Thread
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from holon_actors.distributed.messages import RunBatch, TasksReturned
 from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.worker.batch_runner import BatchReply
 
-T = TypeVar("T")
-
 REPLY_S = 30
 
 Labels = frozenset[str]
 
 
-async def reply_of(request: Awaitable[T]) -> T:
+async def reply_of[T](request: Awaitable[T]) -> T:
     """Return a reply, or raise `TimeoutError`. Time in which this program's event loop was blocked
     does not count, as the reply may have arrived long ago.
     """
@@ -43,7 +39,7 @@ async def reply_of(request: Awaitable[T]) -> T:
         reply.cancel()
 
 
-def in_thread(call: Callable[[], T]) -> Future[T]:
+def in_thread[T](call: Callable[[], T]) -> Future[T]:
     """Start a blocking call that may never return. It does not keep the program from exiting."""
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()

@@ -9,8 +9,6 @@ A *batch* is a range of a job's tasks, and a *slot* runs one batch at a time. Th
 all have the same *labels*, which name resources such as "gpu".
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, replace
 from typing import Any

@@ -10,8 +10,6 @@ A *batch* is a range of a job's tasks, and runs as one Dask task. A *placeholder
 that never runs, and only shows an adaptive cluster that a slot is missing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 from collections.abc import Awaitable, Callable, Mapping

@@ -8,8 +8,6 @@ Each Dask task runs one *batch*, which is a range of a job's tasks. Its *labels*
 that it needs, such as "gpu".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

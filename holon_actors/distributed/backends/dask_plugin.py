@@ -8,8 +8,6 @@ A *batch* is a range of a job's tasks, and runs as one Dask task. The *key* is D
 task. A *session* is what the plugin records about one connected coordinator.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -8,8 +8,6 @@ stand-in for the pool that asks the task's thread to secede.
 `tests/private_names/test_dask.py` checks the names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from threading import Event, Lock, Thread, current_thread
 from typing import NoReturn

@@ -4,8 +4,6 @@ A task first claims its key at the scheduler (see `dask_plugin`), so that its ba
 once. While the batch runs, the task posts its status there for the coordinator's next poll.
 """
 
-from __future__ import annotations
-
 import pickle
 from contextlib import suppress
 from dataclasses import replace

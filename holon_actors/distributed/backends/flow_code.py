@@ -8,8 +8,6 @@ In the cluster, `sources_in` returns the modules, which have to be made importab
 A *wire name* is the name by which other processes and stored data know a class.
 """
 
-from __future__ import annotations
-
 import dis
 import pickle
 import pickletools

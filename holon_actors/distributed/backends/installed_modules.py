@@ -7,8 +7,6 @@ Either way they are ordinary files, so the processes of isolated stages can impo
 A *root* is a directory that contains a top-level package. A *stamp* is a file's time and size.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Callable, Iterable, Sequence

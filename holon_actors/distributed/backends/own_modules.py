@@ -9,8 +9,6 @@ A *flow file* is a Python file that Holon has loaded by its path, and a *neighbo
 beside it. `PLACES` has the paths of such modules, by module name.
 """
 
-from __future__ import annotations
-
 import ast
 import logging
 import os
@@ -240,7 +238,7 @@ def _tree_of(source: Source, path: Path) -> ast.AST:
     try:
         tree = with_neighbours(text, path) if source.top in PLACES else None
         return tree or ast.parse(text)
-    except (SyntaxError, ValueError):  # The worker reports the error if it imports the module.
+    except SyntaxError, ValueError:  # The worker reports the error if it imports the module.
         return ast.Module([], [])
 
 

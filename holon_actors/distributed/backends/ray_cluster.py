@@ -10,8 +10,6 @@ A *batch* is a range of a job's tasks. Its *labels* are the resources that it ne
 A *placeholder* is an empty Ray task, which shows the autoscaler that a slot is missing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
@@ -19,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 from uuid import uuid4
 
 from holon_actors.distributed.backends.cluster import (
@@ -35,8 +33,6 @@ from holon_actors.distributed.backends.cluster import (
 )
 from holon_actors.distributed.packed import Packed
 from holon_actors.util.loops.asyncio_private import quiet_shield, retrieve_exception
-
-T = TypeVar("T")
 
 _NO_LABELS = ("CPU", "memory", "object_store_memory")  # Ray's other resources count as labels.
 _ORPHAN_POLLS = 10  # A task is lost once this many polls in a row find no node with its labels.
@@ -293,11 +289,11 @@ def _options(labels: Labels) -> dict[str, Any]:
     }
 
 
-async def _call_in_thread(call: Callable[[], T]) -> T:
+async def _call_in_thread[T](call: Callable[[], T]) -> T:
     return await reply_of(asyncio.wrap_future(in_thread(call)))
 
 
-def _shielded(future: Future[T]) -> asyncio.Future[T]:
+def _shielded[T](future: Future[T]) -> asyncio.Future[T]:
     """Wrap a future of Ray so that cancelling leaves it alone: Ray Client sets its result later."""
     wrapped = asyncio.wrap_future(future)
     wrapped.add_done_callback(retrieve_exception)

@@ -4,8 +4,6 @@ If the program has called `ray.init`, the connection is the program's. Otherwise
 coordinator opens it, and the last one closes it. All functions block.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from threading import Lock
 

@@ -5,8 +5,6 @@ each. It is imported when a coordinator connects to Ray. So if a version of Ray 
 store, which every long task needs, connecting fails with an error that names that version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib import import_module
 from typing import Any
@@ -19,7 +17,7 @@ from holon_actors.util.private_names import missing_private_name
 def _key_value_function(name: str) -> Callable[..., Any]:
     try:
         function: Callable[..., Any] = getattr(import_module("ray.experimental.internal_kv"), name)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         raise missing_private_name("ray", f"internal_kv.{name}", "running flows on Ray") from None
     return function
 

@@ -4,8 +4,6 @@ A batch runs in `run_task`, or in a `KeyedWorker` if it has to stay with one pro
 it posts its status to Ray's key-value store, where the coordinator calls `read_statuses`.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 from dataclasses import replace

@@ -8,8 +8,6 @@ Ray has no hook for this. So in a worker process, the two functions get wrappers
 wait of another thread and then call the original. The main thread waits for the same objects.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from functools import cache, wraps

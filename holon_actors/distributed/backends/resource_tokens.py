@@ -9,8 +9,6 @@ A resource of an importable module is sent by name and needs no token, because a
 resources when it replaces a module, or meets a new run of a program.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from hashlib import sha256
 from types import CodeType

@@ -8,8 +8,6 @@ been opened a second time, neither replaces the other while that one is in regul
 batch spares only the latest such version, so that two are idle when it ends.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from collections.abc import Set as AbstractSet

@@ -5,8 +5,6 @@ unload the version that it has. The parent sends the batch over a socket pair. T
 `serve`, which replies with statuses and then the outcome. An idle child is kept for a minute.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess
@@ -50,7 +48,7 @@ class SpareProcesses:
         outcome = None
         try:
             outcome = process.run(batch, code, watch)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             return Outcome([BatchCrashed(batch.lease, "the process of the task has exited")])
         finally:
             if outcome is None:

@@ -7,8 +7,6 @@ key, and waits here until that worker has a free slot.
 A *batch* is a range of a job's tasks, and a *slot* runs one batch at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping

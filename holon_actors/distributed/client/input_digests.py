@@ -11,8 +11,6 @@ Coordinators store the digests, and clients of other releases compare them. To c
 computed, give it a new key.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 import sys
@@ -47,7 +45,7 @@ def digests_of(data: Any, check: InputCheck | None, *, each: bool) -> dict[str, 
     value = None if data is NO_INPUT else data
     try:
         description = _Describer().describe(value)
-    except (_NotComparable, RecursionError):
+    except _NotComparable, RecursionError:
         return None
     digests = {_GIVEN: _hash(description.content), _STRUCTURE: _hash(description.structure)}
     if check is not None:

@@ -4,8 +4,6 @@ The handle reads the `OpenedJob` that the client's actor keeps up to date. `desc
 `cancel_job` need only an id, so they also work for the jobs of other clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Generator
 from dataclasses import replace
@@ -74,7 +72,7 @@ class Job:
             if self.status == "running":
                 return self._summary("unknown")
             return self._summary(self.status)
-        except (CoordinatorUnreachable, AskTimeout):
+        except CoordinatorUnreachable, AskTimeout:
             return self._summary(self.status)
 
     def _summary(self, status: JobStatus) -> JobInfo:

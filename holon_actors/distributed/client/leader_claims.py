@@ -8,17 +8,12 @@ another *history*, and only the epochs of one history can be compared. A *rival*
 another history that waits until the client's present leader is gone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
-from typing import Generic, TypeVar
 
 from holon_actors.distributed.messages import Leading
 
-Ref = TypeVar("Ref", bound=Hashable)
 
-
-class LeaderClaims(Generic[Ref]):
+class LeaderClaims[Ref: Hashable]:
     """The claims that a client has received."""
 
     def __init__(self) -> None:

@@ -8,8 +8,6 @@ A *durable* job is one from `submit`, which the coordinators store. A *slice* is
 elements of a partitioned argument: each element counts as a task, but the slice has one result.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import copy_context

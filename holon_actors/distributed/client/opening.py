@@ -5,8 +5,6 @@ other arguments go with every slice. With `each=True`, every item is a task. Oth
 a single task. Large input is sent in *pieces*, one message each, whose size `feeder` chooses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any

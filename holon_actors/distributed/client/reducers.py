@@ -5,8 +5,6 @@ awaits the job can look the name up if it is one of the standard functions liste
 function has to be passed again.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A *part* holds the results of consecutive tasks. Some parts stay at their worker
 here once the job has ended. If such a part was lost, the job runs again and the wait starts over.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

@@ -13,8 +13,6 @@
 Other errors of the files are in `storage/errors.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ Each member has one `Feed`, which passes every event to all open `Watch` objects
 limited number of events, so a slow reader never holds up the member.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable

@@ -8,8 +8,6 @@ A release reads the formats of all releases before it. It writes a new format on
 an older release has to read it any more.
 """
 
-from __future__ import annotations
-
 _RULE_FROM = 1_000
 _BEFORE_RULE = "0.1.0"  # the last release that reads only formats below `_RULE_FROM`
 

@@ -4,8 +4,6 @@
 are in `core/settings.py`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from holon_actors.distributed.consensus.core.settings import CoreSettings

@@ -6,8 +6,6 @@ set, a file or the network. Commands, requests, results and snapshots are codec 
 values, containers and `@message` classes, which must be imported in the process of every member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

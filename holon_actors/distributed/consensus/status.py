@@ -1,7 +1,5 @@
 """The status of a member, for users, dashboards and the command line."""
 
-from __future__ import annotations
-
 from holon_actors.actors.kernel.message import message
 
 

@@ -4,8 +4,6 @@ A *code* says which source a flow has: `MODULE:FINGERPRINT` for each flow of the
 commas. A job is warned if its workers have other code than its client, or if that changes midway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -6,8 +6,6 @@ store, and stays there after its end. Any other job is remembered here for a whi
 Running jobs have times of the monotonic clock. Adding `shift_s` gives seconds since 1970.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A *durable* job is one that was submitted, and outlives its client. `JobStore` i
 `MemoryJobStore` serves a single coordinator, and `replicated_store` serves several.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol
 

@@ -8,8 +8,6 @@ grows with each new leader among the coordinators. A *kept* result is a large on
 worker, and the table has only its key.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -8,8 +8,6 @@ worker has it. A `FlowWork` has the workers that can run a job. A job is *starve
 none.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from heapq import heapify, heappop, heappush

@@ -6,8 +6,6 @@ For that, a finished job keeps its input. Once all its results have been read, t
 input, which only a further read may need. The oldest spare inputs are dropped beyond a limit.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ one message. A *batch* is a range of tasks, and an *assignment* is a batch while
 A *durable* job is one that was submitted, and outlives its client.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right, insort
 from collections import deque
 from collections.abc import Iterable, Iterator

@@ -5,8 +5,6 @@ for a worker carries it with a *key*, and the worker keeps it. Later batches car
 A worker that lacks a key rejects the batch, and the next one carries the arguments again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ A *job table* has the submitted jobs and their results. A finished job can still
 keeps some of its results: when those are lost, the job runs again. Only such a job keeps its input.
 """
 
-from __future__ import annotations
-
 import marshal
 import sys
 from collections import deque
@@ -17,15 +15,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
 from itertools import islice
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_actors.distributed.messages import AddInput, OpenJob, Results
 from holon_actors.distributed.packed import Packed, size_of
 from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 from holon_actors.distributed.scheduling import Span, Spans
-
-T = TypeVar("T")
 
 # The last finished jobs stay objects, as they may be read soon.
 _RECENT = 250
@@ -271,7 +267,7 @@ def _is_done(job: StoredJob) -> bool:
     return job.status == "done" and not job.input
 
 
-def _newest_first(jobs: dict[str, T]) -> Iterator[tuple[str, T]]:
+def _newest_first[T](jobs: dict[str, T]) -> Iterator[tuple[str, T]]:
     """Yield the items in reverse order. They come from copies of the dict, because it may change
     while the caller pauses.
     """

@@ -5,8 +5,6 @@ worker returns, those deaths are taken back. An *assignment* is a batch of tasks
 has it, and a *span* is a range of task numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 

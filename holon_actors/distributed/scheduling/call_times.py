@@ -7,8 +7,6 @@ zero. Only the quickest calls are compared, because others may have loaded a mod
 a busy machine.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 # Two calls are compared only if one has this many times the tasks of the other. Between closer

@@ -6,8 +6,6 @@ flows. An *assignment* is a batch of tasks while one worker has it, and its *wei
 a slot it fills. The *pace* is the time that one task takes.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from collections import deque
 from dataclasses import InitVar, dataclass, field

@@ -8,8 +8,6 @@ worker, the *owner* of that key.
 A *code* identifies the source that a worker has for the flows of a job.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 

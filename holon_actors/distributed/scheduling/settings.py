@@ -1,7 +1,5 @@
 """How tasks are spread over workers, and how long results are kept."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError

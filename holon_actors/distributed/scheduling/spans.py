@@ -1,7 +1,5 @@
 """Sets of task numbers, kept as ranges: a million tasks in order take the space of one."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 

@@ -11,8 +11,6 @@ A *batch* is a range of a job's tasks. A *part* is a group of its consecutive re
 in one message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import copy_context

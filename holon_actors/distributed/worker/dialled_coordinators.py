@@ -5,8 +5,6 @@ replacement, as that may become the leader. But `join` may omit members on purpo
 those that do not know the worker's key. So in a group that never changes, nothing is added.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holon_actors.actors.remote.endpoints import endpoint_text

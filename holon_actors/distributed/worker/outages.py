@@ -9,8 +9,6 @@ Each new leader among the coordinators has a higher *epoch*. An *incarnation* is
 identifies a process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ The engine replaces a worker process before a batch that would take it past the 
 run in the worker's own process are counted here, and the worker restarts after the last one.
 """
 
-from __future__ import annotations
-
 import math
 from asyncio import Future
 from collections.abc import Callable, Container

@@ -5,8 +5,6 @@ logging works as without a worker: `logging.basicConfig` has its effect, and war
 if there is no handler.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import time

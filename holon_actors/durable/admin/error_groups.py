@@ -4,8 +4,6 @@
 only the sums of each group stay in memory.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, replace
 

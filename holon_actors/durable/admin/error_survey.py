@@ -5,8 +5,6 @@ Grouping all failures may take seconds, and a page asks every two. So each reque
 first. Nothing runs between requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import asdict, replace

@@ -129,9 +129,7 @@ def registry_of(flows: Flows, schedules: Iterable[Schedule] = ()) -> Registry:
     return registry
 
 
-async def _list_jobs(
-    jobs: JobStore, statuses: Sequence[JobStatus]
-) -> AsyncGenerator[list[Head], None]:
+async def _list_jobs(jobs: JobStore, statuses: Sequence[JobStatus]) -> AsyncGenerator[list[Head]]:
     """Yield the jobs with some statuses in pages. A page is one snapshot of these for one flow, so
     a job that changes its status meanwhile is neither missed nor repeated.
     """

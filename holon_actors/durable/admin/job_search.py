@@ -7,8 +7,6 @@ So a search by a prefix and a filter reads the lists if they are short, and othe
 limited number of ids for each page.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, tzinfo

@@ -1,7 +1,5 @@
 """Shows the inputs and results of jobs as JSON data, for tools without the user's classes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.durable.client import JobClient

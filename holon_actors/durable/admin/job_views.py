@@ -7,8 +7,6 @@ A job's own row is its *head*, and its *records* are the rows of its steps, wait
 *lease* is the row that an engine keeps renewing to show that it is alive.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Finds the stored messages and reminders that are long overdue, also where no host runs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.persistence.connection import StoreConnection

@@ -8,8 +8,6 @@ The roster of the hosts of stored actors is left out, as those hosts belong to t
 same reason the copy gets an id of its own, so a cluster rejects a host that uses the other store.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass

@@ -14,8 +14,6 @@ cancelled or has timed out, and still has to run its cleanup. While a flow is *s
 its jobs start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

@@ -4,8 +4,6 @@ A *lease* is a row that says until when its engine counts as alive, and a *poll*
 periodic read of the store.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

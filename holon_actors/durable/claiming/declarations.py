@@ -16,8 +16,6 @@ has declared another flow that the worker still declares.
 A store may also have a row for a single flow, as engines up to 0.14.0 write them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from hashlib import blake2b

@@ -4,8 +4,6 @@ An engine writes `this_process` into its *lease*, the row that shows that it is 
 the others would have to wait until the lease has expired.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

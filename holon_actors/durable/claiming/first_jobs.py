@@ -10,8 +10,6 @@ all flows together: the flow's later versions, and more jobs that belong among t
 poll expects the same, so a steady backlog needs no further read.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import Counter

@@ -6,8 +6,6 @@ leases a poll reads, and its `OrphanSearch` looks for the work of the dead. They
 left to `fleet_watch`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

@@ -7,8 +7,6 @@ Any engine that finds an expired lease deletes it. The jobs that the dead engine
 *orphans*, which `waking.Takeover` puts back into the queue.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Sequence
 

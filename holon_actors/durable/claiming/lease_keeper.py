@@ -9,8 +9,6 @@ The engine and the keeper share a few times in memory. So the engine reads the l
 right after its event loop was blocked, and neither ever waits for the other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

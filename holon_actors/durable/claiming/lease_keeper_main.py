@@ -126,7 +126,7 @@ class Keeper:
 
         try:
             return asyncio.run(self._extend(self._opened_store()))
-        except (StoreFailure, ConfigError):  # the engine meets the same error, and logs it
+        except StoreFailure, ConfigError:  # the engine meets the same error, and logs it
             return False
 
     async def _extend(self, store: Store) -> bool:

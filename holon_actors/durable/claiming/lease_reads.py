@@ -8,8 +8,6 @@ large fleet, most polls read only the lease of the next engine, and the *change 
 `keys.LEASES_CHANGED`. Each write that adds, removes or alters a lease also rewrites that row.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 

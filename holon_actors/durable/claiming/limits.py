@@ -17,8 +17,6 @@ A step that waits for a limit has not started, so a crash does not count against
 awaits another job of its engine releases the engine's slot meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Hashable, Mapping, Sequence

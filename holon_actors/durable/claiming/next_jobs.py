@@ -22,8 +22,6 @@ queue of a key may have got a ticket. *Staged calls* are those that applications
 their own transactions.
 """
 
-from __future__ import annotations
-
 import math
 import zlib
 from collections import Counter

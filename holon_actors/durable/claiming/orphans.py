@@ -4,8 +4,6 @@ A *lease* is a row that says until when its engine counts as alive, and a *poll*
 periodic read of the store. The *holders* are the engines that have a lease, expired or not.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 

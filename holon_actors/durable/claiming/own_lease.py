@@ -11,8 +11,6 @@ earlier version is rejected.
 The event loop renews the lease. While it is late, a child process does: see `lease_keeper`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -18,12 +18,10 @@ Each time that a queue is served, it starts one job. Above about 250 jobs a seco
 up to 30 ms apart.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from itertools import groupby
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 # The slots that the jobs of an engine use or wait for, by their priority and their queue.
 Load = Mapping[tuple[int, Hashable], int]
@@ -39,8 +37,6 @@ _RESERVATIONS_MAX = 64  # One plan makes at most this many reservations.
 _QUICK_JOBS = 128
 _QUICK_S = 0.5
 _QUICK_FREE_MIN = 32
-
-T = TypeVar("T")
 
 
 class QueueHead(NamedTuple):
@@ -138,14 +134,14 @@ def next_quantum(admissions: Sequence[tuple[int, bool]]) -> int:
     return max(round(jobs / len(admissions)), 1)
 
 
-def own_share(
+def own_share[T](
     jobs: Sequence[T], number_of: Callable[[T], int], engine: int, engines: int
 ) -> list[T]:
     """Return those of the first jobs of a queue that no other engine prefers."""
     return [job for job in jobs if number_of(job) % engines == engine]
 
 
-def own_share_first(
+def own_share_first[T](
     jobs: Sequence[T], number_of: Callable[[T], int], engine: int, engines: int
 ) -> list[T]:
     """Order the first jobs of a queue so that engines which read them at once claim different ones.

@@ -22,8 +22,6 @@ A *poll* is an engine's periodic read of the store. One engine at a time is *on 
 notifications and timers at once (`plan.Rotation`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

@@ -13,8 +13,6 @@ Only their *order* can be outdated. It is used for 0.1 s after the start of its 
 once this engine knows of work that may come first. A free slot then waits for a poll.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

@@ -1,7 +1,5 @@
 """Deletes the jobs and rows whose retention is over. The engines of a store share that work."""
 
-from __future__ import annotations
-
 import asyncio
 
 from holon_actors.durable.claiming.fleet import Fleet

@@ -9,8 +9,6 @@ A *slot* is the right to run one step within a `global_concurrency`, and a *star
 `global_rate`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -12,18 +12,14 @@ For example, with 200 slots, 35 suspected steps start at once after two crashes,
 After four crashes they run one at a time, so a fifth crash pauses only the job that has caused it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
 from functools import partial
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from holon_actors.durable.replay import Limit
-
-T = TypeVar("T")
 
 Release = Callable[[], None]
 
@@ -40,7 +36,7 @@ _CRASHES = (2, 3, 4)
 _STEP_DELAYS_S = {3: 0.25, 4: 1.5}
 
 
-class Waiters(Generic[T]):
+class Waiters[T]:
     """Futures in the order in which they are served. Those that are done are skipped."""
 
     def __init__(self) -> None:

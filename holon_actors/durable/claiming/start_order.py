@@ -11,8 +11,6 @@ engine's memory, and a *grant* gives it a *slot* of a limit. In the store, jobs 
 with its state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, insort
 from collections.abc import Awaitable, Callable, Hashable

@@ -9,8 +9,6 @@ a backoff. If they are long, or if Holon 0.6.0 has written the row, they are rea
 exception. A copy by a release before 0.15.0 has no lines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from hashlib import blake2b

@@ -5,8 +5,6 @@ status stays, because 503 and 402 are different causes. Only the words around a 
 from an id, so "order 503" is masked. A URL keeps its scheme and its host.
 """
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 

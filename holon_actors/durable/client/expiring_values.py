@@ -10,8 +10,6 @@ All methods block. They use the calling thread while the store's connection is f
 and otherwise an event loop, which connects and retries.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, NamedTuple, TypeVar

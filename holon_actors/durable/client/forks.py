@@ -9,8 +9,6 @@ the code had when that step started. The new job takes these results from its re
 crash, and runs the rest anew.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import blake2b

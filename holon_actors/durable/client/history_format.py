@@ -8,8 +8,6 @@ for as long as a store does. Only these members are read back. The other members
 for a person, and may change in any version.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode, b64encode
@@ -186,7 +184,7 @@ def parse_history(content: bytes) -> History:
     except ConfigError:
         # The error's text is about a row of a store, and would mislead here.
         raise ConfigError(f"it is damaged, or needs a newer Holon: upgrade, or {_AGAIN}") from None
-    except (KeyError, TypeError, ValueError, AttributeError, OverflowError):
+    except KeyError, TypeError, ValueError, AttributeError, OverflowError:
         raise ConfigError(f"a member is missing or damaged: {_AGAIN}") from None
     if document.get("checksum") != _checksum(history.rows):
         raise ConfigError(f"its checksum is wrong, so it is edited or damaged: {_AGAIN}")

@@ -1,7 +1,5 @@
 """Checks the keyword arguments of the methods that submit or select jobs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace

@@ -7,8 +7,6 @@ selects, and then the own row (the *head*) of each job. No list knows errors, re
 finishing, so those filters test each job of the statuses that can match.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass

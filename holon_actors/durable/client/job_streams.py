@@ -7,8 +7,6 @@ whenever there is something new to read; see `output_pages.py`.
 Each reader fetches its next page only when it asks for it, so nothing is queued for a slow reader.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextvars import Context
 from dataclasses import dataclass
@@ -93,7 +91,7 @@ class JobStreams:
 
     async def follow(
         self, job_id: str, after: int = 0, load: Load = values.load_plain
-    ) -> AsyncGenerator[StreamUpdate, None]:
+    ) -> AsyncGenerator[StreamUpdate]:
         """Yield the updates of a job, until one has its `status`. Raises as `next_update` does."""
         position = StreamPosition(job_id, after)
         while not position.is_finished:

@@ -13,8 +13,6 @@ A job's own row is its *head*, and its *records* are the rows of its steps, wait
 *nonce* is a random value that tells it from an earlier or later job with the same id.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Sequence

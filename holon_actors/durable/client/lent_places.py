@@ -7,8 +7,6 @@ The waiting job notes its wait in the row of its place, where all engines see it
 are held by jobs that wait like this, the earliest awaited job starts without a place of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress

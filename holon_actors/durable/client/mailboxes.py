@@ -8,8 +8,6 @@ So nothing is written while nobody listens. The one reader of a mailbox deletes 
 All rows expire, because their reader may have died.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress

@@ -5,8 +5,6 @@ the next are prepared. A job is submitted on its own if its write was rejected, 
 *reserved*: it has the form `NAME@TIME`, which a schedule could use too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass

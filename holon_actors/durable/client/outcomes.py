@@ -8,8 +8,6 @@ A job's own row is its *head*, and its *outcome* is the row with its result or e
 top-level job with all its descendants. An engine *claims* a queued job in order to run it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

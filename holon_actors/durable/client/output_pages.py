@@ -9,8 +9,6 @@ A job's own row is its *head*. Its *nonce* is a random value that tells it from 
 job with the same id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterable, Sequence

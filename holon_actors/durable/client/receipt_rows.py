@@ -5,8 +5,6 @@ The attempt writes its result into a row, the *receipt*, and commits only if tha
 `host/receipts.py` for the rest.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from holon_actors.persistence.connection import POLL_S, StoreConnection

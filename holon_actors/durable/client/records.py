@@ -6,8 +6,6 @@ its *head*, and `Peers` are the running engines. A job is *retrying* while it wa
 the time between two attempts of a `retry`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ A job's own row is its *head*, and its *records* are the rows of its steps, wait
 attempt of a `retry` has a record of its own.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

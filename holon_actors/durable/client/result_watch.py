@@ -1,7 +1,5 @@
 """Blocking waits for the notification that some job has finished."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

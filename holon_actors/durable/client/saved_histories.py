@@ -5,8 +5,6 @@ outcome. A large result of a step has a row of its own. Child jobs are not part 
 from their outcomes: a job may have any number of them, and each replays on code of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ A schedule is either *declared* in the code of an engine, or *stored* by `put_sc
 kinds have separate rows, which are read side by side and merged by name.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.persistence.connection import StoreConnection

@@ -9,8 +9,6 @@ job with the same id. A *place* is one of the `key_concurrency` jobs of a flow a
 at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Container, Sequence

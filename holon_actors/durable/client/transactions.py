@@ -10,8 +10,6 @@ store's address and role. A restored copy counts as another database. After the 
 that may write to the store finds the job, even while no engine runs.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Coroutine, Sequence

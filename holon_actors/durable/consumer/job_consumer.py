@@ -7,8 +7,6 @@ their own transactions, and notices what has expired. A *lease* is the row that 
 is alive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -4,8 +4,6 @@ Such a *prefetched* job waits in a busy consumer, where no other can take it. So
 in its queue for a moment, in which any consumer with a free slot claims it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 _LEFT_TO_OTHERS_S = 0.5  # A consumer that gets no notifications polls twice in this time.

@@ -7,8 +7,6 @@ Besides the queues of its flows, a consumer reads their *wait lists*. Those have
 engine has put aside for one of its own limits, which do not apply to a consumer.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Mapping, Sequence
 from itertools import islice

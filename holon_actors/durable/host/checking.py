@@ -9,8 +9,6 @@ A *record* is the stored result of one call of the job's code, and a *pure* step
 effects. A job's *head* is the row with its state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence

@@ -5,8 +5,6 @@ A job's *head* is the row with its state, and its *nonce* tells it from other jo
 The outcome of a child arrives as a *message* in its parent's *inbox*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from hashlib import blake2b

@@ -14,8 +14,6 @@ validation of an input that was submitted by the flow's name. The claim of such 
 first, at the cost of one more commit, so that a crash in that code is counted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 

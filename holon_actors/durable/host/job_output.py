@@ -12,8 +12,6 @@ The *durable function* is the job's own code, which calls the steps. A *replay* 
 its start. The *journal* writes the job's changes to the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -7,8 +7,6 @@ A step's *isolation* says where it runs, such as in a thread or a worker process
 an engine has, such as "gpu", and a flow may require some.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import chain

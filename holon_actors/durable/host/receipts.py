@@ -9,8 +9,6 @@ An attempt whose process is frozen may hold the row's lock. The engine's writes 
 `Write.requires`, which makes them fail instead of waiting for that lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

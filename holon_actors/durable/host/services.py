@@ -12,8 +12,6 @@ A job's *head* is the row with its state. A *turn* is an entity's handling of on
 with its recorded results. A job is *unloaded* when its engine has made its last write.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -12,8 +12,6 @@ runs the job's code, and a *journal*, which writes its changes. An inbox *marker
 announces that something was sent to the job, such as a cancellation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

@@ -19,8 +19,6 @@ is to give it back to the store, from where any engine can take it. An engine *d
 shuts down.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress

@@ -9,8 +9,6 @@ the engine's process. On PostgreSQL the attempt's receipt is fenced too (see `re
 reaches a worker process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable

@@ -4,8 +4,6 @@ The *submitter* is the job whose code calls `flows.submit`. A job's *head* is th
 state, and its *nonce* tells it from other jobs with the same id.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
@@ -121,7 +119,7 @@ class SubmitOnce:
             )
             try:
                 await self._check_receipt()
-            except (_Submitted, ExecutionCancelled):
+            except _Submitted, ExecutionCancelled:
                 await self._commit(write._replace(value=None, puts=(), deletes=extra_rows))
                 raise
         else:

@@ -10,8 +10,6 @@ Then `peek` returns the earliest thing that has happened, and `take` removes it.
 A *call* is one thing that the job's code waits for. A *nonce* is random bytes that identify a job.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from heapq import heapify, heappop, heappush

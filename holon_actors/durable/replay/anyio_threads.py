@@ -9,8 +9,6 @@ Within `inline_executor`, a function that is meant for a thread runs in place in
 This module reads anyio's frames, and is frozen. It stays because anyio has no hook for its threads.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from types import SimpleNamespace

@@ -18,8 +18,6 @@ cleanup must be protected from these scopes too, and it adapts no further librar
 see `cancellations`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from types import FrameType, MethodType

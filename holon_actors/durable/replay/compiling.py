@@ -13,8 +13,6 @@ A *replay* runs a job's code again, and answers its calls from their *records* i
 `Limit` allows a number of steps at once, and a `Permit` holds one of its *slots* (see `calls`).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple

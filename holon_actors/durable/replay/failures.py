@@ -16,8 +16,6 @@ record of the wait between two attempts of a `retry`, and a `retry` is *exhauste
 attempt left. *Cleanup* is the steps in `except` and `finally` blocks.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

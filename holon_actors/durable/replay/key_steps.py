@@ -1,7 +1,5 @@
 """The steps by which a durable function asks a stored actor, or sends to one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import cache

@@ -24,8 +24,6 @@ lack. A stored answer goes only to a call with the same question. A record witho
 matched by its name and input alone.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator

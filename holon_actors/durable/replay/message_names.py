@@ -10,8 +10,6 @@ both names. One of an earlier release has neither, but a default wire name ends 
 name, and the digest shows whether the record was made with that one.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from holon_transports.codec.registry import wire_name

@@ -4,8 +4,6 @@ A job knows its flow by name, and notes the module in which that was defined. An
 mean that the flow has moved, or that another service on the same store has a flow of that name.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -19,8 +19,6 @@ One guess is frozen here: steps and children are found by the names that a durab
 stays because nothing declares them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

@@ -11,8 +11,6 @@ backoff is over, its records are deleted and that number is raised, as in an ite
 a replay runs the first attempts and the last one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from sys import _getframe

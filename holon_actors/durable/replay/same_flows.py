@@ -14,8 +14,6 @@ Two guesses from source text are frozen here: which function is a stub, and whic
 defines. Nothing declares either, and which engine runs a stored job depends on both. Add no rule.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

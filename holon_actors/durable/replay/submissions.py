@@ -8,8 +8,6 @@ A *replay* runs a job's code again, and answers each step from its *record* in t
 *owner* of a job is the engine that runs it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import lru_cache

@@ -6,8 +6,6 @@ memory, to continue later. Python would then warn of a step that the function wa
 await.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from inspect import CORO_CREATED, getcoroutinestate

@@ -9,11 +9,8 @@ Times are integers, in units of which `SECOND` make a second. The module does no
 clock.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
-from typing import TypeVar
 
 from holon_actors.persistence.rows import SECOND, ScheduleRow, Times, schedule_rows
 
@@ -27,8 +24,6 @@ _ON_TIME = SECOND
 _SKIP_AFTER = 60 * SECOND
 # The longest time between two checks of a stored schedule that waits for its last job.
 _CHECK_MAX = 3_600 * SECOND
-
-R = TypeVar("R", bound=ScheduleRow)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +82,7 @@ def replacing(
     return replace(new, check_at=None if following is None else max(following, now))
 
 
-def advanced(row: R, planned: FiringPlan) -> R:
+def advanced[R: ScheduleRow](row: R, planned: FiringPlan) -> R:
     """Return the row of a declared or stored schedule with the progress of a plan."""
     last = max(planned.jobs, default=row.last)
     return replace(row, decided=planned.until, last=last, missed=row.missed + planned.missed)

@@ -2,8 +2,6 @@
 cron expression or time zone fails where it is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from datetime import UTC, tzinfo
 from enum import Enum
@@ -195,6 +193,6 @@ def _zone_name(tz: str | tzinfo) -> str:
     require("Schedule(tz)", tz, isinstance(name, str), expected)
     try:
         return str(Times(None, None, str(name)).zone)
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         advice = "a system without time zones needs `pip install tzdata`"
         raise invalid_setting("Schedule(tz)", tz, f"{expected} ({advice})") from None

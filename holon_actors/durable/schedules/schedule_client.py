@@ -8,8 +8,6 @@ also replaces a deleted schedule whose last job is unfinished: it remembers that
 later schedule with the same name waits for the job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace

@@ -6,8 +6,6 @@ write it. `fire` turns it into one write, which advances the schedule's row and 
 together. So no time gets two jobs, and a crash loses none.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

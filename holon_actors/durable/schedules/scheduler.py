@@ -11,8 +11,6 @@ waits a little longer, so it steps in only if the newer ones are late. One write
 schedule's row and stores the jobs, so only one engine succeeds, and a crash loses nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -6,8 +6,6 @@ a test, lets it continue when the engine has nothing else to do. The attempt's *
 is. A *fake* is a function that the test has put in place of a step's own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading

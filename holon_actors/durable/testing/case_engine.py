@@ -5,8 +5,6 @@ possible: in place of the next commit. The steps in flight have then had their e
 store has no record of that.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

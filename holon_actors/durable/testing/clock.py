@@ -4,8 +4,6 @@ It is the clock of a `TestEngine`. Its times are whole milliseconds, plus some m
 keep simultaneous events in order.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextvars import Context, copy_context

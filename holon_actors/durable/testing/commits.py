@@ -4,8 +4,6 @@ A job's own row is its *head*, and its *records* are the rows of its steps and w
 written many times, so only a change of their status is reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
 

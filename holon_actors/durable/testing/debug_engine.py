@@ -1,7 +1,5 @@
 """The engine on which a debugger runs a durable flow."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator

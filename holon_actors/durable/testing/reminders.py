@@ -5,8 +5,6 @@ the next timer. An entity may set reminders forever, and each firing adds runs t
 a reminder with `every=` has to fire only once, and the number of skips is limited.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

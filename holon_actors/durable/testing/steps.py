@@ -5,8 +5,6 @@ which waits until the *driver* (`driver.py`), which runs the jobs of a test, cal
 That makes their order the same in every run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

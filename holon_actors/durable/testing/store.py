@@ -5,8 +5,6 @@ steps and waits. From these it fills the test's timeline, and tells a crash test
 starts. So neither needs hooks in the engine. It also notes the dead letters of entities.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Each entry is in a *lane*: the job or the entity to which it belongs, or "test".
 """
 
-from __future__ import annotations
-
 import re
 import reprlib
 from dataclasses import dataclass

@@ -11,14 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from holon_actors.flows.calling.function_body import FunctionBody
     from holon_actors.flows.resources import Resource
 
 
-F = TypeVar("F", bound=Callable[..., Any])
 Call = Callable[[Any], Any]
 
 _INTERNAL = "_holon_is_internal"
@@ -103,7 +102,7 @@ def thread_work(call: Call, value: Any) -> Any:
     return calls.thread_work(call, value) if isinstance(calls, FunctionCalls) else call(value)
 
 
-def internal(function: F) -> F:
+def internal[F: Callable[..., Any]](function: F) -> F:
     """Mark a function of Holon's own that runs as a flow. No resource opens around it."""
     setattr(function, _INTERNAL, True)
     return function

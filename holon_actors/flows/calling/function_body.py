@@ -8,8 +8,6 @@ A *body* is the object that defines what a flow does (see `body`). A *resource* 
 Holon opens and passes to a parameter, such as a database connection.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass

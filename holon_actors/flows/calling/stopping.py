@@ -3,8 +3,7 @@
 The `CancelledError` alone cannot ensure that: cleanup code may replace it with another error, and a
 thread never gets it. So code that can stop a run, such as `timeout`, adds a `Stop` to the context
 variable `stops`. Combinators check these stops before they start a *part*, one of the flows within
-them. `Task.cancelling` is not enough either: before Python 3.13, a `TaskGroup` leaves that count
-above zero.
+them.
 
 A *direct call* is a call of a flow without an engine. Any code can cancel its task, so `DirectCall`
 adds a `Stop` at the moment when a cancellation arrives.
@@ -31,7 +30,7 @@ from typing import TYPE_CHECKING, Any, Self
 from holon_actors.flows.stages import StageCancelled
 
 if TYPE_CHECKING:
-    from asyncio import Task, TaskGroup
+    from asyncio import Task
 
 Check = Callable[[], object]
 stops: ContextVar[tuple[Stop, ...]] = ContextVar("holon_stops", default=())
@@ -107,12 +106,10 @@ class DirectCall:
     """
 
     # As a slot, `__next__` resumes the coroutine without a call of Python code.
-    __slots__ = ("__next__", "_before", "_groups", "_stop", "watched")
+    __slots__ = ("__next__", "_before", "_stop", "watched")
 
     def __init__(self, call: Callable[[Any], Any], value: Any) -> None:
         self._before = cancellations()
-        # The task groups that were waiting for their tasks when a cancellation came.
-        self._groups: frozenset[TaskGroup] = frozenset()
         self._stop: Stop | None = None
         # The coroutine is made last, so that a RecursionError above cannot leave it unawaited.
         self.watched = call(value)
@@ -126,23 +123,15 @@ class DirectCall:
 
     def throw(self, *error: Any) -> Any:
         """Raise an error in the coroutine."""
-        if cancellations() > self._before:
+        if self._stop is None and cancellations() > self._before:
             from asyncio import current_task  # noqa: PLC0415
 
-            from holon_actors.util.loops.asyncio_private import exiting_groups  # noqa: PLC0415
-
-            self._groups |= exiting_groups(self.watched)
-            if self._stop is None:
-                self._stop = Stop(partial(self._is_cancelled, current_task())).__enter__()
+            self._stop = Stop(partial(self._is_cancelled, current_task())).__enter__()
         return self.watched.throw(*error)
 
     def _is_cancelled(self, task: Task[Any] | None) -> bool:
         """Return whether the task was cancelled from outside since the call started."""
-        from holon_actors.util.loops.asyncio_private import has_cancelled_owner  # noqa: PLC0415
-
-        # A task group cancels its owner when one of its tasks fails. Those cancellations do not
-        # count.
-        return cancellations(task) > self._before + sum(map(has_cancelled_owner, self._groups))
+        return cancellations(task) > self._before
 
     def finish(self) -> None:
         """Remove the stop, if there is one."""

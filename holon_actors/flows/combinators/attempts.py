@@ -8,8 +8,6 @@ itself has the isolation and the concurrency limits, which therefore apply to ea
 change an option, the layers are taken off and built again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar

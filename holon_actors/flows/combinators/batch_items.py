@@ -4,8 +4,6 @@ A function `list[A] -> list[B]` is called as `A -> B`. Schemas and validation ne
 so `item_flow` makes a flow that has them in its signature.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, MutableSequence, Sequence
 from functools import cache
 from inspect import Parameter, Signature

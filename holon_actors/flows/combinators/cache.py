@@ -4,8 +4,6 @@ The cache drops the least recently used entry when it is full, and an entry that
 is looked up.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from typing import Any, Final

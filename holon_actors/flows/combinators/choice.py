@@ -13,8 +13,6 @@ an effect by then.
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, ClassVar, overload

@@ -5,8 +5,6 @@ the key of a result has the values of those names that the flow's runs have read
 If a run reads a new name, its result is stored under the longer key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -74,5 +72,5 @@ class _Unhashable:
             return False
         try:
             return other._value is self._value or (other._value == self._value) is True
-        except (TypeError, ValueError, RuntimeError):  # An array within it has no truth value.
+        except TypeError, ValueError, RuntimeError:  # An array within it has no truth value.
             return False

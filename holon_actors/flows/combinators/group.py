@@ -83,8 +83,6 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
     """
     from asyncio import CancelledError, TaskGroup, current_task  # noqa: PLC0415
 
-    from holon_actors.util.loops.asyncio_private import uncancel_owner  # noqa: PLC0415
-
     failure: BaseExceptionGroup[BaseException] | None = None
     tasks = []
     owner = current_task()
@@ -101,8 +99,6 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
         return [task.result() for task in tasks]
     # Raised outside the except block, so that the group does not show up as its context.
     first = first_of([original_of(error) for error in failure.exceptions])
-    if cancellations() > cancellations_before:
-        uncancel_owner(group)
     # Any cancellation that remains has come from outside the group.
     if cancellations() > cancellations_before:
         raise chain(first, CancelledError())

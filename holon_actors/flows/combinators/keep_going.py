@@ -4,8 +4,6 @@ Unlike `result`, it returns plain data that names the failed input. A client tha
 of a submitted job has neither the input nor the classes of the flow.
 """
 
-from __future__ import annotations
-
 import json
 from asyncio import CancelledError, current_task
 from dataclasses import dataclass
@@ -103,7 +101,7 @@ def excerpt(flow: AnyFlow, item: Any) -> str:
     item = masked_input(flow, item)
     try:
         text = json.dumps(item, ensure_ascii=False, default=str)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         text = repr(item)
     return _shortened(text, _INPUT_CHARS)
 

@@ -7,8 +7,6 @@ module is overloads, by which a type checker follows the types through up to six
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -27,12 +25,6 @@ from holon_actors.flows.flow import Flow, P, SyncFlow, SyncFunction, build
 
 A = TypeVar("A")
 B = TypeVar("B")
-C = TypeVar("C")
-D = TypeVar("D")
-E = TypeVar("E")
-G = TypeVar("G")
-H = TypeVar("H")
-F = TypeVar("F", bound=Flow[Any, Any])
 
 # A stage of a pipe: a flow, or a plain function of one parameter.
 Stage = Flow[A, B] | Callable[[A], B]
@@ -160,39 +152,45 @@ class SegmentBody(PipeBody):
 @overload
 def pipe() -> SyncFlow[Any, Any]: ...
 @overload
-def pipe(a: F, /) -> F: ...
+def pipe[F: Flow[Any, Any]](a: F, /) -> F: ...
 @overload
-def pipe(a: SyncFunction[P, A, B], b: SyncFlow[B, C], /) -> SyncFunction[P, A, C]: ...
+def pipe[**P, A, B, C](a: SyncFunction[P, A, B], b: SyncFlow[B, C], /) -> SyncFunction[P, A, C]: ...
 @overload
-def pipe(a: SyncFlow[A, B], b: SyncFlow[B, C], /) -> SyncFlow[A, C]: ...
+def pipe[A, B, C](a: SyncFlow[A, B], b: SyncFlow[B, C], /) -> SyncFlow[A, C]: ...
 @overload
-def pipe(a: Flow[A, B], b: Flow[B, C], /) -> Flow[A, C]: ...
+def pipe[A, B, C](a: Flow[A, B], b: Flow[B, C], /) -> Flow[A, C]: ...
 @overload
-def pipe(a: Stage[A, B], b: Stage[B, C], /) -> Flow[A, C]: ...
+def pipe[A, B, C](a: Stage[A, B], b: Stage[B, C], /) -> Flow[A, C]: ...
 @overload
-def pipe(
+def pipe[**P, A, B, C, D](
     a: SyncFunction[P, A, B], b: SyncFlow[B, C], c: SyncFlow[C, D], /
 ) -> SyncFunction[P, A, D]: ...
 @overload
-def pipe(a: SyncFlow[A, B], b: SyncFlow[B, C], c: SyncFlow[C, D], /) -> SyncFlow[A, D]: ...
+def pipe[A, B, C, D](
+    a: SyncFlow[A, B], b: SyncFlow[B, C], c: SyncFlow[C, D], /
+) -> SyncFlow[A, D]: ...
 @overload
-def pipe(a: Flow[A, B], b: Flow[B, C], c: Flow[C, D], /) -> Flow[A, D]: ...
+def pipe[A, B, C, D](a: Flow[A, B], b: Flow[B, C], c: Flow[C, D], /) -> Flow[A, D]: ...
 @overload
-def pipe(a: Stage[A, B], b: Stage[B, C], c: Stage[C, D], /) -> Flow[A, D]: ...
+def pipe[A, B, C, D](a: Stage[A, B], b: Stage[B, C], c: Stage[C, D], /) -> Flow[A, D]: ...
 @overload
-def pipe(
+def pipe[**P, A, B, C, D, E](
     a: SyncFunction[P, A, B], b: SyncFlow[B, C], c: SyncFlow[C, D], d: SyncFlow[D, E], /
 ) -> SyncFunction[P, A, E]: ...
 @overload
-def pipe(
+def pipe[A, B, C, D, E](
     a: SyncFlow[A, B], b: SyncFlow[B, C], c: SyncFlow[C, D], d: SyncFlow[D, E], /
 ) -> SyncFlow[A, E]: ...
 @overload
-def pipe(a: Flow[A, B], b: Flow[B, C], c: Flow[C, D], d: Flow[D, E], /) -> Flow[A, E]: ...
+def pipe[A, B, C, D, E](
+    a: Flow[A, B], b: Flow[B, C], c: Flow[C, D], d: Flow[D, E], /
+) -> Flow[A, E]: ...
 @overload
-def pipe(a: Stage[A, B], b: Stage[B, C], c: Stage[C, D], d: Stage[D, E], /) -> Flow[A, E]: ...
+def pipe[A, B, C, D, E](
+    a: Stage[A, B], b: Stage[B, C], c: Stage[C, D], d: Stage[D, E], /
+) -> Flow[A, E]: ...
 @overload
-def pipe(
+def pipe[**P, A, B, C, D, E, G](
     a: SyncFunction[P, A, B],
     b: SyncFlow[B, C],
     c: SyncFlow[C, D],
@@ -201,19 +199,19 @@ def pipe(
     /,
 ) -> SyncFunction[P, A, G]: ...
 @overload
-def pipe(
+def pipe[A, B, C, D, E, G](
     a: SyncFlow[A, B], b: SyncFlow[B, C], c: SyncFlow[C, D], d: SyncFlow[D, E], e: SyncFlow[E, G], /
 ) -> SyncFlow[A, G]: ...
 @overload
-def pipe(
+def pipe[A, B, C, D, E, G](
     a: Flow[A, B], b: Flow[B, C], c: Flow[C, D], d: Flow[D, E], e: Flow[E, G], /
 ) -> Flow[A, G]: ...
 @overload
-def pipe(
+def pipe[A, B, C, D, E, G](
     a: Stage[A, B], b: Stage[B, C], c: Stage[C, D], d: Stage[D, E], e: Stage[E, G], /
 ) -> Flow[A, G]: ...
 @overload
-def pipe(
+def pipe[**P, A, B, C, D, E, G, H](
     a: SyncFunction[P, A, B],
     b: SyncFlow[B, C],
     c: SyncFlow[C, D],
@@ -223,7 +221,7 @@ def pipe(
     /,
 ) -> SyncFunction[P, A, H]: ...
 @overload
-def pipe(
+def pipe[A, B, C, D, E, G, H](
     a: SyncFlow[A, B],
     b: SyncFlow[B, C],
     c: SyncFlow[C, D],
@@ -233,11 +231,11 @@ def pipe(
     /,
 ) -> SyncFlow[A, H]: ...
 @overload
-def pipe(
+def pipe[A, B, C, D, E, G, H](
     a: Flow[A, B], b: Flow[B, C], c: Flow[C, D], d: Flow[D, E], e: Flow[E, G], f: Flow[G, H], /
 ) -> Flow[A, H]: ...
 @overload
-def pipe(
+def pipe[A, B, C, D, E, G, H](
     a: Stage[A, B],
     b: Stage[B, C],
     c: Stage[C, D],

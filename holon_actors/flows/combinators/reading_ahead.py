@@ -7,8 +7,6 @@ first. A generator that refills one object and yields it again gets an error.
 To *refill* an object is to overwrite its contents with those of the next item.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import groupby

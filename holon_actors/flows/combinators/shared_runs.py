@@ -9,8 +9,6 @@ that runs it. A *slot* is one of the places by which an engine limits how many c
 *stop* is a reason, such as a timeout, why no further part may start (see `calling.stopping`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Sequence
@@ -18,7 +16,7 @@ from contextvars import Context as VariableContext
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from holon_actors.errors import builtin_base
@@ -43,7 +41,6 @@ from holon_actors.flows.runs import current_run
 from holon_actors.trace_context import current_trace
 from holon_actors.util.loops.asyncio_private import retrieve_exception
 
-S = TypeVar("S")
 _UNSET: Any = object()
 
 
@@ -87,7 +84,7 @@ def _copy_of(error: BaseException) -> BaseException:
                 duplicate.__dict__[name] = list(value) if name == "__notes__" else value
             else:
                 object.__setattr__(duplicate, name, value)
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         return error
     for name in ("__cause__", "__context__", "__suppress_context__", "__traceback__"):
         object.__setattr__(duplicate, name, getattr(error, name))
@@ -281,7 +278,7 @@ def _same(one: Any, other: Any) -> bool:
         return False
 
 
-class Slot(Generic[S]):
+class Slot[S]:
     """Holds the item that new callers may still join, or nothing."""
 
     __slots__ = ("context", "open")
@@ -296,7 +293,7 @@ class Slot(Generic[S]):
             self.open = None
 
 
-class PerLoop(Generic[S]):
+class PerLoop[S]:
     """A separate state for each event loop, freed together with the loop.
 
     An idle state must not refer to its loop, as a task, future or lock would. Otherwise neither

@@ -8,8 +8,6 @@ process with the same code.
 That digest is a frozen guess. It stays because shared stores hold entries under these names.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from collections.abc import Callable, Mapping

@@ -5,8 +5,6 @@ shows whether the call returns an awaitable, while `__call__` alone matches the 
 functions too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any, ParamSpec, TypeVar
 

@@ -4,8 +4,6 @@ A file's digest is made of its syntax tree, so it is the same in all versions of
 comments, docstrings, layout and line numbers do not count. Nothing here runs the user's code.
 """
 
-from __future__ import annotations
-
 import ast
 import warnings
 from functools import lru_cache

@@ -9,8 +9,6 @@ A *namespace*, or `space`, is the dict of a module's globals.
 # `pathlib` takes too long to import.
 # ruff: noqa: PTH100, PTH119, PTH120, PTH122
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys
@@ -128,7 +126,7 @@ def _vars(value: ModuleType | object) -> dict[str, Any]:
     """Return `vars(value)` without loading a lazy module or asking a proxy."""
     try:
         attributes = object.__getattribute__(value, "__dict__")
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         return {}
     return attributes if isinstance(attributes, dict) else {}
 

@@ -10,8 +10,6 @@ kinds of alias:
 - A name that includes the source root: `src.shop.orders` for `shop.orders`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

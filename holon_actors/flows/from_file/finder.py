@@ -8,8 +8,6 @@ A *flow file* is a Python file that the user has named, as in `load_flow(path)`.
 are the modules beside it, which it may import by their plain names.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Sequence
 from importlib.machinery import (

@@ -14,8 +14,6 @@ A *source root* is a directory, such as `src`, that holds top-level packages. Th
 module is its file or directory. It is noted in `PLACES`, where `finder` looks it up.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

@@ -9,8 +9,6 @@ That also holds for imports in functions, which run later, and leaves other impo
 alone.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys
@@ -46,7 +44,7 @@ def with_neighbours(source: bytes, file: Path) -> ast.Module | None:
         return None
     try:
         tree = ast.parse(source, str(file))
-    except (SyntaxError, ValueError):  # The ordinary import reports the error.
+    except SyntaxError, ValueError:  # The ordinary import reports the error.
         return None
     names = {top: neighbour(file, top) for top in near.intersection(_imported(tree))}
     renamed = {top: name for top, name in names.items() if name is not None}

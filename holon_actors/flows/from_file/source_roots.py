@@ -5,8 +5,6 @@ so the file system alone cannot tell them apart. The evidence is, in this order:
 `pyproject.toml`, the usual names, and the file's own absolute imports.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tomllib
@@ -67,7 +65,7 @@ def _declared(project: Path) -> Iterator[Path]:
     """Yield the source roots that a project's `pyproject.toml` declares."""
     try:
         tools = tomllib.loads((project / "pyproject.toml").read_text("utf-8")).get("tool")
-    except (OSError, ValueError):  # Reporting a broken file is left to the build tools.
+    except OSError, ValueError:  # Reporting a broken file is left to the build tools.
         return
     for keys in _SETTINGS:
         yield from (project / value for value in _values(tools, keys))

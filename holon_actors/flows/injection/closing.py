@@ -9,8 +9,6 @@ held back. It is recognized by the variable `_running`: the callback of such a t
 copy of the cleanup's context.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Generator
 from contextlib import suppress
@@ -50,7 +48,7 @@ class Cleanup:
         self._is_overdue = True
         self._is_thrown = self._wait is None or not self._wait.cancel()
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         before = cancellations()
         token = _running.set(self)
         stops_token = stops.set(())
@@ -70,7 +68,7 @@ class Cleanup:
         if self._timer is not None and cancellations() > before:
             raise asyncio.CancelledError
 
-    def _steps(self) -> Generator[Any, None, None]:
+    def _steps(self) -> Generator[Any]:
         """Drive the work as its task would, but let the task wait for a `_Wait` in place of each
         future.
         """

@@ -2,8 +2,6 @@
 `yield` and from there to its end.
 """
 
-from __future__ import annotations
-
 from inspect import isasyncgen, isawaitable, iscoroutine, isgenerator
 from types import TracebackType
 from typing import Any, NoReturn

@@ -7,8 +7,6 @@ pool gets a successor, and the old thread is *reserved*: it runs the code of its
 are closed, and then ends.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable

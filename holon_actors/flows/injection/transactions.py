@@ -11,8 +11,6 @@ A *body* is the object that defines what a flow does. A *step* is a call of a fl
 durable job records.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext

@@ -8,8 +8,6 @@ same time, so each gets a shallow copy. A `BranchCopy` exchanges changes with it
 no update is lost. What a branch does with the entries of its own stand-ins stays in its copy.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Collection, Mapping
 from copy import copy

@@ -11,8 +11,6 @@ interrupted never seeks.
 A subprocess reads from a descriptor, which bypasses the view. So `fileno()` opens the file again.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Callable, Iterator

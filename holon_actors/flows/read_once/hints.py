@@ -7,8 +7,6 @@ Before a combinator gives one value to several readers, such as attempts, `searc
 value for iterators and files. A *struct* is a class with declared fields, such as a dataclass.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, abc, defaultdict, deque
 from contextlib import suppress
 from dataclasses import is_dataclass

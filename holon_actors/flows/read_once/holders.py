@@ -13,8 +13,6 @@ This guess is frozen. No declaration distinguishes a wrapper from a parser, or a
 source of ids, but programs depend on these documented results. Add no rule to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, MutableMapping
 from dis import get_instructions
 from functools import lru_cache

@@ -12,8 +12,6 @@ and files. Each of these has an `InputSource`, which decides what the next reade
 A `Substitution` puts those replacements into the value, for one reader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from contextlib import suppress
 from functools import partial

@@ -9,8 +9,6 @@ list, the buffer of any other iterator, or the starting position of a file.
 An *output* is a file that can be written, and is at its end when it is passed in.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

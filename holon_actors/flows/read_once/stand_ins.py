@@ -4,8 +4,6 @@ and they delay its `close()` until no other reader needs the input.
 A *stand-in* is what one reader, such as an attempt or a branch, gets in place of the input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, ClassVar

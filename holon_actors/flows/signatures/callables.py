@@ -7,8 +7,6 @@ This guess is frozen. It stays because a schema and a gRPC descriptor have to sa
 whether a flow streams. Add no rule to it.
 """
 
-from __future__ import annotations
-
 import ast
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -81,7 +79,7 @@ def _reads_result(wrapper: Any) -> bool:
             source = f"if True:\n{source}"  # An indented definition parses only within a block.
         tree = ast.parse(source)
         variables = {**getclosurevars(function).nonlocals, **getattr(wrapper, "__dict__", {})}
-    except (AttributeError, OSError, TypeError, ValueError, SyntaxError):
+    except AttributeError, OSError, TypeError, ValueError, SyntaxError:
         return False
     wrapped = getattr(wrapper, "__wrapped__", None)
     names = {name for name, value in variables.items() if value is wrapped}

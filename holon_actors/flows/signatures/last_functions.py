@@ -3,8 +3,6 @@
 In `load | parallel([a, b])` these are `a` and `b`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

@@ -64,7 +64,7 @@ def _value_of(text: str, *, exact: bool) -> Any:
         json.loads(text, parse_constant=_reject_constant)
         value = exact_value(text)
         plain = without_marks(value)  # This also rejects a number that is too large.
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return value if exact else plain
 

@@ -7,8 +7,6 @@ Two kinds of worker run the tasks. Celery's own gets them from the bootstep in `
 Holon's, which `worker.py` sets up, runs them as flows.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from importlib.util import find_spec

@@ -3,8 +3,6 @@
 An attempt runs in a task's process. An interruption is handled in the worker's main process.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import ExitStack
 from dataclasses import replace

@@ -4,8 +4,6 @@ Callers that wait for a result poll for it: often at first, and less often the l
 The notification that a job has finished makes them poll sooner.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing

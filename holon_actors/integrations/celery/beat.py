@@ -1,7 +1,5 @@
 """Turns the entries of `beat_schedule` into schedules, whose jobs publish the entries' tasks."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Collection, Mapping
 from dataclasses import replace

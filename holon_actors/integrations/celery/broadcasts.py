@@ -4,8 +4,6 @@ They go through the store's mailboxes. A consumer of such a queue subscribes to 
 publisher writes a copy for each subscriber. A reply goes straight to the mailbox of its queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

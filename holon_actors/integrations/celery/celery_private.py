@@ -4,8 +4,6 @@ A result backend has to implement or call the methods in `_NAMES`, as all of Cel
 channel of kombu likewise implements those in `_CHANNEL_NAMES`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from celery.backends.base import KeyValueStoreBackend

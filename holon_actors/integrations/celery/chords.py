@@ -5,8 +5,6 @@ with the chord's `_Counts`, and a member of that value for each finished task. B
 together, so a task that runs again after a crash counts only once.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import random

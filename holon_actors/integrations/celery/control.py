@@ -4,8 +4,6 @@ A revocation is a value in the store, for which a worker looks before each attem
 stops a task that is published later, and the task's signal and chord still learn of it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from celery import states

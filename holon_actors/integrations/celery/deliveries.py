@@ -8,8 +8,6 @@ The consumer starts after the pool has forked, and stops after the pool's last t
 is forked later has none of its threads, and opens its own connections.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

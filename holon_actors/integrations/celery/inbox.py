@@ -1,7 +1,5 @@
 """Brings messages from the store's threads to the thread that consumes from a connection."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -4,8 +4,6 @@ Celery forks the processes of its tasks, so they inherit what `worker_init` has 
 them afresh, and therefore sends that signal in each of them too.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

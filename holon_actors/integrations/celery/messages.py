@@ -4,8 +4,6 @@ A task has one flow for each queue, so that a worker claims only the jobs of its
 is named `TASK` in the queue "celery", and `TASK@QUEUE` in others.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from datetime import datetime
 

@@ -5,8 +5,6 @@ whose id follows from the running message. So after a crash, a worker can tell t
 on. Holon's worker instead holds such a message back, and continues with it in the same job.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager

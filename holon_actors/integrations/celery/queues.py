@@ -1,7 +1,5 @@
 """Counts and purges the tasks of a queue. A queue is the jobs of one flow for each of its tasks."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from holon_actors.durable import CodecError

@@ -3,8 +3,6 @@
 That is a task which was revoked, or whose last worker has died after starting it.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

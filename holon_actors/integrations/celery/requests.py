@@ -3,8 +3,6 @@
 That class stores the states, calls the hooks and errbacks, sends the signals and logs the errors.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from dataclasses import replace

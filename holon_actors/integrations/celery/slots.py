@@ -8,19 +8,14 @@ during a soft shutdown, and while the pool solo, gevent or eventlet is full. It 
 nothing from Redis, so the tasks that it has not received go back to their queues.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable
-from typing import Generic, TypeVar
 
 _BLOCKED_AFTER_S = 0.5
 _SHORT_TASK_S = 0.1  # Only for such tasks does a prefetch save a notable share of the time.
 
-Task = TypeVar("Task", bound=Hashable)
 
-
-class Slots(Generic[Task]):
+class Slots[Task: Hashable]:
     """Any thread may call its methods. It has no lock, as signal handlers call them too."""
 
     def __init__(self, *, blocks_when_full: bool) -> None:

@@ -6,8 +6,6 @@ decides by the task's options whether there is a further attempt. The flow reads
 jobs survive any change of them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 from functools import lru_cache

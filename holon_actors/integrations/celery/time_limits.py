@@ -3,8 +3,6 @@
 So they count neither the wait for a process, nor the start of one.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import os
 import signal

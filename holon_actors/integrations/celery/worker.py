@@ -1,7 +1,5 @@
 """What `holon worker --celery` runs: a flow for each task and queue, with shared processes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from typing import Any

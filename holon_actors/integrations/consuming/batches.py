@@ -12,8 +12,6 @@ A consumer's `Session` chooses the messages, and the `FlowServer` runs them. The
 is a `Part`, which has the results up to the first error.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -8,8 +8,6 @@ a run is an `Answer`: a code such as OK or TIMED_OUT, with a value or an error. 
 for a flow that must not run twice on one message.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

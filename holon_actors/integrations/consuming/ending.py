@@ -1,7 +1,5 @@
 """Cancels tasks that use a client library, which may swallow a cancellation."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 
@@ -11,8 +9,8 @@ AGAIN_S = 0.5
 async def end_tasks(*tasks: asyncio.Future[Any] | None) -> None:
     """Cancel tasks, and wait until they have ended.
 
-    The cancellation is repeated every `AGAIN_S`. Client libraries use `asyncio.wait_for`, which in
-    Python 3.11 loses a cancellation that arrives together with a result.
+    The cancellation is repeated every `AGAIN_S`. A client library may swallow one that arrives
+    together with a result.
     """
     pending = {task for task in tasks if task is not None}
     while pending:

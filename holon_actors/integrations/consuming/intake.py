@@ -14,8 +14,6 @@ turns, under these rules:
 - An invalid message that is retried forever may be *parked*: it has no slot during its backoff.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from collections.abc import Set as AbstractSet

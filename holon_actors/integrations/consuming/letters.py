@@ -8,8 +8,6 @@ To *replay* a dead letter is to deliver it to its group again, and to *drop* it 
 place of a secret is a *path*: the list of keys and indexes that lead to it in the JSON content.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -63,7 +61,7 @@ class DeadLetter:
             return MASK
         try:
             masked = with_masks(json.loads(self.content), json.loads(self.secrets))
-        except (ValueError, LookupError, TypeError, RecursionError):
+        except ValueError, LookupError, TypeError, RecursionError:
             return MASK
         return json.dumps(masked, ensure_ascii=False)
 

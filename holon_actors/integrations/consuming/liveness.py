@@ -6,8 +6,6 @@ is unreachable look the same to the session: it gets no response. To tell them a
 succeeds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

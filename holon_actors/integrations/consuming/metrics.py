@@ -3,8 +3,6 @@
 The values are read from a consumer's `Session`, which is its current connection to the broker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holon_actors.integrations.consuming.session import Session

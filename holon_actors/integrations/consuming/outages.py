@@ -1,7 +1,5 @@
 """Explains why a request to the broker has failed, and decides when to repeat it."""
 
-from __future__ import annotations
-
 import logging
 
 from holon_actors.integrations.consuming.source import BrokerRefused, Source

@@ -7,8 +7,6 @@ The outbox is *full* while a `WriteWindow` of bytes waits for the next write. Th
 flow meanwhile. The write in flight does not count, or flows and writes would take turns.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 

@@ -4,8 +4,6 @@ The clients themselves only get and return bytes, so that a dead letter has the 
 aiokafka, the functions run in the event loop, and are also called for a missing key or value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -45,7 +43,7 @@ class Serializers:
         """Return the key for a result. Without a matching serializer, that is the original key."""
         try:
             key = _applied(self.key_serializer, message.deserialized_key)
-        except (TypeError, AttributeError):
+        except TypeError, AttributeError:
             if self.key_deserializer is not None:
                 raise
             return message.key
@@ -63,7 +61,7 @@ class Serializers:
             return formatted()
         try:
             return _applied(self.value_serializer, formatted())
-        except (TypeError, AttributeError):
+        except TypeError, AttributeError:
             return self.value_serializer(result)
 
 
@@ -73,7 +71,7 @@ def _applied(function: Function | None, value: Any) -> Any:
         return value
     try:
         return function(value)
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         if value is None:
             return None
         raise

@@ -22,8 +22,6 @@ variables. To keep a variable that the user's validators or serializers set from
 messages, those functions run in a copy of the context.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable

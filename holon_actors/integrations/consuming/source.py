@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holon_actors.errors import HolonError
 from holon_actors.flows.running import Origin
@@ -21,15 +21,8 @@ from holon_actors.trace_context import TraceContext
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
-    import typing_extensions
-
     from holon_actors.integrations.consuming.session import Session
     from holon_actors.serving import Call
-
-    # The type of `Message.origin`. Code that serves any broker leaves it out.
-    OriginT = typing_extensions.TypeVar("OriginT", default=Any)
-else:
-    OriginT = TypeVar("OriginT")  # A default needs Python 3.13.
 
 # Headers that are about the flow's run. The others are passed on with its result.
 _NOT_PASSED_ON = frozenset(
@@ -40,7 +33,7 @@ _FRAMING = 100  # about the bytes of a key and of the broker's own fields, in a 
 
 
 @dataclass(slots=True, eq=False)
-class Message(Generic[OriginT]):
+class Message[OriginT = Any]:
     """A message, and how often the flow has started on it."""
 
     source: Hashable  # a partition or a stream
@@ -138,7 +131,7 @@ class Output(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class Settled(Generic[OriginT]):
+class Settled[OriginT = Any]:
     """A message that is done, with what has to be written for it."""
 
     message: Message[OriginT]

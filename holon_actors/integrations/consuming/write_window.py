@@ -5,8 +5,6 @@ bytes are the *window*. With a larger one, a stop might not have the time to wri
 smaller one, the round trips at the start and the end of each write would leave the link idle.
 """
 
-from __future__ import annotations
-
 WRITE_AIM_S = 2.0  # how long the write of a full window should take
 WINDOW_MIN = 256 * 1024  # bytes
 

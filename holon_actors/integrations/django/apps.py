@@ -3,8 +3,6 @@
 The *store* is the database in which Holon keeps the project's jobs.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -7,8 +7,6 @@ A *job* is one run of a flow that is kept in the project's store until a worker 
 object `jobs` is the client of that store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import UTC
 from fnmatch import fnmatchcase

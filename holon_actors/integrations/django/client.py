@@ -8,8 +8,6 @@ The *store* is the database in which Holon keeps jobs, which are runs of durable
 actors. Events for jobs and sends to stored actors follow transactions in the same way as submits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterator
 from functools import cache, partial
 from typing import Any, TypeVar

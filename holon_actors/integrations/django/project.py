@@ -8,8 +8,6 @@ The result is a `DurableFile`: all that `holon worker` would otherwise find in t
 that it is given.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -10,8 +10,6 @@ both packages are imported here from one of them. For all other names, `module_o
 that has defined the task.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -228,7 +226,7 @@ def datetime_of(timestamp: float | None) -> datetime | None:
         return None
     try:
         return datetime.fromtimestamp(timestamp, zone)
-    except (ValueError, OverflowError):  # As a float, `datetime.max` rounds up to the year 10000.
+    except ValueError, OverflowError:  # As a float, `datetime.max` rounds up to the year 10000.
         nearest = datetime.max if timestamp > 0 else datetime.min
         return nearest.replace(tzinfo=zone)
 

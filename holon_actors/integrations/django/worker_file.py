@@ -6,8 +6,6 @@ those of the Django project instead. Each further process that the worker starts
 is set if the worker also runs the tasks of a Celery application.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Errors of calls over gRPC, as their caller gets them."""
 
-from __future__ import annotations
-
 from holon_actors.errors import HolonError
 from holon_actors.serving import Code
 from holon_actors.util.wire_names import wire_named

@@ -7,8 +7,6 @@ Protobuf sends an empty list or a null like a field that was left out. If that d
 the flow, the field is a `Value` too. An example is `tags: list[str] | None`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping

@@ -15,8 +15,6 @@ A mark with another meaning would need another number.
 A value that its field cannot hold raises `Misfit`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -137,7 +135,7 @@ def _integer(value: Any) -> int:
     if isinstance(value, str | float):
         try:
             number = int(value)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise _rejected("an integer", value) from None
         if isinstance(value, float) and number != value:
             raise _rejected("an integer", value)
@@ -157,7 +155,7 @@ def _number(value: Any) -> float:
         if isinstance(value, str) and value.lstrip("-").startswith("P"):
             return _DURATION.validate_python(value).total_seconds()  # type: ignore[no-any-return]
         return float(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         raise _rejected("a number", value) from None
 
 
@@ -442,7 +440,7 @@ def _add_items(field: _Field, target: Any, value: Any) -> None:
         try:
             target.extend(items)
             return
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             del target[:]  # Some items need a conversion, so start again.
     index = 0
     try:

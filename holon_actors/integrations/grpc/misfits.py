@@ -1,7 +1,5 @@
 """`Misfit`, the error for a value that a field of a protobuf message cannot hold."""
 
-from __future__ import annotations
-
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 

@@ -1,7 +1,5 @@
 """The `.proto` file of flows, for clients in other languages."""
 
-from __future__ import annotations
-
 import os
 
 from holon_actors.errors import MissingExtra

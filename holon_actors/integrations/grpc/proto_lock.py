@@ -10,8 +10,6 @@ Its *former* name is the one that it has in the file. If one class now stands wh
 messages stood, they are *merged*, provided that their numbers agree.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The input is a `FileDescriptorProto`, protobuf's own description of such a file,
 builds from the flows.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Container, Iterator
 from typing import Any

@@ -4,8 +4,6 @@ A request usually has one field for each parameter of the flow's first function.
 keyword-only parameter with a default, and the other parameters are the flow's *inputs*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

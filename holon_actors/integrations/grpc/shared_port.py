@@ -7,8 +7,6 @@ sockets itself. It then waits until its connections have reached their maximum a
 asks their clients to reconnect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

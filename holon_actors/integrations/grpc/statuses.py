@@ -6,8 +6,6 @@ the server adds an `ErrorInfo` detail with Holon's own code, by which the client
 The outcome is an `Answer`: one of Holon's `Code`s, with an error if the call has failed.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf import any_pb2, duration_pb2

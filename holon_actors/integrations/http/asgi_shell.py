@@ -5,8 +5,6 @@ reports a caller that has left only as a message, so a second task waits for tha
 cancels the response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextvars import copy_context

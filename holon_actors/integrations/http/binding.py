@@ -15,8 +15,6 @@ request can pass it to that function. `Parameters.shape` says how many inputs th
 "none", "one" or "many".
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from typing import Any

@@ -5,8 +5,6 @@ it likes. The limit grows with the bytes that have arrived, so that large upload
 are possible.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import AsyncIterator

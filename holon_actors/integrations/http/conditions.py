@@ -4,8 +4,6 @@ They are evaluated after the flow has run, so only for GET and HEAD. A flow that
 `If-Match` itself.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -88,6 +86,6 @@ def _date_of(text: str) -> datetime | None:
         return None
     try:
         date = parsedate_to_datetime(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return date if date.tzinfo else date.replace(tzinfo=UTC)

@@ -5,8 +5,6 @@ may be a number, a string or a list of one item. This module defines the header 
 types with which `HttpClient` tells a server what it means.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from functools import lru_cache
@@ -101,7 +99,7 @@ def text_value(text: str, schema: Mapping[str, Any]) -> Any:
         return plain_json(text)
     except ContentError:
         raise
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
 
 

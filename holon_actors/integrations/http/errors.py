@@ -1,7 +1,5 @@
 """Errors of calls over HTTP, as their caller gets them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

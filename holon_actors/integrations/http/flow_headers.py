@@ -4,8 +4,6 @@ A flow chooses them by returning a `Response`, which is called `FlowResponse` he
 the server's own `messages.Response`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

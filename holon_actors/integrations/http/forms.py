@@ -8,8 +8,6 @@ A form with files consists of *parts*, each with its own headers and one field. 
 mostly one of the alternative schemas of a union.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping

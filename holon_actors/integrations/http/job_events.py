@@ -8,8 +8,6 @@ shutdown, the stream just closes, and the client continues after its last id on 
 values are read only when the client has taken the last ones, so a slow client uses little memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Coroutine

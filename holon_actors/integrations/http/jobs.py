@@ -7,8 +7,6 @@ A *job* is one run of a durable flow, which is kept in the server's store and su
 *problem* is an error in the JSON format of RFC 9457. `writing` is the format of the response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

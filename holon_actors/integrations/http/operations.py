@@ -12,8 +12,6 @@ The *fields* of an operation are its parameters in the path and the query. An in
 model that the caller has left at their defaults.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping

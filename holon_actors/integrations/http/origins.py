@@ -6,8 +6,6 @@ POST may have any body or none, so it could call any flow, also on loopback or w
 cookies. Browsers name the page's origin in it, and other clients name none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from holon_actors.integrations.http.messages import Request

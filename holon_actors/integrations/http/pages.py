@@ -5,8 +5,6 @@ page and its files reveal nothing about the flows, so they need no token. If `/o
 one, the page shows only the button that asks for it, and then loads the document.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

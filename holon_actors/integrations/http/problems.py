@@ -7,8 +7,6 @@ The outcome of a call is an `Answer`: one of Holon's `Code`s, with an error if t
 A *misfit* is one invalid part of an input.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import random

@@ -8,8 +8,6 @@ Many slow partitions would still take it all. So the partitions with a *backlog*
 their end, get only three quarters. The last quarter lets the others read their new records at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping
 from typing import Any
 

@@ -14,8 +14,6 @@ exists because aiokafka keeps no list of a client's tasks. After a stop that has
 reconnect for as long as the process lives.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

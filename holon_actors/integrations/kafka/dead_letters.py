@@ -9,8 +9,6 @@ the group's own *retry topic*, with a *mark*: a header that refers to the dead l
 also the only record that the dead letter was replayed.
 """
 
-from __future__ import annotations
-
 import heapq
 import logging
 from collections.abc import AsyncIterator, Mapping, Sequence

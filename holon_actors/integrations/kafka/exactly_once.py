@@ -17,8 +17,6 @@ limit. The writer is *behind* while a window of results waits for the next commi
 or in all together. That commit is then due at once, and the session starts no flow until it starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

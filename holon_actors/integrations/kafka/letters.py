@@ -8,8 +8,6 @@ A `Settled` is a message whose processing has ended. For a dead letter it has th
 traceback (`stack`), and the places of the secrets in the content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

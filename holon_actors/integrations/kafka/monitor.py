@@ -4,8 +4,6 @@
 one), and partitions that no member reads. `lag` counts the records that have not started.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping

@@ -4,8 +4,6 @@ The *leader* of a partition is the broker that serves it. aiokafka would reset a
 longer exists without a warning, so the *policy* `auto_offset_reset` is applied here.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress

@@ -8,8 +8,6 @@ recorded that they are being attempted. If one of them then crashes the process,
 that attempt in the commit's metadata.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple

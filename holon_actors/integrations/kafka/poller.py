@@ -5,8 +5,6 @@ it has fetched. A partition is paused while it is *full*, by the number of its r
 is over its share of the `budget` of bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any

@@ -15,8 +15,6 @@ things in it:
   hands the partition over, and with every commit if its flow may run only once.
 """
 
-from __future__ import annotations
-
 import base64
 import zlib
 from bisect import bisect_right
@@ -64,7 +62,7 @@ class Finished:
             packed = base64.b64decode(entry)
             bounds = list(accumulate(map(int, zlib.decompress(packed).split(b"."))))
             return cls(zip(bounds[::2], bounds[1::2], strict=True))
-        except (ValueError, zlib.error):
+        except ValueError, zlib.error:
             return cls()
 
     def __bool__(self) -> bool:

@@ -4,8 +4,6 @@ Errors are recognized by Kafka's error codes, which aiokafka has in `errno`. An 
 `errno` too, with another meaning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -12,8 +12,6 @@ One guess is frozen here: the word "key" in a broker's error is taken to mean th
 key. A wrong guess costs only one more write.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -1,7 +1,5 @@
 """A time limit for a write that applies only while the write makes no progress."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

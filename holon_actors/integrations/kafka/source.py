@@ -23,8 +23,6 @@ before they run, so that a record which crashes the process can be found. With t
 starting a partition's producer *fences* its last owner, whose commits the broker then rejects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence

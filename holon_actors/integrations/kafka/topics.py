@@ -6,8 +6,6 @@ member needs `grace_s` seconds to let its running flows finish, so the defaults 
 computed from `grace_s`. A setting that the user has given is used or rejected, never replaced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection, Iterator, Mapping

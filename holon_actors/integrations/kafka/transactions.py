@@ -8,8 +8,6 @@ The *owner* of a partition is the member of the consumer group that reads it. A 
 input records before its offset, and the later ones that its metadata lists as `Finished`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress

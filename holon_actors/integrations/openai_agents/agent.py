@@ -11,12 +11,10 @@ A clone of the copy has exactly the parts that the library gives it. Only a job'
 versions of them, which are made when it first reads them.
 """
 
-from __future__ import annotations
-
 from contextvars import copy_context
 from copy import copy
 from functools import cache, partial
-from typing import Any, TypeVar
+from typing import Any
 
 import agents
 from agents.sandbox import SandboxAgent
@@ -35,12 +33,10 @@ from holon_actors.integrations.openai_agents.tools import (
 )
 from holon_actors.typed_values.setting_checks import require
 
-C = TypeVar("C")
-
 _DURABLE_PARTS = frozenset({"model", "tools", "mcp_servers", "handoffs"})
 
 
-def durable(
+def durable[C](
     agent: agents.Agent[C], *, model_provider: agents.ModelProvider | None = None
 ) -> agents.Agent[C]:
     """Return a copy of an agent that continues after a crash, without repeating finished calls.

@@ -4,8 +4,6 @@ The agent keeps the list that its program has given it. A job's code may still c
 with `agent.tools.append(tool)`, so the view passes each change on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -5,8 +5,6 @@ stores, so that a *replay* of the job's code gets that result without repeating 
 program connects to the server itself, outside of its jobs.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from agents.mcp import MCPServer

@@ -4,8 +4,6 @@ A *job* is one run of a durable function. A *step* (`flows.record`) is a call wh
 stores, so that the call is not repeated when the job continues after a restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cached_property, partial

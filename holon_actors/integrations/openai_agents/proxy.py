@@ -7,8 +7,6 @@ for example, which settings go into a request and which tool calls need approval
 A *step* is a call whose result a durable job stores.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -5,8 +5,6 @@ do not count, so that a deploy can edit them while jobs wait. Jobs store the dig
 so these rules must never change.
 """
 
-from __future__ import annotations
-
 import json
 from hashlib import blake2b
 from typing import Any

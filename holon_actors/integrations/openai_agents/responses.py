@@ -10,8 +10,6 @@ manual of Holon 0.4 have other forms: `bytes` with the JSON of a whole response,
 the JSON of a stream's last event.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Any

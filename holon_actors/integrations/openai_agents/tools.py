@@ -9,8 +9,6 @@ inner run is one step. That cannot wait for an approval, because the library kee
 run only in memory.
 """
 
-from __future__ import annotations
-
 import inspect
 from contextlib import suppress
 from copy import copy

@@ -7,8 +7,6 @@ the messages would have new timestamps. pydantic-ai has only a private function 
 clock.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import cache

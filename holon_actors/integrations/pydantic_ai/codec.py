@@ -7,8 +7,6 @@ pydantic-ai has a codec for this, but it changes two things that the model would
 infinity and NaN into None, and it writes a tool's result without aliases and with bytes as UTF-8.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import lru_cache
 from math import isfinite

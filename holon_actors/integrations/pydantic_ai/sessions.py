@@ -14,8 +14,6 @@ run in the job's own code, which must do no I/O, so this module moves them to th
 After a crash, a long wait or a restart of the server, the next step opens a new session.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Iterator

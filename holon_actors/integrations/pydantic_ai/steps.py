@@ -7,8 +7,6 @@ by its name and its *key*, and a job whose steps differ pauses.
 The name and the key of a step are stored, so changing how they are made would pause running jobs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from datetime import timedelta

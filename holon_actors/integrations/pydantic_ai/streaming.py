@@ -7,8 +7,6 @@ A *job* is one run of a durable function. `flows.emit` adds a value to the job's
 clients read with `job.stream()`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterable, Iterator
 from contextvars import ContextVar
 from typing import Any

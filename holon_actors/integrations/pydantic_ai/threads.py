@@ -9,8 +9,6 @@ the job's loop carries out in place. A step inherits the context of the job's co
 put the previous executor back: a sync tool would otherwise lose the executor that the user chose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

@@ -8,8 +8,6 @@ and its limits would differ. The tool therefore gets a copy of the usage, and th
 with its result or error. The job's code then adds that to the run, in the first run and in replays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from copy import deepcopy
 from typing import Any

@@ -1,7 +1,5 @@
 """`RedisCache`, a shorthand for `memoize` with a `RedisStore`, so that replicas share results."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.errors import ConfigError

@@ -12,8 +12,6 @@ prefix: `error` becomes `holon-original-error`. A replay keeps the prefix, becau
 field `letter`, and the consumer removes the prefix with `original_fields`.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import AsyncIterator, Sequence

@@ -5,8 +5,6 @@ errors in scripts. `classified` gives them a class by the code at the start of t
 functions make errors about permissions say what was denied.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

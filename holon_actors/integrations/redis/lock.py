@@ -8,8 +8,6 @@ A second key counts the *fencing tokens*. Each new owner gets a higher number, b
 protected resource can reject an earlier owner.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

@@ -12,8 +12,6 @@ counters, so with it only a gap in the ids proves a loss.
 A failover shows as a *rollback*: the group's position or the stream's last id goes back.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ command and the key, and has redis-py's error as its `__cause__`. The functions 
 that cause.
 """
 
-from __future__ import annotations
-
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.connection import is_outage
 

@@ -8,8 +8,6 @@ them. So a client cannot wait for an error. It listens to every Sentinel, sends 
 replica is being promoted, and drops its connections when the primary has changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import logging

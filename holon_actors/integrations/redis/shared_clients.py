@@ -4,8 +4,6 @@ A program makes a lock for each thing that it protects, and never closes one. A 
 connect, and in a cluster discover the nodes, which takes far longer than the lock itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

@@ -9,8 +9,6 @@ server *holds* the key while the call runs. If the hold expires first, the call 
 outcome is unknown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import hashlib
@@ -18,7 +16,7 @@ import itertools
 import logging
 import secrets
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_transports import CodecError
 from holon_transports.codec.values import dumps_result, loads_result
@@ -41,7 +39,6 @@ RETRY_S = 0.5  # the interval between attempts to store a response
 _RESTORED = 2  # what a script returns if it had to write a lost record again
 _UNKNOWN = object()  # in place of a cached result, if none is stored
 
-T = TypeVar("T")
 
 _logger = logging.getLogger("holon_actors")
 
@@ -300,7 +297,7 @@ def _note_outcome(outcome: int) -> None:
         )
 
 
-async def _marked(command: Awaitable[T]) -> T:
+async def _marked[T](command: Awaitable[T]) -> T:
     """Await a command for a flow. Mark an outage, so that a consumer counts no attempt for it."""
     try:
         return await command

@@ -4,8 +4,6 @@ redis-py parses only the URL of a single server, and leaves many options as stri
 option is converted and used, or rejected with a reason. `connection.connect` lists the forms.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from dataclasses import dataclass

@@ -16,8 +16,6 @@ An overloaded endpoint is ejected for a shorter time than a broken one. Outcomes
 sent before the ejection change nothing.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Endpoints of a service, and the outcomes of calls."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ is full goes to another part of the ring, not to the neighbour, which would be t
 (Chen, Coleman, Shrivastava: "Revisiting Consistent Hashing with Bounded Loads").
 """
 
-from __future__ import annotations
-
 from bisect import bisect, bisect_left, insort
 from collections.abc import Container, Iterable, Iterator
 from functools import lru_cache

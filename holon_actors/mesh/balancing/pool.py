@@ -8,8 +8,6 @@ The strategies count only the calls that this caller has in flight. What endpoin
 load would be old when it arrives, and would send all callers to the same endpoint.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Callable
 from itertools import accumulate

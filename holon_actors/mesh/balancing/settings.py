@@ -5,8 +5,6 @@ shows whether it is back. An *outlier* is ejected because far fewer of its calls
 of the others.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.typed_values.setting_checks import check_fraction, require

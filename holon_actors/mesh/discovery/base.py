@@ -5,8 +5,6 @@ The other modules of this package implement it for a fixed list, DNS, Consul, et
 and a cluster of actor systems.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any, Protocol

@@ -5,8 +5,6 @@ watcher lists the healthy nodes with *blocking queries*: it sends the index of t
 and Consul holds the request until something has changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -136,7 +134,7 @@ class ConsulDiscovery(Announcer):
 
         await self._start(node, partial(self._register, entry), remove)
 
-    async def _register(self, entry: dict[str, Any]) -> AsyncGenerator[None, None]:
+    async def _register(self, entry: dict[str, Any]) -> AsyncGenerator[None]:
         if not await self._put("service/register", json=entry):
             raise SourceFailed("HTTP status 404")
         check = quote(f"service:{entry['ID']}", safe="")
@@ -175,6 +173,6 @@ def _nodes(entries: Any) -> list[NodeAddress]:
             service = entry["Service"]
             url = tcp_url(service.get("Address") or host["Address"], service["Port"])
             nodes.append(node_of(url, service.get("Meta") or {}))
-    except (AttributeError, KeyError, TypeError):
+    except AttributeError, KeyError, TypeError:
         raise SourceFailed("the response is malformed") from None
     return [node for node in nodes if node is not None]

@@ -4,8 +4,6 @@ DNS sends no notifications, so a watcher polls. `dns_client.py` makes the querie
 decides which nodes count after a response, and when to ask again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -4,12 +4,9 @@ This is the only module that imports dnspython, which is an optional dependency.
 the port, weight and priority of a node, and a *target*: a host name that is looked up in turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from typing import Any
 
 import dns.asyncresolver
@@ -123,8 +120,7 @@ class DnsClient:
     async def _records(self, name: Any, kind: Any) -> Any:
         """Return the response, or None if there are no such records."""
         try:
-            with _cancellable():
-                response = await self._resolver.resolve(name, kind, raise_on_no_answer=False)
+            response = await self._resolver.resolve(name, kind, raise_on_no_answer=False)
         except dns.resolver.NXDOMAIN:
             return None
         return response if response.rrset else None
@@ -171,22 +167,6 @@ class DnsClient:
         except DNS_ERRORS:
             return self._addresses.get(target), 0.0
         return None, ABSENT_S
-
-
-@contextmanager
-def _cancellable() -> Iterator[None]:
-    """Raise CancelledError if the task was cancelled in the block. dnspython uses
-    `asyncio.wait_for`, which before Python 3.12 loses a cancellation that comes together with a
-    response: a watcher would run for ever.
-    """
-    task = asyncio.current_task()
-    assert task is not None
-    cancelled = task.cancelling()
-    try:
-        yield
-    finally:
-        if task.cancelling() > cancelled:
-            raise asyncio.CancelledError
 
 
 def _ttl_of(response: Any) -> float:

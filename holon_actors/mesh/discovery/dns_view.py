@@ -9,8 +9,6 @@ Two rules keep a router working while the DNS does not:
   number of replicas, so that each change of their number would otherwise change all nodes.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

@@ -107,7 +107,7 @@ class EtcdDiscovery(Announcer):
 
     async def _events(
         self, session: EtcdSession, request: dict[str, Any]
-    ) -> AsyncGenerator[dict[str, Any], None]:
+    ) -> AsyncGenerator[dict[str, Any]]:
         """Yield the events of a watch. Ends when the keys have to be listed again: after a long
         silence, or if etcd has compacted the revisions that the watch needs.
         """
@@ -137,9 +137,7 @@ class EtcdDiscovery(Announcer):
 
         await self._start(node, partial(self._register, entry, leases), revoke)
 
-    async def _register(
-        self, entry: dict[str, str], leases: list[str]
-    ) -> AsyncGenerator[None, None]:
+    async def _register(self, entry: dict[str, str], leases: list[str]) -> AsyncGenerator[None]:
         async with self._client.session() as session:
             granted = await session.call("lease/grant", {"TTL": self._ttl_s})
             leases[:] = [granted["ID"]]

@@ -4,8 +4,6 @@ A *member* is one server of the cluster. A session sends its requests to the mem
 last, and moves on to the next one after a failure. It logs in when a member needs a token.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
@@ -113,7 +111,7 @@ class EtcdSession:
 
     async def watch(
         self, request: dict[str, Any], silence_s: float
-    ) -> AsyncGenerator[dict[str, Any], None]:
+    ) -> AsyncGenerator[dict[str, Any]]:
         """Yield the results of a watch at the member in use, until a silence of `silence_s`."""
         member = self._members[self._current]
         body = {"create_request": request}

@@ -5,15 +5,12 @@ turns a source's sets of nodes into changes, and keeps the known nodes during an
 `Announcement` keeps one node registered. Both start again after a failure, with growing pauses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import TypeVar
 
 from holon_actors.mesh.discovery.base import Change, NodeAddress
 from holon_actors.mesh.discovery.told_nodes import ToldNodes
@@ -23,10 +20,9 @@ RETRY_S = 0.5
 RETRY_MAX_S = 15.0
 ANNOUNCE_S = 2.0  # how long the start of a node may wait for a source
 
-NodeSets = AsyncGenerator[Iterable[NodeAddress], None]
-Register = Callable[[], AsyncGenerator[None, None]]
+NodeSets = AsyncGenerator[Iterable[NodeAddress]]
+Register = Callable[[], AsyncGenerator[None]]
 Remove = Callable[[], Awaitable[None]]
-T = TypeVar("T")
 
 _logger = logging.getLogger("holon_actors")
 
@@ -37,7 +33,7 @@ class SourceFailed(Exception):
 
 async def follow(
     read: Callable[[], NodeSets], errors: tuple[type[Exception], ...], source: str
-) -> AsyncGenerator[Change, None]:
+) -> AsyncGenerator[Change]:
     """Yield the changes between the complete sets of nodes that `read()` yields.
 
     If `read()` raises one of `errors`, the watcher keeps the nodes that it was notified of, and
@@ -130,12 +126,12 @@ class Announcer:
             await announcement.end()
 
 
-async def _persist(
-    read: Callable[[], AsyncGenerator[T, None]],
+async def _persist[T](
+    read: Callable[[], AsyncGenerator[T]],
     errors: tuple[type[Exception], ...],
     source: str,
     on_failure: Callable[[str], None] | None = None,
-) -> AsyncGenerator[T, None]:
+) -> AsyncGenerator[T]:
     """Yield what `read()` yields, without end.
 
     The pauses grow until `read()` has worked for a while: a source may respond at first and reject

@@ -1,7 +1,5 @@
 """IP addresses with ports, as text."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 

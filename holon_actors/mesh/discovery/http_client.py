@@ -4,8 +4,6 @@ This is the only module of the mesh that imports aiohttp, which is an optional d
 contain a password, so no error text here repeats the URL.
 """
 
-from __future__ import annotations
-
 import base64
 from ssl import SSLContext, create_default_context
 from typing import Any, Self

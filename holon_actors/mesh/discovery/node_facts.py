@@ -5,8 +5,6 @@ key. Anybody may have written an entry of a registry, so reading checks everythi
 malformed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlsplit
@@ -37,7 +35,7 @@ def node_of(url: Any, facts: Mapping[str, Any]) -> NodeAddress | None:
         findable_endpoint(url)
         weight = float(facts.get("weight") or 1.0)
         priority = int(facts.get("priority") or 0)
-    except (AttributeError, InvalidAddress, TypeError, ValueError):
+    except AttributeError, InvalidAddress, TypeError, ValueError:
         return None
     if not 0 < weight < float("inf"):
         return None

@@ -4,8 +4,6 @@ The cluster already knows its members, so each of them is reported as a possible
 finds out by itself which members really run one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

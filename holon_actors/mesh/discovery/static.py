@@ -1,7 +1,5 @@
 """Discovery from a fixed list of addresses, which never changes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 

@@ -3,8 +3,6 @@
 Most sources list all nodes each time, but `Discovery.watch` has to yield only what has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from holon_actors.mesh.discovery.base import Change, NodeAddress

@@ -4,8 +4,6 @@ A discovery's *interfaces* are the addresses of this machine on which it sends a
 on several networks announces all its addresses on each, so a watcher has to choose.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface

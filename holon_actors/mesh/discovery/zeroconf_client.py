@@ -4,8 +4,6 @@ This is the only module that imports python-zeroconf, which is an optional depen
 reports only the names of services. Each new name is then *resolved* to an address and properties.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging
@@ -129,7 +127,7 @@ class Browsing:
 
 
 @asynccontextmanager
-async def browse(interfaces: Sequence[str], service_type: str) -> AsyncGenerator[Browsing, None]:
+async def browse(interfaces: Sequence[str], service_type: str) -> AsyncGenerator[Browsing]:
     """Look for services during the block."""
     async with _connect(interfaces) as connection:
         browsing = Browsing(connection.zeroconf, service_type, interfaces)

@@ -15,8 +15,6 @@ a class is stored and sent. A *history* is a list that grows from step to step, 
 are kept (see `histories`).
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 import math

@@ -8,8 +8,6 @@ never change.
 name under which a class is stored and sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -11,8 +11,6 @@ a *snapshot* of the objects within them. The bytes have to be hashed each time, 
 with the length of the list.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Callable, Iterable, Iterator
 from decimal import Decimal

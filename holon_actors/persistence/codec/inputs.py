@@ -4,8 +4,6 @@
 does not need. A *digest* is a hash of a value, by which a repeated submit is recognized.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Converts the values of `flows.emit` and `flows.set_progress` to the bytes in a store."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from holon_actors.persistence.codec.values import ValueTooLarge, dump, dump_for_callers

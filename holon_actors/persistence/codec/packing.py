@@ -4,8 +4,6 @@ A content consists of plain values that msgpack packs in only one way, and its h
 *digest*. Digests are stored, so these bytes must never change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache

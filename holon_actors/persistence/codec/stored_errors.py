@@ -4,8 +4,6 @@ An exception is stored as its `ErrorDetails`, the form in which nodes send error
 after one byte with the number of the format.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import PureWindowsPath
 from textwrap import indent

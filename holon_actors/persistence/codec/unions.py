@@ -5,8 +5,6 @@ its class. That is not enough for a parameter such as `Deposit | Withdrawal`, wh
 the same fields. So a job's input gets one more digest, in which the names of such classes count.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from types import UnionType
 from typing import Annotated, Any, Union, get_args, get_origin

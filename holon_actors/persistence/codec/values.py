@@ -15,8 +15,6 @@ A class is *allowed* once a type hint has named it, and only then may its instan
 `inputs` reads what has to be validated: the inputs and events of jobs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache

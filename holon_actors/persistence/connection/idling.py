@@ -7,8 +7,6 @@ engine's *lease*, the row that shows that the engine is alive. The simulation's 
 `holon_actors.testing._run.idlers`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Container, Iterator, Sequence

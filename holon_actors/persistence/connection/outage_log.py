@@ -5,8 +5,6 @@ time. An outage that follows soon after another is a *relapse*. Its end is logge
 store has worked for a while.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

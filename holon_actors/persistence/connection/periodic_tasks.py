@@ -10,8 +10,6 @@ Other processes change the store at any time, so most of that work is polling.
 - `SharedReads` combines many small reads into one request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -19,7 +17,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, 
 from contextlib import contextmanager, suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from holon_actors.persistence.connection.idling import Idle, park
 from holon_actors.persistence.connection.store_connection import StoreConnection
@@ -32,8 +30,6 @@ _BUSY_POLL_S = 0.01  # The interval of `Subscription`'s calls while notification
 # for the server's `statement_timeout`.
 _PART_READS = 8
 
-K = TypeVar("K")
-T = TypeVar("T")
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -145,7 +141,7 @@ class Sleeper:
         self._is_due.clear()
 
 
-class Waiters(Generic[K, T]):
+class Waiters[K, T]:
     """The callers that one task serves, by what they wait for. The first one starts the task."""
 
     def __init__(self, connection: StoreConnection, context: Context | None) -> None:

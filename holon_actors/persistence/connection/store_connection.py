@@ -14,8 +14,6 @@ All times in rows are on the store's clock, so that the engines' clocks need not
 returns that time, and `StoreClock` estimates it between reads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random
@@ -369,7 +367,7 @@ class StoreConnection:
         started = self.local_time()
         try:
             snapshot = await self.store.read(ranges, ())
-        except (StoreFailure, ConfigError):
+        except StoreFailure, ConfigError:
             return None
         self._clock.observe(started, self.local_time(), snapshot.now)
         self.note_success("read")

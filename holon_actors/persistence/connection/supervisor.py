@@ -11,8 +11,6 @@ until the store changes: see `idling`.
 Jobs are kept outside of the actors, so a child that fails and is restarted loses nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any

@@ -30,8 +30,6 @@ of a message.
 A *wire name* is the name by which other processes and stored data know a class.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 

@@ -17,8 +17,6 @@ is *admitted*, and then has a *place*, which counts for `key_concurrency` (see `
 *wait list* has the jobs that wait for a limit.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b

@@ -4,8 +4,6 @@ The ids of the span follow from the job's *nonce*, the random bytes that tell it
 with the same id.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Literal, NamedTuple
 

@@ -48,8 +48,6 @@ until the key's *ticket* in the round robin is next, and then takes a *place*, w
 `key_concurrency`. A *marker* makes polling engines look at a queue or an inbox.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from hashlib import blake2b
 

@@ -16,8 +16,6 @@ A *digest* is a hash of an input. *Cleanup* is the calls in `except` and `finall
 store for a limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
 from operator import attrgetter

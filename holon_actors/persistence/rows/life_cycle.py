@@ -11,8 +11,6 @@ The state is stored in the job's *head*, the row with its status. A job with a k
 which counts for `key_concurrency`, and gets it when the queue of its key *admits* it.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from holon_actors.jobs import FINISHED

@@ -14,8 +14,6 @@ A *record* holds the result of a step. The *durable function* is the job's own c
 *replay* runs again from its start.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ agree on which of them runs which version of a flow, and which of them does the 
 has to do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterable, Sequence
 from typing import Any
 

@@ -11,8 +11,6 @@ These functions only change the record in memory. The caller passes it to `JobRo
 has been deleted meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from holon_actors.persistence.rows.layouts import Event, Head, JobRecord

@@ -19,8 +19,6 @@ blocks. A *backoff* is the wait between two attempts of a `retry`. A job with a 
 which counts for `key_concurrency`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

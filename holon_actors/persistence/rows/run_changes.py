@@ -5,8 +5,6 @@ them. `JobRows` has the transitions that give a job an owner or take it away. A 
 call of the job's code, and a *replay* runs that code again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holon_actors.persistence.rows.layouts import Head, JobRecord

@@ -12,8 +12,6 @@ Schedules that engines declare in their code have only a `ScheduleRow`, under `s
 *reservation* is a row under `r` that holds no schedule: see `reservation`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 

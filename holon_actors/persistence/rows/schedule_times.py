@@ -5,8 +5,6 @@ A schedule has a cron expression or an interval. A *time* is an integer number o
 `datetime`. A job's id has its time, so engines that fire the same time create only one job.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

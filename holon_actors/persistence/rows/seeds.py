@@ -9,8 +9,6 @@ would not do, as they come again for other work after a restore. A reminder's ti
 each firing is work of its own.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 from holon_actors.persistence.rows.layouts import pack

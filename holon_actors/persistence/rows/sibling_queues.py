@@ -10,8 +10,6 @@ once. A *permit* prevents that. It is a row that a queue puts when it is visited
 requires the queue's own permit and deletes those of its siblings, so only one of the two succeeds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holon_actors.persistence.rows import keys

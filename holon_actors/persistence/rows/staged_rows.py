@@ -12,8 +12,6 @@ No other writer has such a key, so an open transaction blocks no other. After th
 applies a call and deletes its rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal

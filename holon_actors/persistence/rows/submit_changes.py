@@ -4,8 +4,6 @@ A submit makes these changes to a new job. With `if_queued="replace"`, it makes 
 waits in the queue of its key. A job is *due* once its delay is over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holon_actors.persistence.rows.job_rows import JobRows

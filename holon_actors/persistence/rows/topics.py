@@ -8,8 +8,6 @@ A writer that has used up its rate announces that it is busy, and then sends not
 Its listeners poll quickly for that time. So no writer needs a timer, or has to outlive its commit.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

@@ -9,8 +9,6 @@ long as the head exists, no new job can take the id and find the old records. To
 set its time of expiry to 0, so after a crash any engine continues the deletion.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext

@@ -1,7 +1,5 @@
 """Stores new jobs: those of submits, and those that are staged or in the outbox."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Container
 from contextvars import Context
 from typing import Protocol, TypeVar

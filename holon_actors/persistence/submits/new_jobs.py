@@ -11,8 +11,6 @@ A job's own row is its *head*. Its *nonce* is a random value that tells it from 
 job with the same id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

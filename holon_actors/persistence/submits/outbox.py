@@ -4,8 +4,6 @@ An entity or a stored actor commits only that row. The job is created in a later
 removes the row. So any host or reader may do this, any number of times.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -11,8 +11,6 @@ deletes the rows of its own call.
 A job's own row is its *head*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -13,8 +13,6 @@ An engine with `flows=[render_alone]` registers the variant as "render", though,
 all its jobs had that name. So the jobs of one variant can have either name.
 """
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from typing import Any

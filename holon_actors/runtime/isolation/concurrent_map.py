@@ -15,8 +15,6 @@ The first failure by position counts, as it would if the items ran in turn: late
 cancelled, and earlier ones are waited for. An *outcome* is `(True, result)` or `(False, error)`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading

@@ -6,8 +6,6 @@ the spans up instead, and needs the same memory however often the nodes run.
 A *node* is one of the flows that a flow is made of. A *span* records one run of a node.
 """
 
-from __future__ import annotations
-
 import threading
 from dataclasses import asdict, dataclass
 from math import inf

@@ -2,8 +2,6 @@
 `cancel_grace`. Most have none, so a worker process imports this module only when needed.
 """
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -5,8 +5,6 @@ service at once. A server then lets its calls finish, so its worker processes re
 SIGTERM that the engine has announced.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from types import FrameType

@@ -4,8 +4,6 @@ An ask without an id counts once through a *token*: a random key for the row in 
 stores its reply, if the handler has changed anything.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -4,8 +4,6 @@ The write puts the message into the key's inbox, and is guarded by the row of it
 it through the store's notification, or with its next poll.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine

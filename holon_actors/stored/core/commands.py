@@ -9,8 +9,6 @@ loses the conflict only if it has begun to handle something that was dropped, wh
 both count and be a dead letter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from holon_actors.persistence.rows import Reminder, Work, entity_layouts

@@ -5,8 +5,6 @@ it *scans* its ids once, a page with each lookup, and then knows from their hash
 new. Each id is known by the key of its row.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence

@@ -12,8 +12,6 @@ stand for any message. Such a marker is deleted when all that it may stand for h
 write that puts a new one. In a backlog from 0.2.0, each message has a loose marker.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

@@ -10,8 +10,6 @@ the write is applied, or can never be. The first key's *news* says which, and so
 of the key's head. Without either, the key *fences*: it gives its head a new version itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Any, NamedTuple

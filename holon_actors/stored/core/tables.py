@@ -8,8 +8,6 @@ A table may be in memory only, like the state that links it: that of a default, 
 has just become a `StoredDict`. It is written whole when that state is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import islice

@@ -4,8 +4,6 @@ A followed key has a *tail*: the number of its newest stored event, and the late
 Whatever a tail lacks comes from the store, so only the delay of a follower depends on it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from itertools import islice

@@ -7,8 +7,6 @@ A wake in flight takes a *place* on the host of its key. Each host has its own p
 due reminders leaves room for other messages on the slowest host too.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field

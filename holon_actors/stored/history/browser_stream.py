@@ -4,8 +4,6 @@ A browser reconnects with the id of its last event, for ever, and a script canno
 no position may lead to an error. What cannot be sent is announced as a *gap*, and skipped.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncGenerator, Iterator
 from enum import Enum
@@ -42,7 +40,7 @@ class BrowserStream:
     def _follow(self, after: int) -> HistoryReading:
         return HistoryReading(self._ref, after, last=None, follow=True, timeout=ALIVE_S)
 
-    async def read_all(self) -> AsyncGenerator[bytes, None]:
+    async def read_all(self) -> AsyncGenerator[bytes]:
         """See `StoredRef.server_sent_events`."""
         while (part := await self.take_part()) is not None:
             yield part

@@ -6,8 +6,6 @@ stored actors have dropped, the ids of messages after their retention, and *mark
 that an ask without an id was applied, and is needed only while its caller may retry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple

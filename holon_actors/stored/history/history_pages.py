@@ -4,8 +4,6 @@ The head has the newest number, and another row the number up to which events ar
 kept events are always one run of numbers, although the rows of a long history outlast its removal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ any host, and a slow reader costs the host nothing. `history_serving` is the oth
 A *read* is answered from the store. A *poll* waits for an event behind a position.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Iterator
@@ -63,7 +61,7 @@ class HistoryReading:
         self._limit = _FIRST_PAGE_EVENTS
         self.page_start = 0  # The last result of `take_events` begins behind this number.
 
-    async def read_all(self) -> AsyncGenerator[tuple[int, Any], None]:
+    async def read_all(self) -> AsyncGenerator[tuple[int, Any]]:
         """See `StoredRef.history`."""
         while (events := await self.take_events()) is not None:
             for numbered_event in events:
@@ -173,7 +171,7 @@ class _SharedAsk:
                 self.outcome = await ref.ask(request, _POLL_S)
             except AskTimeout:
                 backoff_s = _FIRST_BACKOFF_S
-            except (NodeUnreachable, MailboxFull, StoreUnavailable):
+            except NodeUnreachable, MailboxFull, StoreUnavailable:
                 await asyncio.sleep(backoff_s)
                 backoff_s = min(2 * backoff_s, _BACKOFF_MAX_S)
             except Exception as error:  # noqa: BLE001  # The followers get it.

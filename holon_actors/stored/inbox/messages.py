@@ -4,8 +4,6 @@ A tool such as `holon ask` does not have the user's classes. It sends a `JsonMes
 the host builds the real message.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Any
 

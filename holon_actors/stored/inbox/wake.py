@@ -1,7 +1,5 @@
 """The message that has a stored actor look for due work. No user's code ever sees it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@ which no handler runs. So it waits for a busy key while none is held, and gets a
 from the key that has it. Probes also fetch the replies of a repeated id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Sequence

@@ -30,11 +30,6 @@ if TYPE_CHECKING:
     from holon_actors.stored.for_engines.calls import Calls
 
 A = TypeVar("A")
-B = TypeVar("B")
-C = TypeVar("C")
-D = TypeVar("D")
-E = TypeVar("E")
-F = TypeVar("F")
 Ref: TypeAlias = ActorRef[Any] | EntityRef
 Ask: TypeAlias = tuple[Ref, Request[A]]
 
@@ -43,24 +38,32 @@ _ASKS_MAX = 100
 
 # fmt: off
 @overload
-async def transact(a: Ask[A], b: Ask[B], /, *,
-                   id: str | None = None, timeout: Duration | None = None) -> tuple[A, B]: ...
+async def transact[A, B](
+    a: Ask[A], b: Ask[B], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B]: ...
 @overload
-async def transact(a: Ask[A], b: Ask[B], c: Ask[C], /, *,
-                   id: str | None = None, timeout: Duration | None = None) -> tuple[A, B, C]: ...
+async def transact[A, B, C](
+    a: Ask[A], b: Ask[B], c: Ask[C], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B, C]: ...
 @overload
-async def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], /, *,
-                   id: str | None = None, timeout: Duration | None = None) -> tuple[A, B, C, D]: ...
+async def transact[A, B, C, D](
+    a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B, C, D]: ...
 @overload
-async def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], /, *,
-                   id: str | None = None, timeout: Duration | None = None
-                   ) -> tuple[A, B, C, D, E]: ...
+async def transact[A, B, C, D, E](
+    a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B, C, D, E]: ...
 @overload
-async def transact(a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], f: Ask[F], /, *,
-                   id: str | None = None, timeout: Duration | None = None
-                   ) -> tuple[A, B, C, D, E, F]: ...
+async def transact[A, B, C, D, E, F](
+    a: Ask[A], b: Ask[B], c: Ask[C], d: Ask[D], e: Ask[E], f: Ask[F], /, *,
+    id: str | None = None, timeout: Duration | None = None,
+) -> tuple[A, B, C, D, E, F]: ...
 @overload
-async def transact(*asks: Ask[A],
+async def transact[A](*asks: Ask[A],
                    id: str | None = None, timeout: Duration | None = None) -> tuple[A, ...]: ...
 @overload
 async def transact(*asks: tuple[Ref, object],

@@ -6,8 +6,6 @@ blocked clears no mark, and would lose its unsaved changes. So one whose socket 
 is left alone, and one that is merely out of reach gets much more time than its lease.
 """
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import urlsplit
 

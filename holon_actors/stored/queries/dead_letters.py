@@ -6,8 +6,6 @@ id is the rest of its row's key in hexadecimal, so ids are in the order of their
 Each function raises `StoreUnavailable`, and `ConfigError` if the store cannot be used.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Sequence

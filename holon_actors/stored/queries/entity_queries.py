@@ -6,8 +6,6 @@ JSON data, and times are seconds since 1970 by the store's clock.
 A key's own row is its *head*, and its *inbox* has the messages that wait for it.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from dataclasses import dataclass, field

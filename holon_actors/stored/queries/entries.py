@@ -4,8 +4,6 @@ An entry's row is found by its *number*, which keeps the order of the dict. No i
 so a search reads the rows in turn, and one call reads only so many of them.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ The *roster* has an entry for each host. If an engine has started the host, the 
 engine adds the versions of its classes, and shows whether it is alive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

@@ -9,8 +9,6 @@ A host of entities with Holon 0.15.0, the key's *owner*, instead loads the key a
 deletes a row that it leaves empty, and a drop has to be safe beside such a host too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Such a row keeps a late copy of the key's first write from reviving it. So only 
 removed. A host that still has the key loaded notices that at its next write, and repeats the write.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The rows of a key, as a command changes them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from holon_actors.persistence.rows import EntityHead, KeyBuffer, Reminder

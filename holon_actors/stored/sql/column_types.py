@@ -1,7 +1,5 @@
 """Gives a type hint its SQL type, and a value the form in which both databases take it."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

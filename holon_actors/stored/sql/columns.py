@@ -4,8 +4,6 @@ So a row follows from the stored state and the version of its class, and any rel
 A column's *path* leads from the state to its field, through nested classes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import is_dataclass

@@ -1,7 +1,5 @@
 """What `holon store schema FILE` and `holon entities check` say about tables. They only read."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 
 from holon_transports.errors import CodecError

@@ -4,8 +4,6 @@ A visit writes a key's head as it is, with the row, and as a command would. So i
 newer row, a concurrent `delete` cannot miss the row, and a running key keeps its changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine, Sequence

@@ -1,7 +1,5 @@
 """Finds the facts about the table of a class, and whether some code can keep it. It only reads."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple

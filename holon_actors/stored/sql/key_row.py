@@ -1,7 +1,5 @@
 """Decides which write of a key has its row, and who gets the refusal of one. It does no I/O."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, Protocol
 
 from holon_actors.errors import RowRefused

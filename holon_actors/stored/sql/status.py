@@ -16,8 +16,6 @@ and makes a column *done*. These rules keep a done column right:
    removes that row, and a table is *stale* once the row or such a host is back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads the rows that the stored states of a class should have, without starting an actor."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
@@ -45,7 +43,7 @@ class StoredRows:
         self._codec = codec
         self._baseline = baseline
 
-    async def read_pages(self, after: str | None) -> AsyncGenerator[Sequence[Row], None]:
+    async def read_pages(self, after: str | None) -> AsyncGenerator[Sequence[Row]]:
         """Yield the heads behind that of a key."""
         heads = entity_layouts.select_heads(self._codec.name, "", after)
         async for page in self.connection.scan(heads, PAGE_KEYS):

@@ -11,8 +11,6 @@ turn. A change within the same value is not detected: such a value is taken for 
 attributes and cached properties are taken for caches too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 

@@ -8,8 +8,6 @@ Holon 0.15.0 has that row under an *old* key, and creates it before it loads any
 of a SQL table removes it, and its return shows that this release has run: see `sql.status`.
 """
 
-from __future__ import annotations
-
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import keys, pack, unpack
 from holon_actors.storage.store import ABSENT, Write

@@ -1,7 +1,5 @@
 """Gives a class of stored actors the codec of its state, for its hosts and for the commands."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.stored.actor import StoredActor

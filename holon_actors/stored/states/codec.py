@@ -8,8 +8,6 @@ upgrades (`upgrading.py`), applies that rule to the state's own fields, and then
 (`field_loading.py`).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ One guess is frozen here: the classes of events and replies are found by the nam
 of its methods. If hints were required instead, stored events would stop opening.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from contextlib import suppress
 from functools import cache

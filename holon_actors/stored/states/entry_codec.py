@@ -5,8 +5,6 @@ its value. Key and value have the form of a state's field, and a value is read b
 A row is *old* if it has the checksum of another hint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Annotated, Any, NamedTuple, get_args, get_origin

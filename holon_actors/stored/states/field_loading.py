@@ -7,8 +7,6 @@ turns an object into one of another class only after an upgrade, or if the new h
 A *plain* value has dicts in place of the user's classes.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from contextlib import suppress

@@ -8,8 +8,6 @@ would make each read of an unknown key store that key. A *time* has a hint such 
 factory of the module `time`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import is_dataclass
 from typing import Annotated, Any, get_args, get_origin

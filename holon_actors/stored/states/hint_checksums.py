@@ -1,7 +1,5 @@
 """The checksum of a type hint, which shows whether a stored field has to be validated again."""
 
-from __future__ import annotations
-
 import re
 from types import UnionType
 from typing import Annotated, Any, Union, get_args, get_origin

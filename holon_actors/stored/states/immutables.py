@@ -3,8 +3,6 @@
 A *leaf* is an immutable value without parts. A *struct* is a dataclass or a pydantic model.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime as dt
 from collections.abc import Iterable

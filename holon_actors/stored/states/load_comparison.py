@@ -7,8 +7,6 @@ that mean nothing. So a `DurableEngine` makes no such comparison.
 A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Any, NamedTuple

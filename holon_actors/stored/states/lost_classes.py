@@ -1,7 +1,5 @@
 """Finds out whether validating or upgrading a stored field has lost or guessed a class."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -7,8 +7,6 @@ before, as one that hashes a password has.
 The *plain* form of a value has dicts in place of the user's classes.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable
 from contextlib import suppress

@@ -9,8 +9,6 @@ takes all objects of one class and depth at once, so that a state without shared
 Python call for each object.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import is_dataclass
 from enum import Enum
@@ -171,7 +169,7 @@ def join(fields: dict[str, Any], paths: list[Path]) -> bool:
     try:
         # A trail has the objects along a path, from the fields to the copy.
         trails = [list(accumulate(path, _part_of, initial=fields)) for path in paths]
-    except (LookupError, AttributeError, TypeError):
+    except LookupError, AttributeError, TypeError:
         # A path cannot be followed into a set, for example.
         return False
     if len({values.dump(trail[-1], any_class=True) for trail in trails}) > 1:

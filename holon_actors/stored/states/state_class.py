@@ -1,7 +1,5 @@
 """Finds the class of the state in a class statement, such as `class Account(Entity[Balance])`."""
 
-from __future__ import annotations
-
 from typing import Any, get_args, get_origin
 
 

@@ -5,8 +5,6 @@ checkpoint then *applies* the staged rows to the key's tables. Without one, they
 object, and its successor finds the tables as they were.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ The caller keeps the position, so any ask may be repeated on any host. `state_pa
 end.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator
 from functools import partial
 from typing import Any
@@ -38,7 +36,7 @@ class StateListing:
         plain_after = None if after is None else str.__str__(after)
         self._request: ListStates | None = ListStates(self._prefix, plain_after, _FIRST_PAGE_KEYS)
 
-    async def read_all(self) -> AsyncGenerator[tuple[str, Any], None]:
+    async def read_all(self) -> AsyncGenerator[tuple[str, Any]]:
         """See `Cluster.list`."""
         while (states := await self.take_states()) is not None:
             for keyed_state in states:

@@ -67,7 +67,7 @@ class StatePages:
             async for head in whole_heads:
                 try:
                     data = await self._convert(head)
-                except (StateUnreadable, values.ValueTooLarge):
+                except StateUnreadable, values.ValueTooLarge:
                     if not page.keys:
                         raise
                     # The reader gets the earlier states first, and the error with its next page.

@@ -4,14 +4,12 @@ Its values are immutable, so it only notes which keys are assigned or removed. `
 turns those notes into rows. A dict that belongs to no state takes no notes.
 """
 
-from __future__ import annotations
-
 from collections import abc
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from threading import RLock
-from typing import Any, Generic, Self, TypeVar, get_args
+from typing import Any, Self, TypeVar, get_args
 
 from holon_transports.codec.adapters import adapter
 
@@ -33,7 +31,7 @@ class Signal:
 
 
 @dataclass(slots=True)
-class Notes(Generic[K, V]):
+class Notes[K, V]:
     """What has happened to a dict since its last encoding: first a `clear`, and then removals."""
 
     signal: Signal
@@ -200,7 +198,7 @@ def as_dict_hint(hint: Any) -> Any:
     return dict.__class_getitem__(get_args(hint) or (Any, Any))
 
 
-def open_rows(
+def open_rows[K, V](
     rows: Mapping[K, bytes], decode: Callable[[K, bytes], V], *, has_old_rows: bool = False
 ) -> StoredDict[K, V]:
     """Return a dict that decodes each row on its first use. An *old* row is of another hint."""
@@ -211,12 +209,12 @@ def open_rows(
     return entries
 
 
-def get_notes(entries: StoredDict[K, V]) -> Notes[K, V] | None:
+def get_notes[K, V](entries: StoredDict[K, V]) -> Notes[K, V] | None:
     """Return the notes of a dict, or None if it has never been in a state."""
     return entries._notes
 
 
-def start_notes(entries: StoredDict[K, V], notes: Notes[K, V]) -> RLock:
+def start_notes[K, V](entries: StoredDict[K, V], notes: Notes[K, V]) -> RLock:
     """Have a dict note its changes. Return the lock that guards both."""
     entries._notes = notes
     return entries._lock

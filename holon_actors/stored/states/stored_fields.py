@@ -19,8 +19,6 @@ gains is no rename of those. A row without that note is *old*.
 The value of a `StoredDict` is a `Link` to the rows of its entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple

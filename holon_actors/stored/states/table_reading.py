@@ -2,8 +2,6 @@
 `StoredDict`s. They have to be of the same moment as the head.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
@@ -111,7 +109,7 @@ async def read_whole_state(
 
 async def add_large_states(
     connection: StoreConnection, heads: Sequence[EntityHead]
-) -> AsyncGenerator[EntityHead, None]:
+) -> AsyncGenerator[EntityHead]:
     """Yield those of some heads that have a state, each with that. One may be read again."""
     for start in range(0, len(heads), _GROUP_KEYS):
         group = {head.key: head for head in heads[start : start + _GROUP_KEYS]}

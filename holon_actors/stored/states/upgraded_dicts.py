@@ -6,8 +6,6 @@ has the classes. The dict for an object is a `StoredObject`, which knows what it
 other dict is new, and becomes an object of the class that its hint names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from copy import deepcopy

@@ -4,8 +4,6 @@ An upgrade works on *plain* values, which have dicts in place of the user's clas
 as their keys. `upgraded_dicts.py` gives its result the stored classes again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NoReturn

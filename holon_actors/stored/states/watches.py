@@ -8,8 +8,6 @@ A watch proves nothing else, and one of a value with an object of any other clas
 reads all objects of a kind at once, so a check costs no Python call for each.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from functools import lru_cache, reduce

@@ -5,8 +5,6 @@ other. A value that has a part which no store could take, such as a queue, is of
 It stays the caller's own object.
 """
 
-from __future__ import annotations
-
 import copy
 from collections import ChainMap, deque
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Nothing here is called while no traces are recorded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from inspect import isawaitable

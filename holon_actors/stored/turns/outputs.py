@@ -4,8 +4,6 @@ An *output* that waits has to be a copy. The next handler runs before it leaves,
 parts of the state that it refers to.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

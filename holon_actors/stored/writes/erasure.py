@@ -7,8 +7,6 @@ that it finds is older than the deletion, and a crash leaves nothing to finish. 
 by a compare-and-set of its own, as it may expire or be replayed meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Coroutine, Sequence

@@ -7,14 +7,9 @@ A draw of 0 is always the simplest outcome: it is never a fault, adds no time, a
 of several items.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TypeVar
 
 from holon_actors.testing._choices.tape import Stream
-
-T = TypeVar("T")
 
 _PARTS = 1_000_000  # Probabilities are drawn in millionths.
 # A microsecond and a second, in nanoseconds.
@@ -43,12 +38,12 @@ def steps_between(low_s: float, high_s: float) -> int:
     return round((high_s - low_s) * S) // US + 1
 
 
-def pick(stream: Stream, label: str, items: Sequence[T]) -> T:
+def pick[T](stream: Stream, label: str, items: Sequence[T]) -> T:
     """Return a random item. All are equally likely."""
     return items[stream.draw(label, len(items))]
 
 
-def shuffled(stream: Stream, label: str, items: Sequence[T]) -> list[T]:
+def shuffled[T](stream: Stream, label: str, items: Sequence[T]) -> list[T]:
     """Return the items in random order. Draws of 0 keep the given order."""
     remaining = list(items)
     order = []

@@ -10,8 +10,6 @@ once, and schedules with fewer departures come first (as in delay-bounded schedu
 and Rakamaric, 2011).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 

@@ -8,8 +8,6 @@ A *draw* is one random choice of a run: an integer below a bound. Each purpose, 
 has its own *stream* of draws, and a *tape* records all streams of a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -9,8 +9,6 @@ has its own *stream* of draws, and a *tape* records all streams of a run. A *swa
 faults at random.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holon_actors.testing._choices import tape

@@ -6,8 +6,6 @@ others. A tape holds all draws of a run. Replay is strict: it fails at the first
 fit. A seed gives the same draws on every version of Python and in every process.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import random

@@ -1,7 +1,5 @@
 """The delays and the failures of a simulated disk. Its content is in `state`."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable

@@ -5,8 +5,6 @@ failures. A file is *poisoned* once a sync of it has failed: every further sync 
 until a crash. A `Told` is a callback that gets the error of a sync, or None.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable

@@ -6,8 +6,6 @@ file, or of the names, durable up to a number. A crash applies some of the other
 order, and discards the rest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TypeAlias

@@ -11,8 +11,6 @@ further call can be in the set, as a call can only be added after all calls that
 start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Protocol
 

@@ -4,8 +4,6 @@ A note is a plain tuple of the objects at hand. Its text is made when the trace 
 traces never are.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, TypeAlias
 

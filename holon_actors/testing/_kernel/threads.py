@@ -5,8 +5,6 @@ a call stack that can be suspended. A call that would block suspends the greenle
 gets a coroutine that continues it, as if the handler were `async`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future

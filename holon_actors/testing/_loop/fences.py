@@ -4,8 +4,6 @@ Only operations of the loop are rejected here. `time.sleep`, threads and other c
 loop are handled in `_run.guard`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, NoReturn
 

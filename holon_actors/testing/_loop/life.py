@@ -6,8 +6,6 @@ crashed node and holds back those of a paused node. A restart starts a new life,
 the old life never run again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field

@@ -9,8 +9,7 @@ A *step* is the run of one callback. A `Life` is one simulated node from a start
 `NODE` holds the life whose code is running. `Idlers` skip the polls of idle durable engines.
 
 The order of callbacks is the same on every version of Python, as long as its standard library
-schedules the same callbacks. For `asyncio.wait_for` this changed in 3.12. The callbacks that 3.14
-has added to `gather` and `shield` do not count as steps.
+schedules the same callbacks. Those that only keep asyncio's books do not count as steps.
 """
 
 from __future__ import annotations
@@ -19,10 +18,9 @@ import asyncio
 import contextvars
 import gc
 import math
-import sys
 import threading
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from itertools import count, islice
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple
 
@@ -37,7 +35,6 @@ from holon_actors.util.loops.asyncio_private import (
     LOG_SHIELDED_ERROR,
     async_generators_of,
     callback_of,
-    context_of,
     has_unretrieved_error,
     is_bookkeeping,
     run_handle,
@@ -52,7 +49,6 @@ Ts = TypeVarTuple("Ts")
 _NS = 1_000_000_000
 _ENDED_KEPT = 64  # the list of tasks is not cleaned up below this length
 _READY_SHOWN = 5
-_HAS_BOOKKEEPING = sys.version_info >= (3, 14)
 _SWEEP_EVERY = 500_000  # The steps between two garbage collections.
 _FROM_THREAD = (
     "a thread outside of the simulation cannot call into it; let a task do its work, after "
@@ -130,7 +126,7 @@ class SimLoop(VirtualTimeLoop):
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.Handle:
-        if _HAS_BOOKKEEPING and (callback is LOG_SHIELDED_ERROR or is_bookkeeping(callback)):
+        if callback is LOG_SHIELDED_ERROR or is_bookkeeping(callback):
             # These callbacks must not become steps, or a seed would differ between Pythons.
             if callback is not LOG_SHIELDED_ERROR:
                 callback(*args)
@@ -258,7 +254,7 @@ class SimLoop(VirtualTimeLoop):
 
     def _held_back(self, handle: asyncio.Handle) -> bool:
         """Return True if a callback's node is not up. That of a paused node is kept for later."""
-        life = context_of(handle).get(NODE)
+        life = handle.get_context().get(NODE)
         if life is None or life.state is UP:
             return False
         if life.state is PAUSED:
@@ -269,7 +265,7 @@ class SimLoop(VirtualTimeLoop):
 
     def create_task(
         self,
-        coro: Generator[Any, None, T] | Coroutine[Any, Any, T],
+        coro: Coroutine[Any, Any, T],
         *,
         name: object = None,
         context: contextvars.Context | None = None,

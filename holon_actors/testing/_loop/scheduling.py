@@ -4,8 +4,6 @@ A scheduler gets the ready callbacks, oldest first, and returns the index of the
 Random choices are drawn from a stream, where 0 is the oldest callback or the least unusual choice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections import deque

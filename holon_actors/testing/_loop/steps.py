@@ -4,8 +4,6 @@ Two runs with the same fingerprint have executed the same callbacks in the same 
 virtual times.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import NamedTuple
 

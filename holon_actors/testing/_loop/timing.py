@@ -4,8 +4,6 @@ The clock of a node may be skewed, and `loop.time()` returns the time of the nod
 running. The delays of frames and syncs must not depend on it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import Context

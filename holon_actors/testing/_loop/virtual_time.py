@@ -8,8 +8,6 @@ of the node in whose context it runs.
 from a start to its crash, and `NODE` holds the life whose code is running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import heapq

@@ -9,8 +9,6 @@ after a drawn time. The next partition is planned only after the end of the last
 remembers the faults in effect, so that all can be ended at any time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial

@@ -4,8 +4,6 @@ decides.
 Its timers belong to no node, so that crashes and pauses cannot stop them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Protocol
 

@@ -5,8 +5,6 @@ lost in one direction only, two sides that share a node, and a ring in which a n
 neighbours.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

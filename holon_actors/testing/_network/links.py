@@ -9,21 +9,16 @@ A `Stream` supplies the random draws, and records each under a *label* that says
 The link does not look into frames, so the code calls them *items*.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
-from typing import Generic, TypeVar
 
 from holon_actors.testing._choices.chance import S, chance, uniform_ns
 from holon_actors.testing._choices.tape import Stream
 from holon_actors.testing.profiles import LinkProfile, LinkStatistics
 
-T = TypeVar("T")
 
-
-class SimLink(Generic[T]):
+class SimLink[T]:
     """Carries items of any type from one node to another."""
 
     def __init__(self, from_: str, to: str, profile: LinkProfile, stream: Stream) -> None:

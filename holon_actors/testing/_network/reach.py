@@ -4,8 +4,6 @@ A node always reaches itself. There is no list of existing nodes, so that cuts a
 that are created later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import combinations
 

@@ -10,8 +10,6 @@ receives nothing until it is resumed, and a crashed node never does. The capacit
 the frames that wait for a node.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import Context

@@ -5,8 +5,6 @@ running. A restart starts a new life. A *paused* node runs no code, as after SIG
 runs none either, but keeps its connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import inspect

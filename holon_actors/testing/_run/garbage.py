@@ -4,8 +4,6 @@ The time of a collection depends on all earlier work of the process, and its eff
 end of a generator or a warning, would become part of the run.
 """
 
-from __future__ import annotations
-
 import gc
 import threading
 

@@ -11,8 +11,6 @@ a module has imported by name before (`from time import time`). Operations of th
 rejected in `_loop.fences`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import io

@@ -12,8 +12,6 @@ Simulated time moves in *jumps*, from one timer to the next. A `Life` is one nod
 its crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context, copy_context

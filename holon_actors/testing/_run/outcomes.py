@@ -10,8 +10,6 @@ outcome counts as expected if it reaches a function that names its class. This i
 frozen: it runs only in tests, and gains no further rule.
 """
 
-from __future__ import annotations
-
 import dis
 import functools
 import sys
@@ -113,7 +111,7 @@ def _stands_for(kind: type, instruction: dis.Instruction, frame: FrameType) -> b
     code = frame.f_code
     if instruction.opname == "LOAD_GLOBAL":
         loaded = [frame.f_globals.get(instruction.argval)]
-    else:  # from Python 3.13, one instruction may load two names
+    else:  # one instruction may load two names
         arguments = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
         names = [
             name for name in _items(instruction.argval) if name in arguments + code.co_freevars

@@ -3,8 +3,6 @@
 They contain no memory address and no hash, and do not depend on the order of a set.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import re

@@ -2,8 +2,6 @@
 arguments.
 """
 
-from __future__ import annotations
-
 from dataclasses import fields
 from typing import Any
 

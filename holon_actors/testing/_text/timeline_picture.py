@@ -1,7 +1,5 @@
 """Draws the timeline of a failed crash test as SVG, with a vertical line for each job."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from html import escape
 

@@ -10,20 +10,16 @@ would stay the class that blocks all greenlets.
 Under eventlet, only the running loops are kept apart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import selectors
 import sys
 import threading
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 from holon_actors.util.loops.asyncio_private import running_loop, set_running_loop
-
-T = TypeVar("T")
 
 _traced_hubs: WeakSet[Any] = WeakSet()
 
@@ -46,7 +42,7 @@ def would_block(loop: asyncio.AbstractEventLoop) -> bool:
     return running_loop() is loop and not (threads_are_green() or _has_eventlet_threads())
 
 
-def call_in_native_thread(function: Callable[[], T]) -> T:
+def call_in_native_thread[T](function: Callable[[], T]) -> T:
     """Call a function that waits in C code, while other greenlets run."""
     if not threads_are_green():
         return function()

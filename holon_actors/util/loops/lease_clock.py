@@ -8,8 +8,6 @@ Never compare a time of this clock with one of the loop, or pass it to `call_at`
 until the machine's first suspend, so such a mistake rarely shows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import sys

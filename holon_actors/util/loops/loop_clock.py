@@ -1,7 +1,5 @@
 """The time of an event loop: whether it is simulated, and a clock for short calls."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

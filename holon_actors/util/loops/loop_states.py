@@ -4,19 +4,15 @@ Connections of asyncio belong to the loop that opened them. So a client keeps th
 which has one *state* for each loop and closes it when that loop shuts down.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
-from typing import Any, Generic, TypeVar
+from typing import Any
 from weakref import WeakSet
 
-S = TypeVar("S")
 
-
-class LoopStates(Generic[S]):
+class LoopStates[S]:
     """A state for each event loop, such as connections. It is closed and dropped when the loop
     shuts down, as at the end of `asyncio.run`. If a loop is closed without a shutdown, its state is
     dropped when the next state is added.
@@ -73,7 +69,7 @@ def _users_of(loop: asyncio.AbstractEventLoop) -> WeakSet[LoopStates[Any]]:
     return users
 
 
-async def _release_at_end(users: WeakSet[LoopStates[Any]]) -> AsyncGenerator[None, None]:
+async def _release_at_end(users: WeakSet[LoopStates[Any]]) -> AsyncGenerator[None]:
     async with AsyncExitStack() as releases:
         try:
             yield

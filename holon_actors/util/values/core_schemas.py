@@ -4,8 +4,6 @@ A *core schema* is the tree of dicts from which pydantic builds a validator. Eac
 string under the key "type". Changes are made in copies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 freezegun also replaces each global variable that refers to one of them, so keep them in a table.
 """
 
-from __future__ import annotations
-
 
 def unfreeze(cls: type) -> type:
     """Return Python's own class for one of freezegun, and any other class as it is."""

@@ -3,8 +3,6 @@
 That warning is meant for the program's own code, and Holon reads every field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any

@@ -12,8 +12,6 @@ to a value, it returns a `Hidden`: plain data that is stored with the value, so 
 cannot import the class hides the same fields. `shown_fields` does both steps for a live value.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import sys

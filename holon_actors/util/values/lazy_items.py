@@ -4,8 +4,6 @@ Pydantic validates the items of such a field only when they are read, so even a 
 given can be read only once. This module reads them without using them up for anyone else.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import gc
 from collections import deque

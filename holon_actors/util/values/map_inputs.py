@@ -6,8 +6,6 @@ other one. So in an item with *weights*, the tensors that a shared object refers
 Weights are parameters, and leaves that require a gradient.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 import sys

@@ -4,8 +4,6 @@ An object with the numbers `done` and `total`, and optionally a `message`, is a 
 from 0 to 1. Any other value is text. The text is the user's: escaping it is up to the caller.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -59,6 +57,6 @@ def _text_of(value: Any) -> str:
         return ""
     try:
         text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         text = str(value)
     return text if len(text) <= _TEXT_MAX else f"{text[: _TEXT_MAX - 3]}..."

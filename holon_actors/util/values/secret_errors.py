@@ -5,17 +5,13 @@ cannot be changed, so it is replaced by one with the same types, locations and t
 validator's own message may quote the input too, and is searched for the strings in it.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_actors.util.values.secret_types import MASK, SecretType
-
-E = TypeVar("E", bound=BaseException)
 
 _SCALARS = (str, bytes, int, float)
 _QUOTING = ("value_error", "assertion_error", "union_tag_invalid")  # messages with the input
@@ -38,7 +34,7 @@ def hiding_secrets(check: Callable[[Any], Any], secrets: SecretType) -> Callable
     return checked
 
 
-def without_secrets(error: E) -> E:
+def without_secrets[E: BaseException](error: E) -> E:
     """Return an error of the application without the secrets that pydantic has quoted in it.
 
     A `ValidationError` of a type or an input with secrets or hidden fields is replaced, and so is a

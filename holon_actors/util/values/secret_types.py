@@ -4,8 +4,6 @@ Before validation a secret is a plain string. Of a value whose type has a secret
 that are known to be something else are kept: a misspelled key may hold the secret, too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Estimates quickly how much memory a value takes, for the limits of buffers."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from typing import Any

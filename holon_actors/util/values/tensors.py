@@ -1,7 +1,5 @@
 """Recognizes and copies the tensors of PyTorch, without importing it."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -5,8 +5,6 @@ could read the pages, so the dashboard makes up an *access token*, and logs a li
 That link stores the token in a cookie. It allows reading only: changes need a *control token*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

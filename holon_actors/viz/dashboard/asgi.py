@@ -4,8 +4,6 @@ It serves the same files and `routes` as `server` does. Only the admission diffe
 knows its users, so its function `authorize` replaces the checks of loopback and tokens.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import json

@@ -4,8 +4,6 @@ A *page* is a browser tab that shows the dashboard. The *admin protocol* is the 
 the actor `/system/admin` of every actor system serves.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.actors import admin

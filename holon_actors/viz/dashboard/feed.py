@@ -9,8 +9,6 @@ not have yet. A `Cursor` records what the page has. The page sends it back when 
 then misses nothing. So the server keeps nothing for pages that are gone.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field, replace

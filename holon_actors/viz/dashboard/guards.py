@@ -11,8 +11,6 @@ To prevent that, a request must name loopback in its `Host` header. Changes need
 foreign page has.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Collection, Iterable
 from ipaddress import ip_address

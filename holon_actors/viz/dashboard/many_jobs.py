@@ -5,8 +5,6 @@ command. So a job that comes to match while the user reads the confirmation is l
 two requests may reach different processes.
 """
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64encode
 from collections.abc import Mapping
 from dataclasses import replace

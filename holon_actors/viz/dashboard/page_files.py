@@ -5,8 +5,6 @@ browser longer than everything else. The bundler is minimal. It knows only `impo
 `import * as a`, and `export` in front of a function, class or constant, and no import cycles.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

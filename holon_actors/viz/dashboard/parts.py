@@ -9,8 +9,6 @@ system.
 A *page* is a browser tab that shows the dashboard.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from importlib import import_module

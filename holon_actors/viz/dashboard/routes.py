@@ -126,7 +126,7 @@ class ApiRoute:
         """Return the status and the JSON data for a request that its server has admitted."""
         try:
             command = json.loads(body) if self.control else {}
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             command = None
         if not isinstance(command, dict):
             return 400, {"error": "the body must be a JSON object"}

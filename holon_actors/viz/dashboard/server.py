@@ -11,8 +11,6 @@ view, such as which views apply. `Shown` has the sources and the store that the 
 *parts* of a system are its engines, mesh nodes, coordinators and Raft members.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping

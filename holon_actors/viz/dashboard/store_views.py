@@ -11,8 +11,6 @@ request, and `with_values`. That is true only for a request with control rights,
 message, an event or a state is shown only by the name of its class.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
@@ -269,7 +267,7 @@ class _Views:
         try:
             async with asyncio.timeout(limit_s):
                 return about | await work()
-        except (TimeoutError, StoreUnavailable):
+        except TimeoutError, StoreUnavailable:
             reason = self._jobs.connection.failure or f"no response within {_REQUEST_S:g} s"
             return about | {"unreachable": reason + advice}
         except (HolonError, CodecError, ValueError) as error:

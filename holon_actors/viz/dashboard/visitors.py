@@ -7,8 +7,6 @@ Errors arrive from stores and other processes as "Class: text", alone or within 
 Nothing marks the end of that text, so the rest of the string is dropped.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.util.error_texts import parse_frames

@@ -15,20 +15,16 @@ no I/O and no waiting. The rules:
   every one pauses. A step at the outermost node goes into it, as nothing comes after it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from holon_actors.flows import Flow
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
 
-W = TypeVar("W")  # The object on which a paused node waits, such as a future.
-
 
 @dataclass(eq=False, slots=True)
-class Pause(Generic[W]):
+class Pause[W]:
     """A node that waits for a command. `error` is set if the node has failed."""
 
     run: NodeRun
@@ -60,7 +56,7 @@ class _Step:
         return self.is_over_at(entered)
 
 
-class Control(Generic[W]):
+class Control[W]:
     """The pauses, steps and history of one run. Invariant: a paused run has not ended."""
 
     def __init__(self, history_max: int, *, stop_first: bool) -> None:

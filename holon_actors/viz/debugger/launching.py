@@ -5,8 +5,6 @@ An *engine* runs flows in production: on the event loop, in a thread or in a pro
 flow runs through the `PausingRunner`, which can stop it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine

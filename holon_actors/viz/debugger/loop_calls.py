@@ -8,8 +8,6 @@ would block that loop, so here it blocks a thread. The functions themselves stil
 and see the same thread and context variables as without a debugger.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import threading

@@ -4,8 +4,6 @@ A *node* is one part of a flow: a function, or a composition of other nodes, suc
 may run several times, as in a retry, and has a `NodeRun` for each time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

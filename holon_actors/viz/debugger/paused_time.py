@@ -4,8 +4,6 @@ In an async flow, `flows.timeout` is an `asyncio.Timeout`, which `StoppedLimits`
 sync flow it reads the flow's clock, which `PausedClock` holds back.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

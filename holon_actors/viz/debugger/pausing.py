@@ -8,8 +8,6 @@ its release, and one in a thread blocks its thread. Conditions of breakpoints ar
 and run without the lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import threading

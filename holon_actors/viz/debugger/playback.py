@@ -4,8 +4,6 @@ A `Recording` lists the runs of a flow's *nodes* (its functions and compositions
 which they were entered.
 """
 
-from __future__ import annotations
-
 from holon_actors.viz.debugger.errors import DebuggerError
 from holon_actors.viz.debugger.recording import RecordedRun, Recording
 

@@ -4,8 +4,6 @@ Holon measures without that library, and collects its values in `Readings`. The 
 them into the library's metric families at each scrape.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import accumulate
 from weakref import ref

@@ -4,8 +4,6 @@ Each actor system appears there as a process. A row of a process can only show s
 spans that merely overlap get rows of their own.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections import defaultdict

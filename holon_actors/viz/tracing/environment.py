@@ -3,8 +3,6 @@
 Headers, certificates, compression and the resource are left to the SDK of OpenTelemetry.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import os

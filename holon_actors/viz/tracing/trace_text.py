@@ -4,8 +4,6 @@ A *span* describes one piece of work. A `Span` is one run of a node (a part of a
 one execution. A `SpanRecord` belongs to a *trace*, which may cross actors and hosts.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 

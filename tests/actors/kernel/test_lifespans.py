@@ -264,7 +264,6 @@ async def test_what_has_yielded_last_ends_first(system):
     assert await live_twice(system, Nested) == ["open", "open inner", "commit inner", "commit"] * 2
 
 
-@pytest.mark.skipif(not hasattr(asyncio, "eager_task_factory"), reason="needs Python 3.12")
 async def test_a_loop_with_eager_tasks_runs_both_parts(system):
     asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
     assert await live_twice(system, Nested) == ["open", "open inner", "commit inner", "commit"] * 2

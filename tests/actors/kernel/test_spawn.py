@@ -70,7 +70,7 @@ async def test_two_living_actors_never_share_a_path(system: ActorSystem) -> None
     for n in range(1, 4):
         try:
             named.append(system.spawn(Echo, name=f"echo~{uid + 2 * n}"))
-        except (NameTaken, InvalidAddress):
+        except NameTaken, InvalidAddress:
             continue
     refs = [*named, *(system.spawn(Echo) for _ in range(5))]
     assert len({ref.path for ref in refs}) == len(refs)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import sys
 from contextvars import ContextVar, copy_context
 from typing import Any
 
@@ -93,7 +92,6 @@ async def test_nested_handlers_leave_no_task_behind() -> None:
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks came with Python 3.12")
 async def test_a_sync_handler_is_not_reentered_by_an_eager_task(system: ActorSystem) -> None:
     loop = asyncio.get_running_loop()
     loop.set_task_factory(asyncio.eager_task_factory)  # type: ignore[attr-defined,unused-ignore]
@@ -111,7 +109,6 @@ async def test_a_sync_handler_is_not_reentered_by_an_eager_task(system: ActorSys
     assert steps == [("begin", 1), ("end", 1), ("begin", 2), ("end", 2)]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks came with Python 3.12")
 async def test_an_eager_ask_of_a_constructor_waits_until_the_actor_is_built(
     system: ActorSystem,
 ) -> None:

@@ -7,7 +7,7 @@ import concurrent.futures
 import queue
 import threading
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -34,10 +34,8 @@ from tests.actors.kit import (
     on_thread,
 )
 
-T = TypeVar("T")
 
-
-async def in_thread(function: Callable[[], T]) -> T:
+async def in_thread[T](function: Callable[[], T]) -> T:
     return await asyncio.to_thread(function)
 
 

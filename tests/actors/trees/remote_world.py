@@ -155,7 +155,7 @@ class World:
             replies = reply if delivery.is_broadcast and reply is not None else [reply]
             is_right = delivery.verb == "send" or set(replies) == {delivery.job.number}
             self.referee.require(is_right, f"the wrong reply {reply} to {delivery}")
-        except (ValueError, PermissionError):
+        except ValueError, PermissionError:
             self.referee.require(delivery.handlers, f"the error of another message for {delivery}")
         except TimeoutError:
             self.referee.require(delivery.may_leave, f"{delivery} times out")

@@ -427,7 +427,7 @@ def test_a_log_that_is_cut_off_is_refused_or_read_up_to_the_cut() -> None:
         try:
             member = again(sim)
             await member.start()
-        except (LogCorrupted, FolderMismatch):
+        except LogCorrupted, FolderMismatch:
             assert contents(sim) == before
         else:
             # A crash leaves the same, then of what was never acknowledged.

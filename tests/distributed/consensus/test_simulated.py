@@ -143,7 +143,7 @@ async def churn(sim: Simulation, group: SimGroup) -> None:
         name = "bcd"[sim.draw("whom", 3)]
         try:
             await change(member, sim.draw("what", 4), name)
-        except (RaftError, ConfigError):
+        except RaftError, ConfigError:
             pass  # nobody to do it, or it makes no sense just now, or the node is gone
 
 

@@ -100,7 +100,7 @@ def test_an_invalid_item_is_an_invalid_input():
 
 def test_validation_reads_no_iterator_and_makes_one_for_a_generator_hint():
     assert next(check_of(Iterable[int])(count(5))) == 5
-    assert next(check_of(Generator[int, None, None] | None)(["5"])) == 5
+    assert next(check_of(Generator[int] | None)(["5"])) == 5
 
 
 @pytest.mark.parametrize("read", [values.dump, value_digest, dumps, plain])

@@ -1,7 +1,6 @@
 """Calls that meet other work at an awkward moment."""
 
 import asyncio
-import sys
 
 import pytest
 
@@ -41,7 +40,6 @@ async def test_a_job_is_listed_if_its_status_changes_between_two_reads(world, re
     assert (await world.client.describe("second")).info.status == "cancelled"
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks are new in Python 3.12")
 async def test_a_store_in_memory_works_with_eager_tasks():
     loop = asyncio.get_running_loop()
     before = loop.get_task_factory()

@@ -226,7 +226,7 @@ class Compensations:
         async def run():
             try:
                 await body.run()
-            except (Exception, asyncio.CancelledError):
+            except Exception, asyncio.CancelledError:
                 await cleanup.run()
                 raise
 

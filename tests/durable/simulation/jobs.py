@@ -126,7 +126,7 @@ class _Run:
         self.programs.is_repaired = True
         try:
             await self.client.resume(job_id)
-        except (ConfigError, StoreUnavailable):
+        except ConfigError, StoreUnavailable:
             self.referee.forced.add(job_id)
             with suppress(ConfigError):  # the first one has taken effect, and the job is done
                 await _patiently(self.client.resume, job_id, force=True)

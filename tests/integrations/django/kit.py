@@ -8,12 +8,9 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from functools import cache
 from pathlib import Path
 
 import pytest
-
-from tests.testing.kit import interpreter
 
 LEDGER = Path(__file__).with_name("project")
 
@@ -23,23 +20,21 @@ each_django_and_database = pytest.mark.parametrize(
     [
         ("installed", "sqlite"),
         pytest.param("installed", "postgres", marks=_POSTGRES),
-        pytest.param("6", "postgres", marks=_POSTGRES),
+        pytest.param("5.2", "postgres", marks=_POSTGRES),
     ],
     indirect=["store_url"],
 )
-
-
-@cache
-def python_with(django: str) -> str:
-    """Return a Python with the "installed" Django, or with "6". Skips the test if there is none."""
-    return interpreter("3.12", "django.tasks, pytest_django") if django == "6" else sys.executable
 
 
 class Project:
     """The commands of a project, with some environment variables."""
 
     def __init__(self, directory: Path, django: str = "installed", **variables: str) -> None:
-        self._python = python_with(django)
+        if django != "installed":
+            packages = Path(__file__).parents[3] / ".venv-django" / django
+            if not packages.exists():
+                pytest.skip(f"`.ci/run services postgres` installs Django {django}")
+            variables["PYTHONPATH"] = str(packages)
         variables["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
         self._options = {"cwd": directory, "env": os.environ | variables, "text": True}
 
@@ -50,7 +45,7 @@ class Project:
     @contextmanager
     def running(self, *arguments: object, **options) -> Iterator[subprocess.Popen[str]]:
         """Run Python during the block, and then kill it with its children."""
-        command = [self._python, *map(str, arguments)]
+        command = [sys.executable, *map(str, arguments)]
         with subprocess.Popen(command, process_group=0, **self._options, **options) as process:
             try:
                 yield process

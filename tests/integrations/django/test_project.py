@@ -12,7 +12,7 @@ def test_the_settings_choose_the_store():
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("django", ["installed", "6"])
+@pytest.mark.parametrize("django", ["installed", "5.2"])
 def test_tasks_have_options_schedules_and_fakes(django, tmp_path):
     Project.ledger(str(tmp_path / "db"), django).run_tests("check_tasks.py", with_plugins=True)
 

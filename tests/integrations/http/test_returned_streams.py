@@ -62,7 +62,7 @@ with_each_hint = pytest.mark.parametrize(
         list[Row] | Iterator[Row],
         Iterator[Row] | AsyncIterator[Row],
         Iterator[Summary] | Iterator[Row],
-        Generator[Row, None, None] | Summary,
+        Generator[Row] | Summary,
         Response[Summary] | Iterator[Response[Row]],
         Annotated[Iterator[Row], "rows"] | Summary,
         Iterator[Annotated[Row, {"has": "no hash"}]],

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -206,10 +205,7 @@ async def test_an_input_that_cannot_be_kept_with_a_key_is_no_error_of_the_server
 ) -> None:
     body = b"[" * 600 + b"]" * 600
     status, response, _ = await browser.send("POST", "/echo", body, idempotency_key="k")
-    if sys.version_info < (3, 12):
-        assert (status, "idempotency key" in response["detail"]) == (422, True)
-    else:  # A comprehension takes no frame there, so this depth is within the recursion limit.
-        assert (status, str(response)) == (200, body.decode())
+    assert (status, str(response)) == (200, body.decode())
 
 
 async def test_a_number_that_json_lacks_is_null_in_a_kept_answer_too() -> None:

@@ -24,7 +24,7 @@ class Renamed(PeerDiscovery):
         super().__init__(cluster.home)
         self._cluster = cluster
 
-    async def watch(self) -> AsyncGenerator[Change, None]:
+    async def watch(self) -> AsyncGenerator[Change]:
         names = self._cluster.names
         first = True
         async with aclosing(super().watch()) as changes:  # type: ignore[type-var]

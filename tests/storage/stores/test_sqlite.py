@@ -35,8 +35,6 @@ parent, child = multiprocessing.Pipe()
 while any(worker.in_use.locked() for worker in _process.workers):
     time.sleep(0.001)
 if ctypes.PyDLL(None).fork() == 0:
-    if sys.version_info < (3, 13):  # newer ones abort, as the parent has not prepared the fork
-        ctypes.pythonapi.PyOS_AfterFork_Child()
     asyncio.run(store.commit([insert(b"b")]))
     child.send(None), child.recv()
     asyncio.run(store.commit([insert(b"c")]))

@@ -195,7 +195,7 @@ class _Sentinel(ServiceProcess):
         try:
             with Redis(port=self.port, password=OF_SENTINEL) as client:
                 return bool(client.ping())
-        except (RedisError, OSError):
+        except RedisError, OSError:
             return False
 
 

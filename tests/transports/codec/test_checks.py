@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import collections.abc
 import enum
-import sys
 import typing
 from collections.abc import Hashable, Mapping, Sequence
 from typing import Annotated, Any, Final, Literal, NewType, Optional, Protocol, TypedDict, TypeVar
@@ -85,7 +84,6 @@ def test_a_value_fits_its_hint_or_not(hint: Any, good: list[Any], bad: list[Any]
     assert not any(fits(hint, value) for value in bad)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="the type statement came with Python 3.12")
 def test_a_generic_alias_is_filled_in() -> None:
     names: dict[str, Any] = {}
     exec("type Pair[A, B] = tuple[B, A]\ntype Row = list[int]", names)

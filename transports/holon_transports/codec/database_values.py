@@ -5,8 +5,6 @@ says what to pass instead. No library is imported here: if the application has n
 value can be of its classes.
 """
 
-from __future__ import annotations
-
 import sys
 
 _AS_DICT = "pass dict(row) or tuple(row)"

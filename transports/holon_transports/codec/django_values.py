@@ -4,8 +4,6 @@ The *leaves* (`LEAVES`) are the types that msgpack packs without conversion: Non
 str and bytes.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import sys

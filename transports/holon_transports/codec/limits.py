@@ -3,8 +3,6 @@
 `new_packer` limits the size of the buffer with which a packer of msgpack starts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 from typing import Any
 

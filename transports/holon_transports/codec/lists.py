@@ -5,8 +5,6 @@ elements share one definition of each class, and `join` gives the same bytes as 
 for the whole list.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.util.huge_pages import copy_buffer

@@ -9,8 +9,6 @@ The *leaves* (`LEAVES`) are the types that msgpack packs without conversion: Non
 str and bytes.
 """
 
-from __future__ import annotations
-
 import keyword
 from collections.abc import Callable
 from functools import lru_cache

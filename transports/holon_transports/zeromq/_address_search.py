@@ -4,8 +4,6 @@ A *round* looks the name up, and tries its addresses in turn. Rounds are repeate
 pauses until there is a connection, and start again when that ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

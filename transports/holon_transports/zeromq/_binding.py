@@ -1,7 +1,5 @@
 """Binds a socket to an endpoint, and waits until a closed socket has released its port."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import time

@@ -5,8 +5,6 @@ anything else. And it ends a connection without giving a reason when the peer se
 is too large or malformed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 

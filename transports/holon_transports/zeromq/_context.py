@@ -1,7 +1,5 @@
 """The event loop, ZeroMQ context, limits and log that the parts of one transport share."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -16,8 +16,6 @@ number into an enumeration). So the first message of a wake-up is received witho
 mostly is one. The check after the last message is necessary.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import Context

@@ -9,8 +9,6 @@ is open. If both had the same identity, libzmq 4.3.5 would stop reading the olde
 abort the process with "Assertion failed: !_io_error" once that one is reset.
 """
 
-from __future__ import annotations
-
 import secrets
 
 _PREFIX = b"holon1"

@@ -11,8 +11,6 @@ connection (`zmq.SRCFD`), and libzmq treats a connection that is shut down at th
 as ended.
 """
 
-from __future__ import annotations
-
 import functools
 import math
 import socket
@@ -162,7 +160,7 @@ def _read(connection: socket.socket) -> Traffic:
     try:
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _OUT_OF_ORDER.size)
         state, quiet_ms, received_bytes = _TCP_INFO.unpack_from(info)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return _ENDED
     if len(info) == _OUT_OF_ORDER.size:
         (early_segments,) = _OUT_OF_ORDER.unpack(info)

@@ -4,8 +4,6 @@ Only Linux reports that. Its interface `sock_diag` finds one socket at a cost th
 with their number, unlike the tables in `/proc/net`, so the event loop can ask it. See sock_diag(7).
 """
 
-from __future__ import annotations
-
 import functools
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Receives libzmq's events about the connections of a socket, and explains failed handshakes."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The default loop of Windows has no `add_reader`. There a thread of Tornado watch
 as pyzmq advises. So an application keeps its own loop, and with that its subprocesses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import Context

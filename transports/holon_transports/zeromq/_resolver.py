@@ -8,8 +8,6 @@ Some name servers and firewalls drop queries for IPv6 addresses, and the system 
 IPv4 addresses for seconds. So a slow look-up also asks for those alone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -4,8 +4,6 @@ libzmq replaces any file at the path without a check, and does not remove its ow
 This module checks the path before binding, and removes the file afterwards.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
@@ -43,7 +41,7 @@ def _is_listening(path: Path) -> bool:
         probe.setblocking(False)
         try:
             probe.connect(os.fspath(path))
-        except (ConnectionRefusedError, FileNotFoundError):
+        except ConnectionRefusedError, FileNotFoundError:
             return False
         except OSError:
             return True  # its backlog is full, or access is denied: a process does listen

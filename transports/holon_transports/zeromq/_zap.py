@@ -4,8 +4,6 @@ libzmq attaches the reply to each frame of the connection. That is the peer's *c
 system's name, a space, and its key. A system may have two keys, of which only one is revoked.
 """
 
-from __future__ import annotations
-
 import zmq
 from zmq.utils import z85
 

@@ -3,8 +3,6 @@
 An accepted connection takes one file descriptor, and a dialled one takes four.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import sys

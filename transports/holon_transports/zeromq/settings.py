@@ -1,7 +1,5 @@
 """The settings of a ZeroMQ transport."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 
 from holon_actors.errors import ConfigError

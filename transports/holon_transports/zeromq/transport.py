@@ -7,8 +7,6 @@ and creates its own.
 libzmq dials only numeric addresses: `_resolver.py` looks host names up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random

@@ -9,8 +9,6 @@
 Each step is about one particular row. So a newer row, as from a new keeper, ends the matter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 

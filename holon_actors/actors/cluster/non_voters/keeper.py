@@ -7,8 +7,6 @@ Received rows wait for the next *round*, which merges them and sends the feeds. 
 one message to each member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

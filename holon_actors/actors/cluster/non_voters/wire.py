@@ -3,8 +3,6 @@
 Rows are packed into a *body* of bytes, so that a keeper packs a change once for all its feeds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import field
 from typing import Final

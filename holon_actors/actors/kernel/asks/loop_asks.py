@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import AskTimeout, NodeUnreachable
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, parse_timeout
@@ -19,7 +19,6 @@ from holon_actors.typed_values.setting_checks import Duration
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.ref import ActorRef
 
-T = TypeVar("T")
 
 # A game or a window may run the system's loop in short steps. Its own timer gets this much longer.
 _MARGIN_S = 1.0
@@ -43,7 +42,7 @@ def start_on_system_loop(
     return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(method(*args, **kwargs), loop))
 
 
-async def await_from_other_loop(
+async def await_from_other_loop[T](
     reply: asyncio.Future[T], ref: ActorRef[Any], message: Any, timeout: Duration | None
 ) -> T:
     """Await the reply to an ask of `ref`. Raises `AskTimeout` if the system's loop runs neither at

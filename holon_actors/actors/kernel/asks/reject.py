@@ -1,7 +1,5 @@
 """Rejecting an ask: its caller gets an error instead of a reply."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

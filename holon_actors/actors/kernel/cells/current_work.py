@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from asyncio import current_task
 from collections.abc import Awaitable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import Context
@@ -36,7 +37,6 @@ from holon_actors.actors.kernel.cells.state import (
 from holon_actors.actors.kernel.lifecycle.hooks import Abandoned
 from holon_actors.actors.kernel.mailbox import Envelope, Queue, opened
 from holon_actors.actors.kernel.running import owns_current_message, running_handler, task_origin
-from holon_actors.util.loops.asyncio_private import current_task_of
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.behaviours import Handler
@@ -257,7 +257,7 @@ class CurrentWork(InstanceHolder):
         error: BaseException | None = None
         # A marker, an own message or a traced message ends the task, and is left to `deliver`.
         special_item: Any = None
-        task = self._task = current_task_of(self.system._loop)
+        task = self._task = current_task(self.system._loop)
         handler: list[Any] = [cell]
         running_handler.set(handler)
         try:

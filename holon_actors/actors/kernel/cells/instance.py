@@ -109,7 +109,7 @@ class InstanceHolder(CellParts):
         actor: Actor = cls.__new__(cls)
         try:
             actor._cell = cell  # `__init__` may use `self.ref` or `self.spawn` already.
-        except (AttributeError, TypeError):  # With `slots=True`, a frozen class raises TypeError.
+        except AttributeError, TypeError:  # With `slots=True`, a frozen class raises TypeError.
             if not getattr(getattr(cls, "__dataclass_params__", None), "frozen", False):
                 raise
             raise TypeError(

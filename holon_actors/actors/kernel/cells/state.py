@@ -15,8 +15,6 @@ The phase is independent of the state. For example, a sibling's failure makes an
 while it is still RUNNING its last message. Only `Lifecycle` changes either.
 """
 
-from __future__ import annotations
-
 import enum
 
 
@@ -41,8 +39,7 @@ class Phase(enum.Enum):
     RETIRED = "retired"  # There is no instance, and the next one has not been started yet.
 
 
-# Python 3.11 takes as long to find a member in its class as to make a call. The code of a start
-# and a stop therefore uses these names.
+# A global name is quicker to find than a member of an Enum, so a start and a stop use these.
 RUNNING = State.RUNNING
 STARTING = State.STARTING
 STOPPING = State.STOPPING

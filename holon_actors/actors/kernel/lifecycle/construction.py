@@ -6,8 +6,6 @@ every function that blocks its thread on the event loop calls `release_loop` fir
 returns early, and a later error of the constructor goes to the supervisor.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextvars import ContextVar

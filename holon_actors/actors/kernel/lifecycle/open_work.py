@@ -3,8 +3,6 @@
 A *cell* is the kernel's object for one actor. A *call* is a run of a concurrent method.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from holon_actors.actors.kernel.cells.cell import Cell

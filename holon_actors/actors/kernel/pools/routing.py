@@ -6,8 +6,6 @@ must send equal keys to the same worker, in every process. Python's `hash` diffe
 processes, so `_key_text` turns a key into a canonical string, and that string is hashed.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
@@ -90,7 +88,7 @@ class _RoundRobin:
         return (chosen,)
 
 
-def _least_loaded(workers: Sequence[W], message: Any) -> Sequence[W]:
+def _least_loaded[W: "RoutedWorker"](workers: Sequence[W], message: Any) -> Sequence[W]:
     chosen = workers[0]
     least_load = math.inf
     for worker in workers:
@@ -116,7 +114,7 @@ class _ConsistentHash:
             self._ring.set_names([worker.name for worker in workers])
         try:
             return (workers[self._ring.index_of(self._key(message))],)
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001  # `tell` never raises.
             self._report(error, message)
@@ -206,7 +204,7 @@ def _number_text(number: Any) -> str:
         number = float(number)
     try:
         return str(Fraction(number))
-    except (ValueError, OverflowError):  # The number is NaN or infinite.
+    except ValueError, OverflowError:  # The number is NaN or infinite.
         return repr(float(number))
 
 

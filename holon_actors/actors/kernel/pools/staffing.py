@@ -65,7 +65,7 @@ class Removal:
         self._members = staffing.members
         self._cells = [cell for cell in pool.child_cells if cell not in self._members]
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         for cell in self._cells:
             # A later `resize` may make the worker a member again.
             while not cell.has_stopped and cell not in self._members:

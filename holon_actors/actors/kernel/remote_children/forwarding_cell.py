@@ -13,8 +13,6 @@ loop. This cell always has the flag ELSEWHERE, so the dispatcher leaves each tur
 signal of the kernel that waits in the mailbox behind the earlier messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager

@@ -17,8 +17,6 @@ message that it sends a *number*, counted from 1, and the reports name messages 
 or None.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

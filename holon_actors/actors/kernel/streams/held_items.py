@@ -1,7 +1,5 @@
 """Holds the items of a stored actor's stream until the state that they have seen is stored."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

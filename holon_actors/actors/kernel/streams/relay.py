@@ -4,8 +4,6 @@ The reply to an ask travels through the child's home, and so must the items of a
 may be unable to reach the caller, which need not even listen.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """What the voters have told a host or a caller: which hosts exist, and whose lease is revoked."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 

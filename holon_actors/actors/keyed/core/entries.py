@@ -4,8 +4,6 @@ A host has an entry for each of its *registrations*. It registers when it starts
 has been removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple

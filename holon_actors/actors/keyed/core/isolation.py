@@ -9,8 +9,6 @@ That doubt ends if all other voters have sent it a *farewell*, the notice of the
 then still took it for a voter, so it would be the whole cluster if their successors had not joined.
 """
 
-from __future__ import annotations
-
 import math
 
 from holon_actors.actors.keyed.core.environment import Members, NodeId, Times

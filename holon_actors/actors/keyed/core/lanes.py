@@ -9,13 +9,7 @@ order, to whichever hosts have their shards now.
 So each message is either taken or returned, and the returned ones are the newest of their keys.
 """
 
-from __future__ import annotations
-
-from typing import Generic, TypeVar
-
 from holon_actors.actors.remote.errors import RemoteProtocolError
-
-M = TypeVar("M")
 
 # A host may end the session of a client that has stood still for so many heartbeats.
 _STALL_BEATS = 1.5
@@ -44,7 +38,7 @@ class LaneReceiver:
         return False
 
 
-class LaneSender(Generic[M]):
+class LaneSender[M]:
     """A client's end of a lane. It keeps each message, by its number, until it knows its fate.
 
     Invariant: while a message is kept here, no later one of its shard goes to another lane.

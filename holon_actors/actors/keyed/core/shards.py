@@ -4,8 +4,6 @@ A *mask* is a set of shards, as the bits of an integer. All nodes must compute t
 no release may change a function or a constant of this module.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import zlib

@@ -4,8 +4,6 @@ Each host announces the id of its store in its statuses. Of two hosts that claim
 the other's claim before it accepts its first shard. So the comparison needs no further round trip.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from holon_actors.actors.keyed.core.environment import NodeId

@@ -4,8 +4,6 @@ Each read of the store that shows the host's entry without a mark grants it anew
 *lapses* whenever a read is late, which only suspends the actors that want to run meanwhile.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 

@@ -4,8 +4,6 @@ Only the wait between a mark and the removal is needed for safety: see `roster`.
 a takeover quick, and spares a live host its removal.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from typing import Literal, NamedTuple, TypeAlias

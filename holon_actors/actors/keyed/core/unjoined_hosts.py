@@ -5,8 +5,6 @@ hosts another name. It does not know their incarnations. So a *placeholder* stan
 among its peers, until the host's first status.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from holon_actors.actors.keyed.core.environment import Contact, NodeId

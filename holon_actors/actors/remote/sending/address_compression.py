@@ -7,14 +7,9 @@ safe because a session keeps the order: the receiver learns a number's new meani
 A *session* is one unbroken exchange of packets between two nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
-from typing import Generic, TypeVar
 
 from holon_actors.actors.remote.errors import RemoteProtocolError
-
-T = TypeVar("T")
 
 
 class CompressionTable:
@@ -40,7 +35,7 @@ class CompressionTable:
         return number
 
 
-class DecompressionTable(Generic[T]):
+class DecompressionTable[T]:
     """The meanings of the numbers that the peer has assigned."""
 
     __slots__ = ("_capacity", "meanings")

@@ -6,8 +6,6 @@ resumed at once, as `Dispatcher.run_now` does with handlers: from the callback t
 packet, in the task's own context, and never inside another task.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import Context

@@ -15,8 +15,6 @@ capacity.
 Senders are opaque objects, compared by identity.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Lets the senders of Holon's own protocols take turns on a full link, see `flow_control`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

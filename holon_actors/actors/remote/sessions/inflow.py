@@ -5,8 +5,6 @@ the peer is alive. But a few bytes arrive even from a peer whose event loop is b
 transport exchanges pings of its own.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

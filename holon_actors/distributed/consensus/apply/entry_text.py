@@ -1,7 +1,5 @@
 """Describes entries of the log as text, for the command line to show."""
 
-from __future__ import annotations
-
 from holon_transports.errors import CodecError
 
 from holon_actors.distributed.consensus.apply.entry_codec import CommandKind, read_entry

@@ -7,8 +7,6 @@ leadership, as its own stamps are applied with a delay. Time that no member has 
 lease may last longer, but never shorter.
 """
 
-from __future__ import annotations
-
 
 class GroupClock:
     """Seconds since the group was founded. `local` is always the time on this member's clock."""

@@ -11,8 +11,6 @@ commands of that client are rejected.
 "Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome

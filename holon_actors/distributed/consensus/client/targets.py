@@ -3,8 +3,6 @@
 That is the leader, as long as it is known and replies; otherwise the members in turn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -19,8 +19,6 @@ have promised not to elect another leader for a while (see `_reads.py`).
 "Paper" and "thesis" refer to sections of Ongaro's works on Raft, which `raft.py` cites.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holon_actors.distributed.consensus.core import quorum

@@ -8,8 +8,6 @@ The *shell* is the code around this pure core that has the clock, the disk and t
 is the core's unit of time.
 """
 
-from __future__ import annotations
-
 from holon_actors.distributed.consensus.core._outbox import Outbox
 from holon_actors.distributed.consensus.core.effects import RequestRejected
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP

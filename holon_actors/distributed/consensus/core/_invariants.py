@@ -2,8 +2,6 @@
 through the whole log. Cheap checks are assertions where the code could break an invariant.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from holon_actors.distributed.consensus.core import changes

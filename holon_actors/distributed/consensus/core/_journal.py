@@ -10,8 +10,6 @@ A *record* is the changes of one step of the core, which are stored on disk toge
 the core writes them, and reports back with `on_stored`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from holon_actors.distributed.consensus.core._log import Log

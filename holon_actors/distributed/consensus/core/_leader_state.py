@@ -9,8 +9,6 @@ known to equal the leader's. A *round* is one heartbeat to every other member. A
 leader serve reads without a new round.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

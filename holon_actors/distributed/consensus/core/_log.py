@@ -13,8 +13,6 @@ The *shell* is the code around this pure core that has the clock, the disk and t
 *configuration* lists the members of the group.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from operator import attrgetter

@@ -20,8 +20,6 @@ index* is the index up to which its log is known to equal the leader's. A *round
 ends when a new voter has all entries that existed at its start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holon_actors.distributed.consensus.core import changes, quorum

@@ -4,8 +4,6 @@ The usual causes are a lost or exchanged disk, a name that was given twice, or a
 A sender outside of the configuration is not rejected for that: a newer configuration may have it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -9,8 +9,6 @@ The *shell* is the code around this pure core that has the clock, the disk and t
 *record* is the changes of one step that have to be stored.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field

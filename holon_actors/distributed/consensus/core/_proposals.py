@@ -8,8 +8,6 @@ A *proposal* is a request number with the bytes of a command. It is *placed* onc
 appended it to its log, which does not mean that it is committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

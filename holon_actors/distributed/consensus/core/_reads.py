@@ -25,8 +25,6 @@ is the code around this pure core that has the clock, the disk and the network.
 "Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
-from __future__ import annotations
-
 from holon_actors.distributed.consensus.core import quorum
 from holon_actors.distributed.consensus.core._leader_state import LeaderState, PendingRead, Round
 from holon_actors.distributed.consensus.core._replication import Replication

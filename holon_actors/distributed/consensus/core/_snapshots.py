@@ -24,8 +24,6 @@ unit of time. The *shell* is the code around this pure core that has the clock, 
 network.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.distributed.consensus.core._progress import SNAPSHOT, Progress

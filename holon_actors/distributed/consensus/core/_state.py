@@ -10,8 +10,6 @@ what the step sends.
 "Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 
 from holon_actors.distributed.consensus.core._forwarded import Forwarded

@@ -10,8 +10,6 @@ change are `prepare`, `enter` and, if the result is joint, `leave`.
 "Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import replace

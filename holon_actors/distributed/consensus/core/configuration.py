@@ -8,8 +8,6 @@ A *voter* counts in elections and commits, and a *learner* only receives the log
 voters from before a change that is in progress.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import lru_cache
 

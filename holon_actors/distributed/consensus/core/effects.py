@@ -9,8 +9,6 @@ A *step* is the handling of one event by the core. The *shell* is the code aroun
 that has the clock, the disk and the network.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 from holon_actors.distributed.consensus.core._value import value

@@ -5,8 +5,6 @@ and the `term` of the leader that appended it. A snapshot replaces the entries u
 state that results from them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple

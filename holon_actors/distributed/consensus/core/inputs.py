@@ -9,8 +9,6 @@ The *shell* is the code around this pure core that has the clock, the disk and t
 changes of one step of the core, which are stored on disk together.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from holon_actors.distributed.consensus.core._value import value

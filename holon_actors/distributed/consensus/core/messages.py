@@ -7,8 +7,6 @@ index* is the index up to which its log is known to equal the leader's. A *read 
 that has to be applied before a read is served.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from holon_actors.distributed.consensus.core._value import value

@@ -4,8 +4,6 @@ A *quorum* is a majority of the voters. In a joint configuration it is a majorit
 and a majority of the new ones (Ongaro's thesis, section 4.3).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from enum import Enum
 from typing import Final
@@ -21,7 +19,7 @@ class Tally(Enum):
     OPEN = "open"
 
 
-# Used for every vote, and looking up a member of an Enum is slow (Python 3.11).
+# Used for every vote, and a global name is quicker to find than a member of an Enum.
 WON: Final = Tally.WON
 LOST: Final = Tally.LOST
 OPEN: Final = Tally.OPEN

@@ -17,8 +17,6 @@ The *shell* is the code around this pure core that has the clock, the disk and t
 unit of time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final

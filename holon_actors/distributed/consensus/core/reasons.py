@@ -1,7 +1,5 @@
 """The reasons of `RequestRejected` and `RejectedMessage`. Each calls for another next step."""
 
-from __future__ import annotations
-
 from typing import Final
 
 NO_LEADER: Final = "no-leader"  # ask again when there is a leader

@@ -1,7 +1,5 @@
 """The roles of a member and the legal changes between them."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 
@@ -15,7 +13,7 @@ class Role(Enum):
     LEADER = "leader"
 
 
-# Used for every message, and looking up a member of an Enum is slow (Python 3.11).
+# Used for every message, and a global name is quicker to find than a member of an Enum.
 FOLLOWER: Final = Role.FOLLOWER
 PRE_CANDIDATE: Final = Role.PRE_CANDIDATE
 CANDIDATE: Final = Role.CANDIDATE

@@ -1,7 +1,5 @@
 """The settings of the core. Times are in ticks; `RaftSettings.tick_s` is the length of a tick."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError

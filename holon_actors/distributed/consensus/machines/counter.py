@@ -1,7 +1,5 @@
 """A replicated number, as the smallest useful state machine."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_actors.actors import message

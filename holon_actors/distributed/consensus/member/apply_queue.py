@@ -7,8 +7,6 @@ A *slice* is a limited number of commands, which are applied without a pause. A 
 of a client that waits at this member.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

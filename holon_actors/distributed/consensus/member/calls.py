@@ -4,8 +4,6 @@ A call holds the deferred reply to a client's request until the outcome is known
 keeps the calls meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 

@@ -5,8 +5,6 @@ there is no next request, and they would have to wait for a heartbeat. The timer
 followers that did not have the entry yet when it was committed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

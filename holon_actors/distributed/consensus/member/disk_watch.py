@@ -5,8 +5,6 @@ such a disk steps down (`core/raft.py`). The calls that wait at this member for 
 applied are rejected, so that their clients go on with the other members.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 

@@ -19,8 +19,6 @@ code calls it `folder_id`. `log.established` has the known ids of the other memb
 id there is *in doubt*: that member may have been replaced since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import partial

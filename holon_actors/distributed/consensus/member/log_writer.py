@@ -7,8 +7,6 @@ A *record* is the changes of one step of the Raft algorithm, which are stored on
 *sync* makes all records written so far survive a crash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -8,8 +8,6 @@ leader that lacks committed entries. A single heartbeat is no proof, as it may b
 counts as certain once such heartbeats have kept coming for an election timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from holon_actors.distributed.consensus.core.effects import RejectedMessage

@@ -14,8 +14,6 @@ The *core* is the pure Raft algorithm (`core/`). One *step* of it handles one ev
 *ticks*, which this actor sends. A *call* is a request of a client that waits for its reply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from functools import partial
@@ -247,7 +245,7 @@ class RaftMember(Actor):
         """Fail the message during which the member has stopped, if it was an ask."""
         try:
             self.defer_reply().fail(self._member_state.stopped_error())
-        except (AlreadyReplied, NotInHandler):
+        except AlreadyReplied, NotInHandler:
             # The message was a signal, or its reply is deferred and fails with the other calls.
             pass
 

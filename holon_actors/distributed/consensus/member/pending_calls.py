@@ -5,16 +5,11 @@ entry is committed at the index: the call has succeeded if the entry has the sam
 never succeed if the terms differ. A read waits until an index is applied. Pure bookkeeping.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from heapq import heappop, heappush
-from typing import Generic, TypeVar
-
-C = TypeVar("C")
 
 
-class PendingCalls(Generic[C]):
+class PendingCalls[C]:
     """Calls of type `C` by request number, by position in the log, or by index to be applied.
 
     Invariant: a call is in exactly one of the three.

@@ -9,8 +9,6 @@ string by which the state machine names what a read waits for, such as a key. A 
 once a changed topic starts with its own.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

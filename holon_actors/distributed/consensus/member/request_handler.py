@@ -9,8 +9,6 @@ on the leader's recent heartbeats instead of sending new ones. The *group's time
 all members share through the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -10,8 +10,6 @@ snapshot file, which is sent to another member as one message. A *slice* is the 
 between two pauses for other tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -13,8 +13,6 @@ after a confirmed heartbeat in which no other leader can be elected, so that the
 reads alone.
 """
 
-from __future__ import annotations
-
 # A timer that fires on time may be early by the clock, by up to this share of a tick.
 _ROUNDING = 0.01
 

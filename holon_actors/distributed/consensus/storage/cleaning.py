@@ -11,8 +11,6 @@ is truncated, or compacted into a snapshot. A *piece* is a range of entries that
 bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from holon_actors.distributed.consensus.core.entries import Entry

@@ -1,7 +1,5 @@
 """Errors of a member's log and snapshots, named for what the caller does next."""
 
-from __future__ import annotations
-
 import errno
 from typing import Any
 

@@ -8,8 +8,6 @@ A *record* is the changes of one step of the core, the pure Raft algorithm. A *h
 a process that members of several groups share. A `folder_id` is a directory id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial

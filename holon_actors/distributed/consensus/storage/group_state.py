@@ -8,8 +8,6 @@ A *segment* is one file of the log, and a *record* is one write to it. An entry 
 is truncated, or compacted into a snapshot.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta

@@ -11,8 +11,6 @@ A *segment* is one file of the log, and a *record* is one write to it. The *open
 record of a segment. A *sync* makes the records written so far survive a crash.
 """
 
-from __future__ import annotations
-
 import errno
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

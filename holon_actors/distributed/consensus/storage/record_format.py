@@ -24,8 +24,6 @@ A *segment* is one file of the log. A write is *torn* if a crash has let only a 
 disk.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from enum import IntEnum

@@ -8,8 +8,6 @@ A *segment* is one file of the log, and a *record* is one write to it. The *core
 algorithm. A `Standing` is one group's state without its entries.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -8,8 +8,6 @@ has let only a part of it reach the disk. Each record has a `number`, and its `s
 of the last record that was durable when it was written.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass

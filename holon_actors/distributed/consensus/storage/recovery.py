@@ -12,8 +12,6 @@ A *segment* is one file of the log, and a *record* is one write to it. A write i
 has let only a part of it reach the disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from typing import NamedTuple

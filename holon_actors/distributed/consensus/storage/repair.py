@@ -6,8 +6,6 @@ them, makes them durable, and deletes the files that the log no longer needs.
 A *segment* is one file of the log, and a *record* is one write to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from holon_actors.distributed.consensus.storage.journal import Segment

@@ -8,8 +8,6 @@ A *segment* is one file of the log, and a *record* is one write to it. An entry 
 is truncated, or compacted into a snapshot. A *blob* is consecutive entries, packed as bytes.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from operator import itemgetter

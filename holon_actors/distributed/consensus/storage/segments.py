@@ -4,8 +4,6 @@
 and to find where the log starts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Settings of a store."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError

@@ -5,8 +5,6 @@ Snapshots can be large, so both happen in *pieces* of a megabyte, outside of the
 through the file in order.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -5,8 +5,6 @@ after that may a record refer to the file. The final name contains the whole met
 another snapshot of the same index cannot replace one that a record still refers to.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterable

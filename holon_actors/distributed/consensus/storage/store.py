@@ -17,8 +17,6 @@ Space is preallocated 1 MiB at a time. While less than half of the log is live, 
 live records are copied forward, so that the segment can be deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

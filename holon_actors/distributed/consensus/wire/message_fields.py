@@ -1,7 +1,7 @@
 """The fields of the messages between members: how a value is packed, and how it is checked when it
 arrives. Readers raise ValueError or TypeError for anything that no member would send.
 
-A field's reader and writer are chosen by the text of its type annotation in `core/messages.py`. All
+A field's reader and writer are chosen by its type annotation in `core/messages.py`. All
 of them take `blobs`, the cache of packed entries, so that they have one signature.
 """
 
@@ -34,17 +34,17 @@ def is_required(field: dataclasses.Field[Any]) -> bool:
 
 def is_large(field: dataclasses.Field[Any]) -> bool:
     """Return whether a field is sent beside the others, which saves copying it."""
-    return str(field.type) == "bytes | memoryview"
+    return field.type == bytes | memoryview
 
 
 def reader_of(field: dataclasses.Field[Any]) -> FieldCodec:
     """Return the function that checks and reads a field."""
-    return _name if field.name in ("sender", "to") else _READERS[str(field.type)]
+    return _name if field.name in ("sender", "to") else _READERS[field.type]
 
 
 def writer_of(field: dataclasses.Field[Any]) -> FieldCodec | None:
     """Return the function that packs a field, or None if the field is sent as it is."""
-    return _WRITERS.get(str(field.type))
+    return _WRITERS.get(field.type)
 
 
 def _int(value: Any, blobs: Blobs) -> int:
@@ -152,23 +152,23 @@ def _tuples(*kinds: FieldCodec) -> Callable[[Any, Blobs], tuple[Any, ...]]:
     return read
 
 
-_READERS: dict[str, FieldCodec] = {
-    "int": _int,
-    "bool": _bool,
-    "str": _text,
-    "int | None": _index_or_none,
-    "bytes": _data,
-    "bytes | memoryview": _chunk,
-    "SnapshotMeta": _meta,
-    "tuple[Entry, ...]": _entries,
-    "tuple[tuple[int, bytes], ...]": _tuples(_int, _data),
-    "tuple[tuple[int, int, int], ...]": _tuples(_int, _int, _int),
-    "tuple[tuple[int, str], ...]": _tuples(_int, _text),
+_READERS: dict[object, FieldCodec] = {
+    int: _int,
+    bool: _bool,
+    str: _text,
+    int | None: _index_or_none,
+    bytes: _data,
+    bytes | memoryview: _chunk,
+    SnapshotMeta: _meta,
+    tuple[Entry, ...]: _entries,
+    tuple[tuple[int, bytes], ...]: _tuples(_int, _data),
+    tuple[tuple[int, int, int], ...]: _tuples(_int, _int, _int),
+    tuple[tuple[int, str], ...]: _tuples(_int, _text),
 }
-_WRITERS: dict[str, FieldCodec] = {
-    "SnapshotMeta": _write_meta,
-    "tuple[Entry, ...]": _write_entries,
-    "tuple[tuple[int, bytes], ...]": _write_tuples,
-    "tuple[tuple[int, int, int], ...]": _write_tuples,
-    "tuple[tuple[int, str], ...]": _write_tuples,
+_WRITERS: dict[object, FieldCodec] = {
+    SnapshotMeta: _write_meta,
+    tuple[Entry, ...]: _write_entries,
+    tuple[tuple[int, bytes], ...]: _write_tuples,
+    tuple[tuple[int, int, int], ...]: _write_tuples,
+    tuple[tuple[int, str], ...]: _write_tuples,
 }

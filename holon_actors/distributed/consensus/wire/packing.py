@@ -5,8 +5,6 @@ the term, the kind and the list of their data. Most blobs are one run, so an ent
 pack and to read. Blobs also come from other nodes, so reading checks all of a blob.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from functools import partial

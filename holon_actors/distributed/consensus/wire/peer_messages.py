@@ -15,8 +15,6 @@ The *core* is the pure Raft algorithm. A *blob* is consecutive entries, packed a
 directory id and the log id in a *handshake*, see `member/handshake.py`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Sequence
 from operator import attrgetter

@@ -11,8 +11,6 @@ class that it does not know with a `CodecError`, before anything has happened, s
 use an older request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 

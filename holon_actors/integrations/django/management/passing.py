@@ -1,7 +1,5 @@
 """Passes the arguments of a command of `manage.py` on to `holon`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from argparse import Namespace

@@ -88,7 +88,7 @@ async def until_it_responds(name: str, url: str) -> None:
         async def responds() -> bool:
             try:
                 await ref.ask(Describe(), timeout=60.0)
-            except (ActorNotFound, ActorStopped, NodeUnreachable):
+            except ActorNotFound, ActorStopped, NodeUnreachable:
                 return False
             return True
 

@@ -56,7 +56,7 @@ class Upgrade:
             while True:
                 try:
                     status: RaftStatus = await ref.ask(Describe(), timeout=LIMIT_S)
-                except (ActorNotFound, ActorStopped, NodeUnreachable):
+                except ActorNotFound, ActorStopped, NodeUnreachable:
                     await asyncio.sleep(0.05)
                 else:
                     return status

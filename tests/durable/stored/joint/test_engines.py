@@ -80,9 +80,8 @@ def test_a_job_records_its_transaction_and_its_refusal_whatever_crashes():
     def scenario(engine):
         job = engine.submit(pay_twice, 60, id="payment")
         engine.advance("30m")
-        engine.ref(Wallet, "bob").send(
-            Wallet.add(1_000), id="gift"
-        )  # A replay would now be accepted.
+        # After this, a replay of the second transaction would be accepted.
+        engine.ref(Wallet, "bob").send(Wallet.add(1_000), id="gift")
         engine.advance("1h")
         assert job.result() == [[40, 160], "refused"]
 

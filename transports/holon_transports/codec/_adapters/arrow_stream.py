@@ -6,8 +6,6 @@ module reads the stream's metadata itself, and rejects both. The metadata is in 
 numbers of the fields are those of `Message.fbs` and `Schema.fbs` in Arrow's format.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from typing import NamedTuple

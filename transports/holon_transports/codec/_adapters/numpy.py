@@ -6,8 +6,6 @@ as a list of fields, and another builds the value from these fields. `_packing.a
 handles the arrays of numbers, times and fixed-width strings.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Any, NamedTuple
 

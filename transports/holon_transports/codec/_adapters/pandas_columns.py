@@ -5,8 +5,6 @@ strings, and changes object columns. Here each column has a *layout*, simple val
 how to make its dtype again. No name from a peer is passed to pandas' own lookup of dtypes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 

@@ -5,8 +5,6 @@ all values of a column must have one class, apart from missing values. A *layout
 class that is, which missing value each null was, and for sequences the layout of their items.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import math
 from collections.abc import Callable

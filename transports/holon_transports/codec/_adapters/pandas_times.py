@@ -3,8 +3,6 @@
 To *lower* a value is to convert it to types that msgpack can pack, and to *lift* it is the reverse.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from typing import Any
 

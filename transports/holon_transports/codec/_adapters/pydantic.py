@@ -4,8 +4,6 @@ An *adapter* tells the codec how to send a class that is not the user's: one fun
 as a list of fields, and another builds the value from these fields.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -3,8 +3,6 @@
 Each has a function that reads the fields of a value, and one that builds the value from them.
 """
 
-from __future__ import annotations
-
 import array
 import datetime as dt
 import ipaddress

@@ -4,8 +4,6 @@ The elements of a tensor are sent as a numpy array of bytes, because numpy lacks
 dtypes, such as bfloat16. The graph, the gradient and the attributes of a tensor are left out.
 """
 
-from __future__ import annotations
-
 import math
 from importlib import import_module
 from typing import Any

@@ -5,8 +5,6 @@ validator with `mode="after"` may fill a field in. So these two parts of the mod
 for a stored value that lacks a field. Its stored fields are not validated, and keep their values.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from copy import copy
 from functools import lru_cache

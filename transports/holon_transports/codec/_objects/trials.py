@@ -13,8 +13,6 @@ contents, so an object is tried again only when it has changed.
 An attribute is *data* if it consists only of built-in types, dates, decimals and UUIDs.
 """
 
-from __future__ import annotations
-
 import enum
 import inspect
 import pickle

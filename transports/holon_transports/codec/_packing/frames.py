@@ -7,8 +7,6 @@ skipped through without creating objects, to check that the announced elements e
 A *frame* is a piece of received bytes that holds one or more packed objects.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgpack import OutOfData, Unpacker

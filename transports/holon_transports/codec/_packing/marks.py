@@ -9,8 +9,6 @@ For example, `(1, 2)` is packed as `[PACKED[Code.TUPLE], 1, 2]`. An *item* is on
 the id of its class.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Any
 

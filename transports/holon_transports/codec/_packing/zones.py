@@ -6,8 +6,6 @@ that it does not find among the system's files, part by part.
 `lower_zone` converts a zone to simple values for msgpack, and `lift_zone` is the reverse.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 import zoneinfo
@@ -76,5 +74,5 @@ def _packaged() -> frozenset[str]:
 
     try:
         return frozenset((resources.files("tzdata") / "zones").read_text("ascii").split())
-    except (ModuleNotFoundError, OSError):
+    except ModuleNotFoundError, OSError:
         return frozenset()

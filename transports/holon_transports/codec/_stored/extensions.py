@@ -5,8 +5,6 @@ An *extension* replaces each value of a class by one other value, which the code
 A *shape* says how to read and rebuild the values of a class (see `classes.shapes`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -8,8 +8,6 @@ An *old* value is one that release 0.14.0 or an earlier one wrote. Those release
 allowed class with the same short name, and their values are still read so. That is frozen.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator
 from functools import lru_cache

@@ -18,8 +18,6 @@ class may have changed years ago.
 A *cell* is the value of a field as msgpack has unpacked it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cached_property
 from hashlib import blake2b

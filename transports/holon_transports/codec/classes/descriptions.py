@@ -4,8 +4,6 @@ Each Raft entry and each value of a cluster's job is a session, which defines it
 `definitions` reads what this module writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Any

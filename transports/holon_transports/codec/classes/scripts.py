@@ -4,16 +4,12 @@ A file that is run as a script is the module `__main__`, while a worker loads it
 depends on its place. So a class is matched by its qualified name and the end of its file's path.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import PurePath
-from typing import Any, TypeVar
-
-C = TypeVar("C", bound=type)
+from typing import Any
 
 _MAIN = "__main__"
 _SCRIPT = re.compile(r"__main__(?:\((?P<path>.*)\))?")
@@ -48,7 +44,7 @@ def is_script_name(name: str) -> bool:
     return name.startswith(f"{_MAIN}(")
 
 
-def closest(name: str, classes: Iterable[C]) -> C | None:
+def closest[C: type](name: str, classes: Iterable[C]) -> C | None:
     """Return the class that another process means by a name. Returns None if there is none, or if
     classes of several files match equally well.
     """
@@ -62,7 +58,7 @@ def closest(name: str, classes: Iterable[C]) -> C | None:
     return best[-1] if best else None
 
 
-def in_same_file(name: str, classes: Iterable[C]) -> C | None:
+def in_same_file[C: type](name: str, classes: Iterable[C]) -> C | None:
     """Like `closest`, for a class of a script in either process.
 
     Its file must have the same name in both, unless neither has a file.
@@ -91,7 +87,7 @@ def same_named(name: str, classes: Iterable[type]) -> list[type]:
     return _best_of_one_file(scores)
 
 
-def _best_of_one_file(scores: dict[C, Any]) -> list[C]:
+def _best_of_one_file[C: type](scores: dict[C, Any]) -> list[C]:
     """Return the classes with the highest score, or none if they are from several files."""
     highest = max(scores.values(), default=None)
     best = [cls for cls, score in scores.items() if score == highest]

@@ -5,8 +5,6 @@ checked before anything is applied. The functions here raise `InvalidCommand` or
 and change nothing.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from holon_transports.codec import dumps, has_classes, loads

@@ -5,8 +5,6 @@ stands for a missing key. `lease` 0 means no lease; a key with a lease is delete
 ends.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """Errors of the key-value store, named for what the caller does next."""
 
-from __future__ import annotations
-
 from holon_actors import errors
 from holon_actors.distributed.consensus.machines.errors import InvalidCommand
 from holon_actors.errors import HolonError

@@ -5,8 +5,6 @@ the lease while the block runs. If renewals fail, the holder counts the lease as
 before the group could end it, and so stops before another process gets the lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable
@@ -271,6 +269,6 @@ class HeldLock:
         try:
             ticket = GetTicket(self._name, int(self._lease), wait=True)
             token: int | None = await self._store.read(ticket)
-        except (NoLeader, NotYet):
+        except NoLeader, NotYet:
             return 0  # the position in line remains, even while there is no leader
         return token

@@ -8,8 +8,6 @@ A *revision* numbers a change of the store, and keys that change together share 
 the changes after some revision, for the keys with some prefix.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass, field

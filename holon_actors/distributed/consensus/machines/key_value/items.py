@@ -4,8 +4,6 @@ Values are stored as encoded bytes: readers cannot modify them in place, compari
 knowledge of classes, and a snapshot copies no values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import takewhile
 from typing import Any, NamedTuple

@@ -7,8 +7,6 @@ A *lease* is a timer that a client has to renew within its *ttl* (time to live).
 store deletes the keys and releases the locks that belong to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush

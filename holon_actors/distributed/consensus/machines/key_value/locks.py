@@ -7,8 +7,6 @@ A lock is held by a *lease*, a timer that its client keeps renewing, which is kn
 number. The *line* of a lock is the leases that wait for it, in order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ A query is a message for `KeyValueStore.read`, and `reading.py` answers it. The 
 store counts the changes of keys, and so names a moment in its history.
 """
 
-from __future__ import annotations
-
 from typing import Any, TypeAlias
 
 from holon_actors.actors import message

@@ -4,8 +4,6 @@ Each class of query has one function here. A query with `wait` raises `NotYet` w
 nothing to report, and the member then repeats it after the state has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any

@@ -5,11 +5,9 @@ for: a key, or the locks of a lease. The state collects the topics that change, 
 repeats only the reads concerned (see `StateMachine.wait_topic`).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_actors.distributed.consensus.errors import NewerFormat
 from holon_actors.distributed.consensus.machines.errors import StateMismatch
@@ -33,8 +31,6 @@ _TOPICS_MAX = 20_000  # with more changes at once, all waiting reads are repeate
 # is not above the numbers in use, this many numbers are skipped instead.
 _SKIPPED = 10**9
 KEY_TOPIC = "key "  # followed by the key
-
-T = TypeVar("T")
 
 
 def lease_topic(lease: int) -> str:
@@ -177,7 +173,7 @@ def _value_size(pair: tuple[str, StoredValue]) -> int:
     return len(stored.value)
 
 
-def _split_into_parts(values: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+def _split_into_parts[T](values: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
     """Split items into parts that can be packed in a short time."""
     part: list[T] = []
     size = 0

@@ -4,8 +4,6 @@ This is a thin shell: each method sends one command or one linearizable read, an
 read. Held leases and locks are in `held_lease.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """`manage.py holon`, which runs any command of `holon` with the project's store."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`manage.py holon_worker`, which runs `holon worker` on the project's tasks and flows."""
 
-from __future__ import annotations
-
 import json
 from argparse import SUPPRESS, ArgumentParser
 from typing import Any

@@ -159,7 +159,7 @@ async def insisting(verb):
     while True:
         try:
             return await verb()
-        except (NoLeader, OutcomeUnknown):
+        except NoLeader, OutcomeUnknown:
             continue
 
 
