@@ -38,6 +38,7 @@ class HostedPostgres(PostgresServer):
     def __init__(self, folder, network):
         address = network.address(DATABASE)
         super().__init__(folder, f"listen_addresses={address}", f"unix_socket_directories={folder}")
+        self.make_files()
         with (folder / "data/pg_hba.conf").open("a") as rules:
             rules.write("host all all samenet scram-sha-256\n")
         self.url = f"postgresql://{USER}:{PASSWORD}@/postgres?host={folder}&port={self.port}"

@@ -76,8 +76,8 @@ class PostgresServer(_Server):
         self._numbers = itertools.count(1)
         self._frozen: list[psutil.Process] = []
 
-    def start(self) -> None:
-        """Make the server's files if it has none, start it, and wait until it answers."""
+    def make_files(self) -> None:
+        """Make the server's files if it has none."""
         data = self.folder / "data"
         if not data.exists():
             initdb = [self.programs / "initdb", "-D", data, "-U", USER, "-A", "scram-sha-256", "-N"]
@@ -85,6 +85,10 @@ class PostgresServer(_Server):
             made = subprocess.run(initdb, capture_output=True, text=True, **self.spawn_options)
             if made.returncode:
                 raise RuntimeError(f"initdb failed:\n{made.stderr}")
+
+    def start(self) -> None:
+        """Start the server, and wait until it answers."""
+        self.make_files()
         super().start()
 
     def sql(self, statement: str, url: str | None = None) -> list[Any]:
