@@ -121,6 +121,10 @@ RARE_BUGS = {
         (Transactions, "begin_step", let_steps_pass),
         races.a_concurrent_method_changes_a_key_that_was_read,
     ),
+    "the keys are held in the order of the asks": (
+        (call, "plan_parts", keep_the_order_of_the_asks),
+        races.two_callers_name_the_keys_in_opposite_orders,
+    ),
 }
 OPTIONS = {"steps_max": 10**7, "check_determinism": False}
 
@@ -139,9 +143,3 @@ def test_the_property_finds(bug, monkeypatch):
     *patch, faults = BUGS[bug]
     monkeypatch.setattr(*patch)
     assert_found(partial(scenario, faults=faults), AssertionError, **OPTIONS)
-
-
-@pytest.mark.full
-def test_the_property_finds_keys_that_wait_for_each_other(monkeypatch):
-    monkeypatch.setattr(call, "plan_parts", keep_the_order_of_the_asks)
-    assert_found(partial(scenario, faults=[]), AssertionError, "for no fault", **OPTIONS)

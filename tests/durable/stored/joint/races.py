@@ -147,6 +147,14 @@ async def an_actor_is_killed_in_doubt(sim):
     await adding
 
 
+async def two_callers_name_the_keys_in_opposite_orders(sim):
+    a, b = await start_keys(sim, A, B)
+    await transact((b, A.add(0)), (a, A.add(0)), timeout=30)
+    # These timeouts end before the wait for a busy key does, which would hide a deadlock.
+    await asyncio.gather(begin_adding(a, b, timeout_s=1), begin_adding(b, a, timeout_s=1))
+    assert await read(a, b) == [3, 3]
+
+
 RACES = (
     a_commit_comes_after_the_fence,
     a_commit_comes_after_a_takeover,
@@ -154,4 +162,5 @@ RACES = (
     a_concurrent_method_changes_a_key_that_was_read,
     a_key_that_is_read_loses_its_last_change,
     an_actor_is_killed_in_doubt,
+    two_callers_name_the_keys_in_opposite_orders,
 )

@@ -88,4 +88,5 @@ def test_a_job_records_its_transaction_and_its_refusal_whatever_crashes():
     def invariant(engine):
         assert read_cents(engine, "bob", "ada") == [1_040, 160]
 
-    crash_test(scenario, invariant, flows=[pay_twice], entities=[Wallet])
+    faults = ["crash", "duplicate"]  # An injected error or a cancel rightly ends the job.
+    crash_test(scenario, invariant, faults=faults, flows=[pay_twice], entities=[Wallet])
