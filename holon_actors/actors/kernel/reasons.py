@@ -7,6 +7,7 @@ ended.
 
 from typing import Final
 
+# The metrics have a series for each of these.
 __all__ = [
     "CALLER_LEFT",
     "CODEC",
@@ -20,7 +21,6 @@ __all__ = [
     "STOPPED",
     "UNHANDLED",
     "UNREACHABLE",
-    "Undone",
 ]
 
 # The actor had ended, in this way:
