@@ -110,7 +110,7 @@ clean: ## remove the virtual environment and everything generated
 # The stamps say which extras are installed; a changed pyproject.toml makes them stale.
 
 $(VENV)/.installed: pyproject.toml | $(BIN)/python
-	$(PIP) install -e '.[http]' 'numpy>=1.26'
+	$(PIP) install -e '.[http]' 'numpy>=2.3.2'
 	@touch $@
 
 $(VENV)/.installed-dev: pyproject.toml $(LOCK) | $(BIN)/python

@@ -8,8 +8,8 @@ import os
 import shutil
 from importlib.util import find_spec
 
-from benchmarks.process import FREE_THREADED_PYTHON, NEWER_PYTHON, TORCH_PYTHON
-from benchmarks.work import FREE_THREADED, PYTHON_3_14, TORCH
+from benchmarks.process import FREE_THREADED_PYTHON, TORCH_PYTHON
+from benchmarks.work import FREE_THREADED, TORCH
 
 PACKAGES = {
     "holon_kernel": "holon_actors",
@@ -78,8 +78,6 @@ def absent(worker: str, options: tuple[str, ...] = ()) -> str | None:
                 return package
     if FREE_THREADED in options and not FREE_THREADED_PYTHON.exists():
         return "the Python of `.ci/run python 3.14t`"
-    if PYTHON_3_14 in options and not NEWER_PYTHON.exists():
-        return "the Python of `.ci/run peers`"
     if TORCH in options and not TORCH_PYTHON.exists():
         return "the Python of `.ci/run torch`"
     if "restate" in options and not (shutil.which("restate-server") and shutil.which("unshare")):

@@ -12,11 +12,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from benchmarks.work import FREE_THREADED, PYTHON_3_14, TORCH, Entrant
+from benchmarks.work import FREE_THREADED, TORCH, Entrant
 
 ROOT = Path(__file__).resolve().parent.parent
 FREE_THREADED_PYTHON = ROOT / ".venv-3.14t" / "bin" / "python"
-NEWER_PYTHON = ROOT / ".venv-peers-3.14" / "bin" / "python"
 TORCH_PYTHON = ROOT / ".venv-torch" / "bin" / "python"
 
 
@@ -44,8 +43,6 @@ def measure(work: str, entrant: Entrant, size: int, timeout_s: float | None = No
 def _python_of(entrant: Entrant) -> str:
     if FREE_THREADED in entrant.options:
         return str(FREE_THREADED_PYTHON)
-    if PYTHON_3_14 in entrant.options:
-        return str(NEWER_PYTHON)
     return str(TORCH_PYTHON) if TORCH in entrant.options else sys.executable
 
 

@@ -52,8 +52,7 @@ TABLES = {
     "savina": (
         Row("savina-counting", "Counting: a message of a flood", ("Pykka", "asyncio")),
         Row("savina-ring", "A message in a ring of 100 actors", _THESPIAN_AND_ASYNCIO),
-        Row("savina-ring-async-3.14", "The ring with async handlers, 3.14", _THESPIAN_AND_ASYNCIO),
-        Row("savina-ring-async", "The ring with async handlers, 3.11", _THESPIAN_AND_ASYNCIO),
+        Row("savina-ring-async", "The ring with async handlers", _THESPIAN_AND_ASYNCIO),
         Row("savina-big", "Big: a message among 120 actors", _THESPIAN_AND_ASYNCIO),
         Row("savina-banking", "Banking: a transfer with an ask", ("xoscar", "asyncio")),
         Row("savina-fibonacci", "Fibonacci: the life of an actor", _THESPIAN_AND_ASYNCIO),
@@ -61,12 +60,9 @@ TABLES = {
     ),
     "actors": (
         Row("ping-pong", "Ping-pong between two actors", ("Thespian",)),
-        Row("ask-actor-3.14", "Asks between async actors, 3.14", ("xoscar",)),
-        Row("ask-actor", "Asks between async actors, 3.11", ("xoscar",)),
-        Row("ask-actor-typed-3.14", "Asks of an async `@handler` method, 3.14", ("xoscar",)),
-        Row("ask-actor-typed", "Asks of an async `@handler` method, 3.11", ("xoscar",)),
-        Row("ask-actor-waits-3.14", "Asks of an async handler that waits, 3.14", ("xoscar",)),
-        Row("ask-actor-waits", "Asks of an async handler that waits, 3.11", ("xoscar",)),
+        Row("ask-actor", "Asks between async actors", ("xoscar",)),
+        Row("ask-actor-typed", "Asks of an async `@handler` method", ("xoscar",)),
+        Row("ask-actor-waits", "Asks of an async handler that waits", ("xoscar",)),
         # The cost of waking a thread depends on the core that it gets.
         Row("thread-ask", "CPU time of an ask of a thread actor", ("Pykka",), rounds=15),
         Row("thread-ping-pong", "Ping-pong between thread actors", ("Pykka",)),

@@ -1,7 +1,7 @@
 """The part of the table that has the standard workloads of actor runtimes."""
 
 from benchmarks.units import MICROSECONDS
-from benchmarks.work import OURS, Entrant, Relative, Work, on_newer_python
+from benchmarks.work import OURS, Entrant, Relative, Work
 
 _RUNS = 10  # The runs of a workload in one measurement.
 
@@ -24,13 +24,11 @@ def _build_work(name: str, unit: str, *libraries: Entrant, has_target: bool = Tr
 
 _THESPIAN = _build_entrant("Thespian")
 _PYKKA = (_build_entrant("Pykka"), _build_entrant("Pykka, one core", "one-core"))
-_ASYNC_RING = _build_work("ring-async", "hop", _THESPIAN, has_target=False)
 
 SAVINA_WORKS = (
     _build_work("counting", "message", *_PYKKA, _THESPIAN),
     _build_work("ring", "message", _THESPIAN),
-    _ASYNC_RING,
-    on_newer_python(_ASYNC_RING),
+    _build_work("ring-async", "hop", _THESPIAN, has_target=False),
     _build_work("big", "message", _THESPIAN),
     _build_work("banking", "transfer", _build_entrant("xoscar")),
     _build_work("fibonacci", "actor", _THESPIAN),

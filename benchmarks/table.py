@@ -19,7 +19,7 @@ from benchmarks.units import (
     THOUSANDS_PER_S,
     VIRTUAL_SECONDS,
 )
-from benchmarks.work import OURS, Absolute, Entrant, Relative, Work, on_newer_python
+from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 # Threads that hand over on every message are faster when they cannot land on two cores.
 PYKKA_PINNED = "Pykka, one core"
@@ -163,7 +163,6 @@ WORKS: tuple[Work, ...] = (
         targets=(Relative(factor=0.9, peers=("Pykka",)),),
     ),
     *_ASYNC_ASKS,
-    *map(on_newer_python, _ASYNC_ASKS),
     Work(
         name="spawn",
         title="spawn, until the last actor replies",

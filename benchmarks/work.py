@@ -4,13 +4,12 @@ Plain values only. The table itself is in `table.py`; judging a result is in `ve
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from benchmarks.units import Unit
 
 OURS = "holon"
 FREE_THREADED = "free-threaded"  # An entrant with this option runs on that build of Python.
-PYTHON_3_14 = "python-3.14"  # An entrant with this option runs on that version, with the GIL.
 TORCH = "torch"  # An entrant with this option runs in the environment that has PyTorch.
 
 
@@ -62,11 +61,3 @@ class Work:
     unit: Unit
     entrants: tuple[Entrant, ...]
     targets: tuple[Relative | Absolute, ...]
-
-
-def on_newer_python(work: Work) -> Work:
-    """Return the same work and targets, with all entrants on Python 3.14."""
-    entrants = tuple(
-        replace(entrant, options=(*entrant.options, PYTHON_3_14)) for entrant in work.entrants
-    )
-    return replace(work, name=f"{work.name}-3.14", title=f"{work.title}, 3.14", entrants=entrants)

@@ -18,7 +18,6 @@ WorkFunction = Callable[[int], float]
 
 LAST_RELEASE = "938fbbad141b"
 _WITH_ORDERS = "-order"
-_ON_NEWER_PYTHON = "-3.14"
 
 
 def serve(works: Mapping[str, WorkFunction]) -> None:
@@ -34,7 +33,7 @@ def serve(works: Mapping[str, WorkFunction]) -> None:
     logging.disable(logging.CRITICAL)
     name = sys.argv[1]
     if name not in works:
-        name = name.removesuffix(_WITH_ORDERS).removesuffix(_ON_NEWER_PYTHON)
+        name = name.removesuffix(_WITH_ORDERS)
     size = int(sys.argv[2])
     print(json.dumps({"value": works[name](size)}), flush=True)
 
