@@ -51,6 +51,7 @@ PACKAGES_OF_OPTIONS = {
     "faststream": ("faststream",),
     "granian": ("granian",),
     "grpc": ("grpc",),
+    "httpx": ("httpx",),
     "huey": ("huey",),
     "litestar": ("litestar",),
     "pgqueuer": ("pgqueuer", "asyncpg"),

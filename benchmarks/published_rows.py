@@ -25,6 +25,7 @@ class Headline(NamedTuple):
 _DASK = ("Dask, default", "Dask, direct")
 _RESTATE = ("Restate",)
 _SQL = ("psycopg", "SQLAlchemy")
+_SQLALCHEMY = ("SQLAlchemy",)
 _THESPIAN_AND_ASYNCIO = ("Thespian", "asyncio")
 
 TABLES = {
@@ -94,6 +95,14 @@ TABLES = {
         Row("transfer", "CPU time of a transfer", _SQL),
         Row("transfer-id", "CPU time of a transfer with an id", _SQL),
         Row("transfer-hot", "Transfers to one wallet", _SQL),
+    ),
+    "market": (
+        Row("market-bid", "CPU time of a bid", _SQLALCHEMY),
+        Row("market-refusal", "CPU time of a refused bid", _SQLALCHEMY),
+        Row("market-page", "CPU time of a page of 20 auctions", _SQLALCHEMY),
+        Row("market-read", "CPU time of a read of one auction", _SQLALCHEMY),
+        Row("market-hot", "Accepted bids on one auction", _SQLALCHEMY),
+        Row("market-hot-answers", "The same with the refused ones", _SQLALCHEMY),
     ),
     "clusters": (
         Row("cluster-jobs-order", "Cluster jobs with an order", ("Ray",)),

@@ -7,7 +7,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 STORE = os.environ.get("STORE", "market.db")  # or "postgresql://..."
 URL = STORE.replace(":", "+asyncpg:", 1) if "://" in STORE else f"sqlite+aiosqlite:///{STORE}"
-database = create_async_engine(URL, isolation_level="AUTOCOMMIT")
+database = create_async_engine(URL, isolation_level="AUTOCOMMIT", max_overflow=0)
 
 OPEN_AUCTIONS = text("""
     SELECT key, cents FROM holon_state_auction
