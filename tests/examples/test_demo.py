@@ -20,7 +20,7 @@ from tests.examples.shell import commands, same
 from tests.support.short_paths import socket_directory
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.timeout(300)]
 
 DEMO = "make demo"
 TEST = "make test"
