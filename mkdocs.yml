@@ -79,6 +79,7 @@ extra:
     concepts/replay.md: durable.md#steps-and-replay
     how-to/change-code.md: code-changes.md#deploy-changed-code-safely
     how-to/state-per-key.md: stored-actors.md
+    how-to/reminders.md: stored-actors.md#reminders
     entities.md: stored-details.md#entity
     how-to/spread-a-map.md: cluster.md#spread-a-map-over-workers
     how-to/consume-kafka-or-redis.md: kafka.md
@@ -117,11 +118,14 @@ nav:
           - Deployment: deploy.md
           - troubleshooting.md
   - Details:
-      - Actors:
-          - queries.md
-          - stored-details.md
+      - Stored actors:
           - transact.md
+          - queries.md
+          - how-to/test-stored-actors.md
+          - how-to/deploy-keyed-actors.md
+          - stored-details.md
           - large-states.md
+      - Actors:
           - cluster-client.md
           - streams.md
           - remote-moves.md
@@ -160,10 +164,7 @@ nav:
       - Actors:
           - how-to/chat-rooms.md
           - how-to/stored-recipes.md
-          - how-to/reminders.md
-          - how-to/test-stored-actors.md
           - how-to/erase-a-customer.md
-          - how-to/deploy-keyed-actors.md
           - how-to/save-keyed-state.md
           - how-to/hold-a-connection.md
           - how-to/exactly-one.md
