@@ -21,6 +21,8 @@ SOURCE_ROOTS = ("src", "lib", "python")
 _FORMER_MODULES: dict[str, str] = {}
 # The modules whose file is the main script of another node.
 _SCRIPTS: set[str] = set()
+# The loaded classes with a fixed name, by that name.
+_CLASSES: dict[str, type] = {}
 
 
 def wire_named(name: str, *former: str) -> Callable[[C], C]:
@@ -31,9 +33,15 @@ def wire_named(name: str, *former: str) -> Callable[[C], C]:
 
     def decorate(cls: C) -> C:
         setattr(cls, _NAMES, (name, *former))
+        _CLASSES[name] = cls
         return cls
 
     return decorate
+
+
+def find_wire_named(name: str) -> type | None:
+    """Return the loaded class with a fixed name, if there is one."""
+    return _CLASSES.get(name)
 
 
 def stable_name(cls: type) -> str:

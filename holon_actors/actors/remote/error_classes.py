@@ -21,7 +21,7 @@ from holon_transports.codec.stored import REGISTRY_LOCK, same_named, stored_name
 from holon_actors.typed_values.hints import hints_of, resolved_hints
 from holon_actors.util.lazy_names import load_own_classes
 from holon_actors.util.libraries import is_installed
-from holon_actors.util.wire_names import former_names
+from holon_actors.util.wire_names import find_wire_named, former_names
 
 # The attribute that marks a *stand-in*: a class that was made to replace the missing class of a
 # stored exception.
@@ -79,7 +79,7 @@ def _lineage(cls: type) -> list[type]:
 
 def _find_by_name(name: str, qualified: str, *, is_own: bool) -> type | None:
     """Return the loaded class that fits a stored name best, without looking at its bases."""
-    bound = _bound_to(name.removesuffix(f".{qualified}"), qualified)
+    bound = find_wire_named(name) or _bound_to(name.removesuffix(f".{qualified}"), qualified)
     if isinstance(bound, type) and issubclass(bound, BaseException):
         return bound
 

@@ -14,7 +14,7 @@ import pytest
 import requests
 from pydantic_core import PydanticCustomError
 
-from holon_actors import NotFound
+from holon_actors import NotFound, Rejected
 from holon_actors.flows import FlowTimeout, failure_path
 from holon_actors.flows.errors import set_failure_path
 from holon_actors.persistence.codec.stored_errors import (
@@ -282,3 +282,10 @@ def test_classes_that_one_function_makes_are_told_apart_by_their_bases():
     classes = [type("Made", (base,), {}) for base in (KeyError, ValueError, OSError)]
     stored = [dump_error(cls()) for cls in classes]
     assert [type(load_error(data)) for data in stored] == classes
+
+
+def test_an_error_of_holon_is_loaded_without_a_search_of_all_classes(monkeypatch):
+    stored = dump_error(Rejected("overdrawn"))
+    monkeypatch.delattr("holon_actors.actors.remote.error_classes.subclasses")
+    error = load_error(stored)
+    assert (type(error), str(error)) == (Rejected, "overdrawn")
