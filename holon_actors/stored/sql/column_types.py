@@ -64,7 +64,8 @@ def _find_type_of_choice(hint: Any) -> str | None:
     if origin in (list, tuple, set, frozenset, dict):
         parts = [part for part in get_args(hint) if part is not ...]
         is_plain = all(find_type(part) in _TYPES_IN_JSON for part in parts)
-        return "jsonb" if parts and is_plain else None
+        has_compound_keys = origin is dict and parts and find_type(parts[0]) == "jsonb"
+        return "jsonb" if parts and is_plain and not has_compound_keys else None
     if origin is Literal or (isinstance(hint, type) and issubclass(hint, Enum)):
         members = get_args(hint) or hint
         values = [member.value if isinstance(member, Enum) else member for member in members]
@@ -75,6 +76,18 @@ def _find_type_of_choice(hint: Any) -> str | None:
     if hint.__module__.startswith("pydantic."):
         return _TYPES_OF_PYDANTIC.get(hint.__name__)
     return next((name for cls, name in _TYPES_OF_CLASSES.items() if issubclass(hint, cls)), None)
+
+
+def list_enums(hint: Any) -> list[type[Enum]]:
+    """Return the enums in a hint, at any depth. Members, as in a `Literal`, count as their enum."""
+    enums = []
+    for choice in list_choices(hint):
+        cls = choice if isinstance(choice, type) else type(choice)
+        if issubclass(cls, Enum):
+            enums.append(cls)
+        for part in get_args(choice):
+            enums += list_enums(part)
+    return enums
 
 
 # An encoder raises `ValueError` with a reason, or any other error for a value of a wrong type.
@@ -115,20 +128,20 @@ def _encode_timestamp(value: Any) -> str:
 def _encode_json(value: Any) -> str:
     if not isinstance(value, list | tuple | set | frozenset | dict):
         raise TypeError
-    text = json.dumps(value, ensure_ascii=False, allow_nan=False, default=_make_plain)
+    text = json.dumps(_make_plain(value), ensure_ascii=False, allow_nan=False)
     return _encode_text("\0" if _ESCAPED_NUL.search(text) else text)
 
 
 def _make_plain(value: Any) -> Any:
-    if isinstance(value, Enum):
-        return value.value
+    if type(value) in (str, int, float):
+        return value
+    if isinstance(value, list | tuple):
+        return [*map(_make_plain, value)]
+    if isinstance(value, dict):
+        return {_make_plain(key): _make_plain(part) for key, part in value.items()}
     if isinstance(value, set | frozenset):
-        return sorted(value, key=_order_member)
-    raise TypeError
-
-
-def _order_member(member: Any) -> tuple[bool, Any]:
-    return member is None, member.value if isinstance(member, Enum) else member
+        return sorted(map(_make_plain, value), key=lambda member: (member is None, member))
+    return value.value if isinstance(value, Enum) else value
 
 
 ENCODERS: dict[str, Callable[[Any], object]] = {

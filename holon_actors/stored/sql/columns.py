@@ -6,11 +6,12 @@ A column's *path* leads from the state to its field, through nested classes.
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import is_dataclass
 from enum import Enum
 from typing import Any, NamedTuple
 
-from holon_transports.codec.classes.factories import find_factories
+from holon_transports.codec.classes.factories import Factory, find_factories
 from holon_transports.codec.classes.own_fields import OwnFields
 from holon_transports.errors import CodecError
 
@@ -19,7 +20,7 @@ from holon_actors.persistence.codec import hints_by_field, values
 from holon_actors.persistence.rows import Name
 from holon_actors.storage.sql_tables import name_table
 from holon_actors.stored.core.writes import StoredState
-from holon_actors.stored.sql.column_types import ENCODERS, find_type, list_choices
+from holon_actors.stored.sql.column_types import ENCODERS, find_type, list_choices, list_enums
 from holon_actors.stored.sql.status import Column
 from holon_actors.stored.states.codec import StateCodec
 from holon_actors.stored.states.revalidation import loaded_form
@@ -29,6 +30,7 @@ from holon_actors.util.values.hidden_fields import hidden_fields
 _NAME_BYTES_MAX = 49  # PostgreSQL's 63, without the prefix of a name that is being filled.
 _COLUMNS_MAX = 60
 _RESERVED = re.compile(r"key|holon_.*|tableoid|[xc]m(in|ax)|ctid", re.IGNORECASE)
+_UNFIT = (TypeError, ValueError, ArithmeticError, AttributeError, LookupError)  # See `ENCODERS`.
 _SUPPORTED = (
     "must be a string, a number, a bool, a time, a date, a UUID or an enum, or else a list, a set"
     " or a dict of strings and numbers"
@@ -42,15 +44,39 @@ class _Step(NamedTuple):
     name: str
     wire_name: str
     has_generated_default: bool
+    make_constant: Factory | None  # This returns the default, if that is constant.
 
 
 class _Field(NamedTuple):
     steps: tuple[_Step, ...]
     sql_type: str
+    enums: Sequence[type[Enum]]
 
     @property
     def name(self) -> str:
         return "_".join(step.wire_name for step in self.steps)
+
+    def list_constants(self) -> dict[str, object]:
+        """See `Column.constants`. A state has only the names of an enum's members."""
+        constants: dict[str, object] = {
+            f"{index}.{name}": repr(member.value)
+            for index, cls in enumerate(self.enums)
+            for name, member in cls.__members__.items()
+        }
+        for depth in range(1, len(self.steps)):
+            constants[str(depth)] = self._encode_default(depth)
+        return constants
+
+    def _encode_default(self, depth: int) -> object:
+        """Return the column's value for a state that lacks one of the nested fields."""
+        missing, *deeper = self.steps[depth:]
+        if missing.make_constant is not None:
+            value = missing.make_constant()
+            with suppress(*_UNFIT):
+                for step in deeper:
+                    value = getter_of(step.owner)(value, step.name)
+                return ENCODERS[self.sql_type](value.value if isinstance(value, Enum) else value)
+        return None
 
 
 class _Unusable(Exception):
@@ -76,8 +102,10 @@ class Columns:
         fields = self._find_declared(declared)
         declared_names = list(fields)
         self.unusable: dict[str, str] = {}
+        # A field also takes the stored values that have the name of its pydantic alias.
+        read_names = {*codec.wire_names, *OwnFields(codec.state_class).other_names}
         for name, column in (kept or {}).items():
-            if name not in fields and column.path and column.path[0] in codec.wire_names:
+            if name not in fields and column.path and column.path[0] in read_names:
                 try:
                     fields[name] = self._find_field(column.path, by_wire_name=True)
                 except _Unusable as error:
@@ -86,7 +114,7 @@ class Columns:
         self.types = tuple((name, field.sql_type) for name, field in fields.items())
         self._encoders = [
             ([(getter_of(step.owner), step.name) for step in steps], ENCODERS[sql_type])
-            for steps, sql_type in self._fields
+            for steps, sql_type, _ in self._fields
         ]
         self._has_generated_default = any(
             step.has_generated_default for field in self._fields for step in field.steps
@@ -138,12 +166,14 @@ class Columns:
             factory = factories[name]
             # If a nested class is its own factory, the next step decides.
             is_nested = len(steps) + 1 < len(path) and factory in list_choices(hints[name])
-            is_generated = not (factory is None or name in own.constants or is_nested)
-            steps.append(_Step(cls, name, own.wire_name(name), is_generated))
-        sql_type = find_type(hints[steps[-1].name])
+            constant = own.constants.get(name)
+            is_generated = not (factory is None or constant or is_nested)
+            steps.append(_Step(cls, name, own.wire_name(name), is_generated, constant))
+        hint = hints[steps[-1].name]
+        sql_type = find_type(hint)
         if sql_type is None:
             raise _Unusable(_SUPPORTED)
-        return _Field(tuple(steps), sql_type)
+        return _Field(tuple(steps), sql_type, list_enums(hint))
 
     def _describe(self) -> Iterable[Column]:
         try:
@@ -153,7 +183,7 @@ class Columns:
         version = self._codec.version
         for field, default in zip(self._fields, self._omit_unstored(row, {}), strict=True):
             path = tuple(step.wire_name for step in field.steps)
-            yield Column(path, field.sql_type, default, version, version)
+            yield Column(path, field.sql_type, default, version, version, field.list_constants())
 
     def encode(self, key: str, state: Any) -> tuple[object, ...]:
         """Return the values of a row. Raises `CodecError`, which quotes no value."""
@@ -168,7 +198,7 @@ class Columns:
                 if type(type(value)) is not type and isinstance(value, Enum):
                     value = value.value
                 row.append(None if value is None else encode(value))
-        except (TypeError, ValueError, ArithmeticError, AttributeError, LookupError) as error:
+        except _UNFIT as error:
             reason = error if type(error) is ValueError else f"it takes no {type(value).__name__}"
             column = f"the column {self.types[len(row)][0]} of {self._codec.subject}"
             raise CodecError(f"{column}: {reason}") from None

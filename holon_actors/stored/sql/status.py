@@ -36,7 +36,15 @@ class Column(NamedTuple):
     default: object  # With this default of its field, the states give the column's values.
     version: int  # The version of the class that has filled it.
     checked_version: int  # No `upgrade` up to this version changes its values.
+    # What else the values take from the code: the members of enums, and the nested defaults.
+    constants: Mapping[str, object] = {}
     stage: str = IS_FILLING
+
+    def may_differ_from(self, done: Column) -> bool:
+        """Return whether the defaults or constants may change a value that a done column has."""
+        common_names = self.constants.keys() & done.constants.keys()
+        is_changed = any(self.constants[name] != done.constants[name] for name in common_names)
+        return is_changed or self.default != done.default
 
 
 _KEY_COLUMN = Column((), "text", None, 0, 0)
@@ -227,7 +235,7 @@ def list_unchecked(status: Status, code: Code) -> list[str]:
         name
         for name, done in status.done.items()
         if name in code.usable
-        and (code.version > done.checked_version or code.usable[name].default != done.default)
+        and (code.version > done.checked_version or code.usable[name].may_differ_from(done))
     ]
 
 
@@ -240,9 +248,12 @@ def _note_checked(status: Status, code: Code) -> Status:
     columns = dict(status.columns)
     for name, done in status.done.items():
         if name in code.usable:
-            version = max(code.version, done.checked_version)
-            default = code.usable[name].default
-            columns[name] = done._replace(checked_version=version, default=default)
+            own = code.usable[name]
+            columns[name] = done._replace(
+                checked_version=max(code.version, done.checked_version),
+                default=own.default,
+                constants={**done.constants, **own.constants},
+            )
         elif name != KEY:
             columns[name] = done._replace(default=_UNCHECKED)
     return status._replace(columns=columns)

@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
+from enum import Enum
 from typing import Annotated, Any, Literal, NewType
 
 import pytest
@@ -30,6 +31,7 @@ def make_columns(cls, kept=None):
         (AwareDatetime, "timestamp with time zone"),
         (dict[str, list[float]], "jsonb"),
         *[(hint, None) for hint in (Any, bytes, int | str, list, list[Decimal], SecretStr)],
+        (dict[tuple[int, int], str], None),
     ],
 )
 def test_a_hint_gives_the_type(hint, sql_type):
@@ -64,6 +66,24 @@ def test_a_bad_column_has_a_clear_error(columns, text):
 def test_the_columns_are_a_list_of_names():
     with pytest.raises(ConfigError, match="a list of names of fields"):
         make_wallet("cents")
+
+
+def test_an_enum_stands_for_its_value_at_any_place_in_json():
+    size = Enum("Size", {"SMALL": "s", "LARGE": "l"})
+    cls = make_wallet(["stock"], fields=[("stock", dict[size, list[set[size]]], dict)])
+    state = cls._state_class(stock={size.SMALL: [{*size}]})
+    assert make_columns(cls).encode("ada", state) == ('{"s": [["l", "s"]]}',)
+
+
+def test_only_a_changed_member_of_an_enum_needs_a_comparison():
+    def describe(**members):
+        hint = list[Enum("Stage", members)]
+        cls = make_wallet(["stages"], fields=[("stages", hint, list)])
+        return make_columns(cls).declared["stages"]
+
+    done = describe(NEW=1, PAID=2)
+    assert not describe(NEW=1, PAID=2, HELD=3).may_differ_from(done)
+    assert describe(NEW=1, HELD=2, PAID=3).may_differ_from(done)
 
 
 class Hidden(BaseModel):

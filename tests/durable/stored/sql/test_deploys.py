@@ -3,9 +3,13 @@
 import asyncio
 import subprocess
 from contextlib import closing
+from dataclasses import make_dataclass
+from enum import Enum
 
 import pytest
+from pydantic import AliasChoices, BaseModel, Field
 
+from holon_actors import StoredActor, handler
 from holon_actors.actors.admin import GetKeyed
 from holon_actors.actors.admin.install import admin_of
 from holon_actors.actors.metrics import STORED_FILL_WAIT, read_system
@@ -164,6 +168,46 @@ async def test_code_that_would_leave_a_column_wrong_is_refused_until_the_drop(st
         run_sql(store_url, f"ALTER TABLE {TABLE} DROP COLUMN cents")
         await until(lambda: host.states.table_refusal is None)
         assert await host.put("ada", mail="a@b") > 0
+
+
+async def test_an_enum_whose_stored_member_has_another_value_is_refused(store_url):
+    def make_release(names):
+        stage = Enum("Stage", names, module=__name__)
+        return make_wallet(["stage"], fields=[("stage", stage, stage.NEW)]), stage
+
+    cls, stage = make_release("NEW PAID")
+    async with hosting(store_url, cls) as host:
+        await host.put("ada", stage=stage.PAID)
+    assert await find_refusal(store_url, make_release("NEW PAID SENT")[0]) is None
+    refusal = await find_refusal(store_url, make_release("NEW HELD PAID")[0])
+    assert "the column stage of holon_state_wallet would be wrong" in refusal
+
+
+async def test_another_default_of_a_nested_field_is_refused_if_a_state_lacks_it(store_url):
+    def make_release(columns, *fields):
+        bid = make_dataclass("Bid", [("user", str, ""), *fields], module=__name__)
+        return make_wallet(columns, fields=[("leader", bid | None, None)]), bid
+
+    cls, bid = make_release([])
+    async with hosting(store_url, cls) as host:
+        await host.put("ada", leader=bid("eve"))
+    async with hosting(store_url, make_release(["leader.rank"], ("rank", int, 1))[0]):
+        await wait_for_columns(store_url, "leader_rank")
+    refusal = await find_refusal(store_url, make_release(["leader.rank"], ("rank", int, 2))[0])
+    assert "the column leader_rank of holon_state_wallet would be wrong" in refusal
+
+
+async def test_a_field_that_is_renamed_by_an_alias_leaves_no_column_stale(store_url):
+    class Purse(BaseModel):
+        total: int = Field(0, validation_alias=AliasChoices("total", "cents"))
+
+    class Wallet(StoredActor[Purse], columns=["total"]):
+        @handler
+        def put(self, changes: dict, deletes: bool) -> None:
+            self.state.total += 1
+
+    await store_keys(store_url, Cents, ada=1)
+    assert "the column cents of holon_state_wallet" in await find_refusal(store_url, Wallet)
 
 
 async def test_an_upgrade_that_keeps_the_values_can_be_deployed_and_rolled_back(store_url):
