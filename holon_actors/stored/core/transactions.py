@@ -140,7 +140,7 @@ class Transactions:
     ) -> None:
         self._ends_with_failure = is_entity  # Even a failure without changes discards the object.
         self._awaits_first_turn = is_entity  # What `started` has changed is a part of that turn.
-        self.saves_behind = saves_behind  # The class has `save_every`.
+        self.saves_behind = saves_behind  # The class has `save_every`, and that is in force.
         self.is_strict = not saves_behind  # Outputs wait, and a failure undoes its changes.
         self.is_turn_open = False
         self.is_held = False  # The open turn is a part of a transaction across keys.
@@ -530,6 +530,12 @@ class Transactions:
         """With `save_every`, make a checkpoint now, as the actor object is about to be lost."""
         if not self.is_strict:
             self._checkpoint_or_drop()
+
+    def stop_saving_behind(self) -> None:
+        """Make a checkpoint between two turns, and follow the default rules from then on."""
+        self.keep_changes()
+        self.saves_behind = self._is_lazy = False
+        self.is_strict = True
 
     def discard(self, error: BaseException) -> None:
         """Make no further checkpoint. The uncovered outputs, and all later ones, get `error`."""

@@ -72,8 +72,7 @@ class KeyWrites:
         self.data = data  # The state as of the last checkpoint.
         self.is_in_flight = False
         self.error: BaseException | None = None  # Why the key writes nothing more.
-        # From then on, `save_every` makes a checkpoint of each turn.
-        self.was_unstorable = row is not None and row.was_refused
+        self.was_unstorable = False  # From then on, `save_every` makes a checkpoint of each turn.
         # `data` has a default that the store lacks, and that the next load would not give again.
         self.has_generated_default = has_generated_default
         self._version = version

@@ -2,7 +2,8 @@
 
 A refused write stores nothing, so its key loads again. `RowRefused` is a final answer, which only
 the message may get that has caused it. So under a constraint each message waits for its own write,
-and the next one stays in the mailbox meanwhile.
+and the next one stays in the mailbox meanwhile. That also holds with `save_every`, as a refusal
+would otherwise drop the confirmed changes of a whole interval.
 """
 
 from __future__ import annotations
@@ -43,11 +44,12 @@ class TableInstance(Instance):
     def handle(self, handler: Handler, message: Any, sender: Any) -> Any:
         """See `Instance`."""
         row = self._row
+        if self.transactions.saves_behind and row.needs_own_writes:
+            self.transactions.stop_saving_behind()
+            return self._handle_after_write(handler, message, sender)
         row.count_message(is_saved=self._writes.is_saved)
         result = Instance.handle(self, handler, message, sender)
-        if row.needs_own_writes(saves_behind=self.transactions.saves_behind):
-            return self._finish_with_write(result)
-        return result
+        return self._finish_with_write(result) if row.needs_own_writes else result
 
     async def _finish_with_write(self, result: Any) -> Any:
         result = await result if isawaitable(result) else result
@@ -56,7 +58,7 @@ class TableInstance(Instance):
 
     async def wait_for_constraints(self) -> None:
         """See `Instance`."""
-        if self._row.needs_own_writes(saves_behind=self.transactions.saves_behind):
+        if self._row.needs_own_writes:
             with suppress(HolonError):  # The outputs of the message get it.
                 await self.wait_for_earlier_turns(is_reply=False)
 

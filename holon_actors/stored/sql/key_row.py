@@ -44,8 +44,8 @@ class KeyRow:
         "_rules",
         "_sent",
         "_staged",
+        "_was_refused",
         "_was_replaced",
-        "was_refused",
     )
 
     def __init__(
@@ -58,7 +58,7 @@ class KeyRow:
         is_certain: bool,
         refusal: Refusal | None,
     ) -> None:
-        self.was_refused = refusal is not None
+        self._was_refused = refusal is not None
         self._rules = rules
         self._key = key
         self._refusal = refusal
@@ -110,9 +110,10 @@ class KeyRow:
 
     # --- constraints ---
 
-    def needs_own_writes(self, *, saves_behind: bool) -> bool:
-        """Return whether each message has to wait for its write, so that a refusal is its own."""
-        return self.was_refused or (self._rules.has_constraints and not saves_behind)
+    @property
+    def needs_own_writes(self) -> bool:
+        """True if each message has to wait for its write, so that a refusal is its own."""
+        return self._was_refused or self._rules.has_constraints
 
     def count_message(self, *, is_saved: bool) -> None:
         """Note that the handler of a message begins."""

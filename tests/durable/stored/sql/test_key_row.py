@@ -55,10 +55,9 @@ def test_a_delete_replaces_the_row_also_in_the_repetition_of_its_write():
 
 
 def test_messages_have_their_own_writes_under_a_constraint_or_after_a_refusal():
-    assert not load().needs_own_writes(saves_behind=False)
-    assert load(has_constraints=True).needs_own_writes(saves_behind=False)
-    assert not load(has_constraints=True).needs_own_writes(saves_behind=True)
-    assert load(refusal=Refusal(RowRefused(), None)).needs_own_writes(saves_behind=True)
+    assert not load().needs_own_writes
+    assert load(has_constraints=True).needs_own_writes
+    assert load(refusal=Refusal(RowRefused(), None)).needs_own_writes
 
 
 def test_a_message_is_alone_only_if_all_earlier_ones_are_saved_and_ended():

@@ -122,6 +122,19 @@ async def test_a_unique_index_lets_one_of_many_keys_have_a_value(store_url):
     assert [row for row in select(store_url, "mail, cents") if row[0]] == [("a@b", 7)]
 
 
+async def test_a_constraint_costs_a_key_with_save_every_no_confirmed_change(store_url):
+    async with hosting(store_url, make_wallet(["cents", "mail"], save_every="1h")) as host:
+        await host.put("ada", mail="a@b")
+        await host.put("eve", cents=1)
+        run_sql(store_url, UNIQUE_MAIL)
+        await until(lambda: host.states.table.has_constraints)
+        await host.put("ada")
+        with pytest.raises(RowRefused):
+            await host.put("eve", mail="a@b", cents=2)
+        assert await host.put("eve") == 1
+        assert select(store_url, "mail, cents") == [("a@b", 0), (None, 1)]
+
+
 async def test_a_foreign_key_refuses_a_delete(store_url):
     async with hosting(store_url, Wallet) as host:
         await host.put("ada", cents=1)
