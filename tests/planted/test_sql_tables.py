@@ -7,9 +7,9 @@ from holon_actors.stored.sql import fill, status
 from holon_actors.stored.sql.inspector import Inspector
 from holon_actors.stored.sql.keeper import TableKeeper
 from holon_actors.stored.sql.key_row import KeyRow
-from tests.durable.stored.sql.deploys import check_seed
+from tests.durable.stored.sql.deploys import RARE_LOOKS, UNCHANGED_ROWS, check_seed
 
-SEEDS_MAX = 200
+SEEDS_MAX = 100
 
 make_write = fill.Fill._make_write
 plan_alteration = status.plan_alteration
@@ -64,6 +64,7 @@ def returns(value):
 
 
 REFILLS = {"events": ["drop"], "releases": ["cents", "points"]}
+NEW_TABLES = {"events": ["drop"], "releases": ["no columns", "points"]}
 VISITORS = {"events": ["join a fill"], "releases": ["no columns", "points"]}
 ROLLBACKS = {"events": ["deploy"], "releases": ["no columns", "cents", "points"]}
 UPGRADES = {"events": ["deploy"], "releases": ["cents", "upgrade"]}
@@ -71,19 +72,19 @@ COMMANDS = {"events": ["commands"], "releases": ["points"]}
 
 # The last number is a seed that has found the bug. If it no longer does, the next ones are tried.
 BUGS = {
-    "keys load before the entry": (StoredStates, "wait_for_table", does_not_wait, VISITORS, 0),
-    "an entry does not end a fill": (status, "plan_status", lets_the_fill_go_on, VISITORS, 0),
-    "a fill ignores other hosts": (status, "plan_status", ignores_other_hosts, ROLLBACKS, 0),
-    "the visits start at once": (status, "plan_status", starts_at_once, REFILLS, 0),
+    "keys load before the entry": (StoredStates, "wait_for_table", does_not_wait, VISITORS, 2),
+    "an entry does not end a fill": (status, "plan_status", lets_the_fill_go_on, VISITORS, 1),
+    "a fill ignores other hosts": (status, "plan_status", ignores_other_hosts, ROLLBACKS, 13),
+    "the visits start at once": (status, "plan_status", starts_at_once, NEW_TABLES | RARE_LOOKS, 4),
     "a write in a fill lacks its row": (
         TableKeeper,
         "_follow_status",
         omits_unchanged_rows,
-        REFILLS,
+        REFILLS | UNCHANGED_ROWS,
         0,
     ),
-    "a new table is not cleared": (status, "must_clear", returns(False), VISITORS, 0),
-    "a visit keeps the version": (fill.Fill, "_make_write", keeps_the_version, REFILLS, 0),
+    "a new table is not cleared": (status, "must_clear", returns(False), VISITORS, 23),
+    "a visit keeps the version": (fill.Fill, "_make_write", keeps_the_version, REFILLS, 17),
     "a command counts as a visit": (fill, "is_written_by_host", returns(True), COMMANDS, 0),
     "a rename comes early": (status, "plan_alteration", renames_early, REFILLS, 0),
     "an unnamed column is not kept": (
@@ -91,9 +92,9 @@ BUGS = {
         "_keep_columns",
         keeps_no_unnamed_column,
         ROLLBACKS,
-        0,
+        1,
     ),
-    "a delete leaves other columns": (KeyRow, "note_delete", returns(None), ROLLBACKS, 0),
+    "a delete leaves other columns": (KeyRow, "note_delete", returns(None), ROLLBACKS, 6),
     "an upgrade is not compared": (status, "list_unchecked", returns([]), UPGRADES, 0),
 }
 

@@ -18,7 +18,7 @@ from holon_actors.durable import StoreUnavailable
 from holon_actors.persistence.connection import connect
 from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
 from holon_actors.storage.store import Write
-from holon_actors.stored.sql import stored_rows
+from holon_actors.stored.sql import keeper, stored_rows
 from holon_actors.stored.states.class_codecs import make_codec
 from holon_actors.testing import Constant, Simulation, StoreProfile
 from holon_actors.testing.delays import Exponential
@@ -28,6 +28,10 @@ from tests.durable.stored.sql.sqlite_simulation import SqliteRows
 TABLE = "holon_state_wallet"
 KEYS = [f"w{number}" for number in range(8)]
 EVENTS = ("deploy", "add host", "kill", "freeze", "drop", "join a fill", "flaky store", "commands")
+MESSAGES = ("add", "add", "reward", "plan", "plan", "delete", "renew")
+# A later write of a row repairs it. These choices leave the time for a wrong one to get its name.
+UNCHANGED_ROWS = {"messages": ["plan"]}
+RARE_LOOKS = {"poll_s": 8}
 _ERRORS = (ActorError, ConfigError, TimeoutError, StoreUnavailable)
 
 
@@ -76,10 +80,11 @@ def _load(release, version, data):
 class Deploys:
     """The hosts of one run. Each calls the keys, until it ends."""
 
-    def __init__(self, sim, rows, releases):
+    def __init__(self, sim, rows, releases, messages):
         self.sim = sim
         self.rows = rows
         self.releases = releases
+        self.messages = messages
         self.running = {}  # The systems of the hosts, by their names.
         self.problems = []
         self._release_of = {}
@@ -134,7 +139,7 @@ class Deploys:
     async def _call(self, system, release, pause_s):
         while True:
             await asyncio.sleep(pause_s)
-            message = self.pick("add", "add", "reward", "plan", "plan", "delete", "renew")
+            message = self.pick(*self.messages)
             with suppress(*_ERRORS):
                 ref = system.cluster.ref(RELEASES[release], self.pick(*KEYS))
                 await ref.ask(message, timeout=2)
@@ -239,12 +244,13 @@ class Deploys:
         await asyncio.sleep(1)
 
 
-def check_seed(seed, events=EVENTS, releases=None):
+def check_seed(seed, events=EVENTS, releases=None, messages=MESSAGES, poll_s=1):
     """Run a deploy, and four of some events. Raises `AssertionError`."""
 
     async def scenario(sim):
         rows.serve(sim.store())
-        deploys = Deploys(sim, rows, releases or [*RELEASES][: pick(sim, "releases", (3, 3, 4))])
+        chosen = releases or [*RELEASES][: pick(sim, "releases", (3, 3, 4))]
+        deploys = Deploys(sim, rows, chosen, messages)
         await deploys.create_keys()
         for event in ["deploy", *[deploys.pick(*events) for _ in range(4)]]:
             await deploys.inject(event)
@@ -257,5 +263,6 @@ def check_seed(seed, events=EVENTS, releases=None):
         tempfile.TemporaryDirectory() as folder,
         closing(SqliteRows(Path(folder, "store.db"))) as rows,
         mock.patch.object(stored_rows, "PAGE_KEYS", 1),
+        mock.patch.object(keeper, "_POLL_S", poll_s),
     ):
         Simulation(seed=seed, steps_max=10**7).run(scenario)
