@@ -18,7 +18,9 @@ from holon_actors.stored.hosting.roster_rows import decode_entries, make_write
 from holon_actors.viz.dashboard import store_views
 from tests.durable.outage import until_count
 from tests.durable.stored.kit import Account
+from tests.durable.stored.sql import wallets
 from tests.viz.dashboard.orders import running
+from tests.viz.dashboard.test_keys_page import check_page
 from tests.viz.dashboard.test_page import pytestmark
 from tests.viz.dashboard.watching import watching
 
@@ -265,6 +267,36 @@ async def test_dead_letters_have_an_alert_until_they_are_replayed_or_deleted(sho
         await operator.notice("1 dead letter")
         await operator.press("Delete")
         await operator.see_end("dead letter")
+
+
+async def test_a_fill_shows_what_it_waits_for_and_has_an_alert_until_it_goes_on(store_url):
+    await wallets.store_keys(store_url, wallets.make_wallet(), ada=1, rich=2**70)
+    async with (
+        wallets.hosting(store_url, wallets.make_wallet(["cents"])) as host,
+        watching(host.system, store=store_url) as operator,
+    ):
+        await operator.read("cents of holon_state_wallet")
+        await operator.read("the key 'rich' is unreadable or does not fit")
+        assert not await operator.find_alert("fill").count()
+        await operator.reload_with(FILL_WAIT_S=0)
+        await operator.follow("Wallet: the fill of the SQL table has waited.*rich", "waiting for")
+        await check_page(operator.page)
+        await host.put("rich", cents=2)
+        await operator.see_end("the fill")
+        await operator.page.get_by_role("heading", name="SQL table").wait_for(state="detached")
+
+
+async def test_a_host_that_refuses_a_table_has_an_alert_until_the_column_is_dropped(store_url):
+    await wallets.store_keys(store_url, wallets.make_wallet(["cents"]), ada=1)
+    newer = wallets.make_wallet(fields=[("cents", float, 0.0)])
+    async with (
+        wallets.hosting(store_url, newer) as host,
+        watching(host.system, store=store_url) as operator,
+    ):
+        await operator.follow("Wallet: a host cannot keep the SQL table", "drop that column")
+        await check_page(operator.page)
+        wallets.run_sql(store_url, f"ALTER TABLE {wallets.TABLE} DROP COLUMN cents")
+        await operator.page.get_by_text("Nothing needs attention").wait_for()
 
 
 @flow

@@ -1,8 +1,12 @@
 """The page of one key in a real browser, with a host and without one."""
 
-from holon_actors import ActorSystem
+import asyncio
+
+from holon_actors import ActorSystem, transact
 from holon_actors.persistence.rows import key_buffer
+from holon_actors.stored.core import joint
 from tests.viz.dashboard.halls import JAMMED, open_theatre
+from tests.viz.dashboard.test_alerts_of_stores import BROKEN, Mailer
 from tests.viz.dashboard.test_keys_page import check_page
 from tests.viz.dashboard.test_page import pytestmark
 from tests.viz.dashboard.watching import watching
@@ -48,3 +52,25 @@ async def test_the_alert_of_a_failing_message_leads_to_it_and_its_sender(store_u
             JAMMED.clear()
             await operator.see_end("has failed")
             await row.wait_for(state="detached")
+
+
+async def test_a_key_in_a_transaction_shows_the_key_that_it_waits_for(store_url, monkeypatch):
+    # A transaction would otherwise free its first key before the page has looked.
+    monkeypatch.setattr(joint, "HOLD_S", 600)
+    monkeypatch.setattr(joint, "BEGIN_S", 600)
+    async with ActorSystem("host", slow_handler=600) as host:
+        host.cluster.host(Mailer, store=store_url)
+        ada, bob = (host.cluster.ref(Mailer, key) for key in ("ada", "bob"))
+        await bob.ask(Mailer.deliver(), 60)
+        async with watching(host, store=store_url) as operator:
+            BROKEN.add("bob")
+            try:
+                bob.tell(Mailer.hang())
+                both = transact((ada, Mailer.plan(600)), (bob, Mailer.plan(600)), timeout=600)
+                transaction = asyncio.ensure_future(both)
+                await operator.page.goto(f"{operator.dashboard.address}/#/keys/Mailer/ada")
+                await operator.read("its transaction waits for /keyed/Mailer/bob")
+            finally:
+                BROKEN.clear()
+            await transaction
+            await operator.page.get_by_text("its transaction").wait_for(state="detached")

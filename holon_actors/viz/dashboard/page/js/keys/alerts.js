@@ -11,6 +11,7 @@ const STUCK_S = 15; // A takeover after a crash is over before this time.
 const HANDLING_S = 5; // As for any other actor, a key is stuck after this time on one message.
 const UNSAVED_S = 5; // From then on, the asks of a stored key fail.
 const OVERDUE_S = 30;
+const FILL_WAIT_S = 900; // A fill also waits during a rolling deploy, which should be over by then.
 const RECENT_S = 300; // An older fence, takeover or conflict causes no alert.
 const SHOWN_MAX = 3; // Further names with the same problem are summarized in one alert.
 
@@ -21,6 +22,7 @@ const CHECKS = [
   takenOver,
   withoutLease,
   withoutStore,
+  withTableProblem,
   failing,
   stuck,
   waiting,
@@ -161,6 +163,15 @@ function withoutStore({ hosts }) {
     title: `${plural(affected.length, "host")} cannot use the store`,
     text: `On ${hostName(affected[0])}, ${affected[0].stored.problem}`,
   };
+}
+
+function withTableProblem({ hosts }) {
+  const states = hosts.map((host) => host.stored ?? {});
+  const refusal = states.find((stored) => stored.table_refusal)?.table_refusal;
+  if (refusal) return { level: "bad", title: "a host cannot keep the SQL table", text: refusal };
+  const fill = states.find((stored) => stored.table_fill?.waiting_s > FILL_WAIT_S)?.table_fill;
+  const title = `the fill of the SQL table has waited for ${duration(fill?.waiting_s ?? 0)}`;
+  return fill ? { level: "warn", title, text: fill.obstacle } : null;
 }
 
 function failing({ hosts }) {

@@ -112,6 +112,20 @@ function troubleNotes({ hosts }) {
   return suspects.map((host) => quiet(hostName(host), ` is suspected, because ${host.trouble}.`));
 }
 
+// A host has a row only while it refuses the class, or names a column that is not complete.
+export function sqlTable({ name, hosts }) {
+  const rows = hosts.flatMap((host) => {
+    const { table_fill: fill, table_refusal: refusal } = host.stored ?? {};
+    if (refusal) return [[hostName(host), badge("refused", "bad"), null, null, refusal]];
+    if (!fill) return [];
+    const status = fill.obstacle ? badge(`waiting for ${duration(fill.waiting_s)}`, "warn") : null;
+    const missing = `${fill.columns.join(", ")} of ${fill.table}`;
+    return [[hostName(host), status ?? badge("filling"), missing, count(fill.keys), fill.obstacle]];
+  });
+  const columns = ["Host", "Status", "Incomplete columns", numeric("Keys visited"), "Reason"];
+  return rows.length ? storeTable(`SQL table of ${name}`, columns, rows) : null;
+}
+
 function failuresTable({ name, hosts }) {
   const rows = hosts.flatMap((host) =>
     (host.failures ?? []).map(({ key, kind, attempts, error }) => {

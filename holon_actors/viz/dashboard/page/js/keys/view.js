@@ -14,7 +14,7 @@ import { link, pager, panel, properties, quiet, relativeTime } from "../widgets.
 import { keyedAlerts, lacksHost, listHosts } from "./alerts.js";
 import { renderKey } from "./key.js";
 import { followSurvey, lookUpForm, silentNotes, unknownNameNote } from "./survey.js";
-import { busiestTable, listedHostsTable, nameTables } from "./tables.js";
+import { busiestTable, listedHostsTable, nameTables, section, sqlTable } from "./tables.js";
 
 const REDRAW_S = 0.5; // What comes from the facts is drawn so often. That sends no request.
 const LIMITS = ["20", "50", "100"];
@@ -70,6 +70,8 @@ function namePanel(heading, name, facts) {
   if (entry && !isOutdated) parts.push(...nameTables(entry));
   else if (stored) parts.push(listedHostsTable(name, listHosts(stored, facts)), errorNote(facts));
   else parts.push(unknownNameNote(keyed ?? NO_SURVEY));
+  // The store does not list a host that refuses the class, so this cannot depend on that list.
+  if (entry) parts.push(...section("SQL table", sqlTable(entry)));
   const element = panel(heading, lookUpForm(name), ...parts);
   element.classList.add("key-name");
   return element;
