@@ -14,7 +14,7 @@ from pathlib import Path
 from unittest import mock
 
 from holon_actors import ActorError, ConfigError, StoredActor
-from holon_actors.durable import StoreUnavailable
+from holon_actors.durable import StateUnreadable, StoreUnavailable
 from holon_actors.persistence.connection import connect
 from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
 from holon_actors.storage.store import Write
@@ -32,7 +32,8 @@ MESSAGES = ("add", "add", "reward", "plan", "plan", "delete", "renew")
 # A later write of a row repairs it. These choices leave the time for a wrong one to get its name.
 UNCHANGED_ROWS = {"messages": ["plan"]}
 RARE_LOOKS = {"poll_s": 8}
-_ERRORS = (ActorError, ConfigError, TimeoutError, StoreUnavailable)
+# After a rollback, the keys that the upgrade has written are unreadable.
+_ERRORS = (ActorError, ConfigError, TimeoutError, StoreUnavailable, StateUnreadable)
 
 
 def make_release(columns, *, has_points=False, version=1):
