@@ -175,6 +175,7 @@ class Entity(StoredActor[S], raises=Exception):
         return result
 
     def _holon_delete_now(self) -> None:
+        self._holon_is_deleted = False  # A transaction may have a further ask for this object.
         StoredActor.delete(self)
         Actor.stop(self)
 

@@ -65,6 +65,13 @@ def test_an_entity_takes_part(engine):
     assert till.ask(Till.add(0)) == 105
 
 
+def test_the_delete_of_an_entity_does_not_erase_a_later_ask_of_the_transaction(engine):
+    till = engine.ref(Till, "front")
+    till.ask(Till.add(1))
+    assert blocking.transact((till, Till.close()), (till, Till.add(5))) == (None, 105)
+    assert till.ask(Till.add(0)) == 105
+
+
 def test_a_transaction_comes_after_its_callers_earlier_sends(engine):
     engine.ref(Wallet, "bob").send(Wallet.add(100))
     assert blocking.transact(*list_asks(engine, "bob", "ada", 200)) == (0, 300)

@@ -51,7 +51,9 @@ class Wallet(Adding, StoredActor[Funds]):
 
 
 class Till(Adding, Entity[Funds]):
-    pass
+    @handler
+    def close(self) -> None:
+        self.delete()
 
 
 @flow
