@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, cast
 
@@ -16,9 +16,10 @@ from holon_actors.actors.keyed.key_states import StateCounts, TableFill
 from holon_actors.actors.keyed.stored_messages import ListStates
 from holon_actors.errors import ConfigError
 from holon_actors.flows.clock import store_clock
-from holon_actors.persistence.connection import SharedReads
+from holon_actors.persistence.connection import SharedReads, StoreConnection
 from holon_actors.persistence.rows import keys
 from holon_actors.storage.sql_tables import SqlStore, name_table
+from holon_actors.storage.store import Write
 from holon_actors.stored.actor import StoredActor
 from holon_actors.stored.history.history_serving import Histories
 from holon_actors.stored.hosting.cleanup import Cleanup
@@ -186,6 +187,14 @@ class StoredStates:
             self.test_hosts.remove(self)
 
     # --- the SQL table ---
+
+    def choose_writer(self, joined: Iterable[Write]) -> StoreConnection:
+        """Return the connection for a joint write. A lock on another class's table must not hold up
+        `writer`, which the keys outside of transactions need too.
+        """
+        tables = {write.row.layout.name for write in joined if write.row is not None}
+        has_other_table = any(table != name_table(self.codec.name) for table in tables)
+        return self.store.open_joint_writer() if has_other_table else self.writer
 
     def _open_table(self) -> None:
         from holon_actors.stored.sql.keeper import TableKeeper  # noqa: PLC0415  # for a fast start

@@ -13,10 +13,11 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError
-from holon_actors.persistence.connection import connect
+from holon_actors.persistence.connection import StoreConnection, connect
 from holon_actors.persistence.rows import keys, staged_rows
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.shared_table import is_shared
+from holon_actors.storage.sql_tables import SqlStore
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.stored.hosting.roster_rows import StoredRoster
 
@@ -35,9 +36,10 @@ class SharedStore:
         self.id = b""  # This is empty until the store has been reached.
         self.suspects = asyncio.Lock()  # See `core.rows`.
         self._address = _normalize(address)  # It may have a password, so nothing shows it.
-        context = system._context
+        context = self._context = system._context
         self.connection = context.copy().run(connect, store_at(address), context)
         self.roster = StoredRoster(self, is_shared=not is_private)
+        self._joint_writer: StoreConnection | None = None
 
     def is_at(self, address: Any) -> bool:
         """Return whether this is the store at an address."""
@@ -74,6 +76,15 @@ class SharedStore:
 
         return JobCreator(self.connection.store).staged
 
+    def open_joint_writer(self) -> StoreConnection:
+        """Return the connection for joint writes with a row in the table of a later key's class."""
+        store = self.connection.store
+        if self._joint_writer is None and isinstance(store, SqlStore):
+            branch = store.branch()
+            if branch is not store:
+                self._joint_writer = StoreConnection(branch, self._context)
+        return (self._joint_writer or self.connection).background
+
     def identify_server(self) -> object:
         """Return a value that changes when the store's server restarts or is replaced."""
         store = self.connection.store
@@ -82,6 +93,9 @@ class SharedStore:
 
     def close(self) -> None:
         """Give up the writes that remain, and close the store unless it is the program's object."""
+        if self._joint_writer is not None:
+            self._joint_writer.close()
+            self._joint_writer.store.close()
         self.connection.close()
         if isinstance(self._address, str):
             self.connection.store.close()

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.actors.keyed.stored_messages import TransactionNews
 from holon_actors.errors import ConfigError, RowRefused
+from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import entity_layouts
 from holon_actors.storage.store import Write
 from holon_actors.stored.core import joint
@@ -58,10 +59,12 @@ class JointWrite:
         "_participant",
         "_pending",
         "_write",
+        "_writer",
         "refusal",
     )
 
     _write: Write
+    _writer: StoreConnection  # Only the first key has this.
     _pending: asyncio.TimerHandle | asyncio.Future[Any]  # What leads to the next event.
 
     def __init__(
@@ -90,8 +93,9 @@ class JointWrite:
         self._is_committed.add_done_callback(self._cancel_pending, context=context)
         if self._participant.is_first:
             joined = tuple(map(joint.unpack_write, self._later_writes))
-            self._failed_commits = states.writer.failed_commits
-            applied = self._pending = states.writer.write(write._replace(joined=joined))
+            writer = self._writer = states.choose_writer(joined)
+            self._failed_commits = writer.failed_commits
+            applied = self._pending = writer.write(write._replace(joined=joined))
             applied.add_done_callback(self._take_result, context=context)
         else:
             self._pending = states.system.loop.call_later(joint.LOOK_S, self._look, context=context)
@@ -115,7 +119,7 @@ class JointWrite:
         self._participant.take_result(
             is_applied=error is None and applied.result(),
             is_refused=error is not None,
-            is_only_copy=self._failed_commits == self._key.states.writer.failed_commits,
+            is_only_copy=self._failed_commits == self._writer.failed_commits,
         )
         self._end_if_over()
         if not self._is_committed.done():

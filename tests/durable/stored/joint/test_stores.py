@@ -4,18 +4,22 @@ import asyncio
 from contextlib import AsyncExitStack, suppress
 from itertools import permutations
 
+import psycopg
 import pytest
 import sqlalchemy as sa
 
 from holon_actors import ActorSystem, Rejected, RowRefused, transact
 from holon_actors.viz import TraceRecorder
+from tests.durable.stored.kit import Account
 from tests.durable.stored.ledgers import Purse
 from tests.support.services.postgres import running_pgbouncer
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
 
 PATIENT = {"ask_timeout": 120, "bind": "tcp://127.0.0.1:0"}
 BOOKS = "SELECT key, cents FROM holon_state_purse ORDER BY key"
+WAITING = "SELECT FROM pg_locks WHERE relation = 'holon_state_purse'::regclass AND NOT granted"
 LIMITS = {
     "sqlite": """CREATE TRIGGER ceiling BEFORE UPDATE ON holon_state_purse WHEN NEW.cents > 10
                  BEGIN SELECT RAISE(ABORT, 'too rich'); END""",
@@ -81,6 +85,23 @@ async def test_a_row_that_a_constraint_refuses_changes_no_key(store_url, payer, 
             await move(keys, payer, payee, 6)
         await move(keys, payer, payee, 1)
     assert dict(run_sql(store_url, BOOKS)) == {payer: -6, payee: 6}
+
+
+@pytest.mark.services("postgres")
+async def test_a_lock_on_the_table_of_a_later_key_holds_up_no_other_key(postgres_url, caplog):
+    async with ActorSystem("bank", **PATIENT) as system:
+        for cls in (Account, Purse):
+            system.cluster.host(cls, store=postgres_url)
+        ada, bob = (system.cluster.ref(Account, key) for key in ("ada", "bob"))
+        asks = (ada, Account.add(-1)), (system.cluster.ref(Purse, "a"), Purse.add(1))
+        await transact(*asks)
+        with psycopg.connect(postgres_url) as migration:
+            migration.execute("LOCK holon_state_purse")
+            paying = asyncio.create_task(transact(*asks))
+            await until(lambda: migration.execute(WAITING).fetchall())
+            assert await bob.ask(Account.add(3)) == 3
+            assert "lock timeout" not in caplog.text
+        assert await paying == (-2, None)
 
 
 async def test_each_span_has_the_name_of_the_users_handler():
