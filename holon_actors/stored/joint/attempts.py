@@ -28,6 +28,7 @@ from holon_actors.typed_values.setting_checks import Duration
 from holon_actors.util.backoff import backoff_s
 
 _OLD_HOST = "transact: a key has a host of Holon 0.15.0, so nothing is stored; upgrade all hosts"
+_OLD_HOSTS_ANSWER = f"{wire_name(Transact)}: not a message class here"
 
 WaitsOut = Callable[[Exception], bool]
 
@@ -54,7 +55,8 @@ class Attempts:
         limit: Any = refs[0]._get_default_limit() if timeout is None else timeout
         if type(limit) is ExtensibleLimit:
             limit = limit.longest_s
-        self._limit_s: float = parse_timeout(limit) if type(limit) in DURATION_TYPES else limit
+        # A link sends only a plain float, which the default timeout of an entity is not.
+        self._limit_s = parse_timeout(limit) if type(limit) in DURATION_TYPES else float(limit)
         self._loop = asyncio.get_running_loop()
         self._deadline = self._loop.time() + self._limit_s
         self._obstacle = "the caller's earlier sends come first"
@@ -68,7 +70,7 @@ class Attempts:
         except AskTimeout as cause:
             raise self._explain_timeout(cause) from None
         except CodecError as cause:
-            if str(wire_name(Transact)) in str(cause):
+            if _OLD_HOSTS_ANSWER in str(cause):
                 raise ConfigError(_OLD_HOST) from cause
             raise
         if vote.refusal is not None:

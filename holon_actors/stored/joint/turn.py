@@ -300,13 +300,14 @@ class JointTurn:
             return
         if key.writes.has_generated_default:
             transactions.note_shown()
-        if self._request.id:
-            self.on_checkpoint = partial(self._store_id, own_vote)
         hand_over = partial(self._hand_over, vote)
         write = JointWrite(key, participant, self._later_parts, vote.writes, hand_over)
         try:
+            if self._request.id:
+                # An error within `on_checkpoint` would come too late to undo the state.
+                self.on_checkpoint = partial(self._store_id, values.dump(own_vote.replies))
             key.write_jointly(write, transactions.checkpoint)
-        except Exception as error:  # noqa: BLE001  # The state cannot be stored.
+        except Exception as error:  # noqa: BLE001  # The state or the replies cannot be stored.
             self._decline(Vote(refusal=error), has_doubts=True)
             return
         participant.take_checkpoint()  # The write itself may have to wait for an erasure.
@@ -324,11 +325,11 @@ class JointTurn:
         else:
             self._answer(Vote(obstacle="another writer came first"))
 
-    def _store_id(self, own_vote: Vote) -> None:
+    def _store_id(self, replies: bytes) -> None:
         request = self._request
         ids = self._key.open_ids()
         id_key = self._key.name.id_key(request.id)
-        used = UsedId(b"", values.dump(own_vote.replies), request.job, True, request.digest)
+        used = UsedId(b"", replies, request.job, True, request.digest)
         if request.id_s is None:
             ids.use(id_key, used)
         else:

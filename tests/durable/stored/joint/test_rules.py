@@ -5,10 +5,10 @@ import logging
 
 import pytest
 
-from holon_actors import AskDeadlock, AskTimeout, ConfigError, Rejected, transact
-from holon_actors.durable import KeyReused
+from holon_actors import AskDeadlock, AskTimeout, CodecError, ConfigError, Rejected, transact
+from holon_actors.durable import DurableEngine, KeyReused
 from holon_actors.viz import metrics_registry
-from tests.durable.stored.joint.wallets import STARTS, Wallet, read_cents, transfer
+from tests.durable.stored.joint.wallets import STARTS, Till, Wallet, list_asks, read_cents, transfer
 from tests.durable.stored.kit import Account, simulated
 
 
@@ -49,6 +49,29 @@ async def test_a_failure_reaches_the_caller_and_changes_no_key(bank):
     with pytest.raises(ZeroDivisionError, match="a bug"):
         await transact(debit, (keys.ref(Wallet, "bob"), Wallet.break_down()))
     assert await read_cents(keys, "ada", "bob") == [100, 100]
+
+
+@pytest.mark.parametrize(("payer", "payee"), [("ada", "bob"), ("bob", "ada")])
+@simulated
+async def test_replies_that_are_too_large_for_their_id_change_no_key(bank, payer, payee):
+    keys = await host_wallets(bank)
+    statements = [(keys.ref(Wallet, payer), Wallet.print_statement(9 << 20))] * 2
+    with pytest.raises(CodecError):
+        await transact(*list_asks(keys, payer, payee, 5), *statements, id="order")
+    assert await read_cents(keys, payer, payee) == [100, 100]
+
+
+@simulated
+async def test_an_entity_on_another_host_takes_part_with_the_default_timeout(bank):
+    store = bank.sim.store()
+    bank.sim.node(
+        "a", start=lambda node: DurableEngine(store, system=node, entities=[Till]).start()
+    )
+    await asyncio.sleep(3)
+    engine = DurableEngine(store, system=bank.caller)
+    front, back = engine.ref(Till, "front"), engine.ref(Till, "back")
+    await front.ask(Till.add(0))  # An ask that waits for its route gets a timeout of its own.
+    assert await transact((front, Till.add(-5)), (back, Till.add(5))) == (95, 105)
 
 
 @simulated

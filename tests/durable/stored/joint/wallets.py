@@ -37,6 +37,10 @@ class Wallet(Adding, StoredActor[Funds]):
         self.delete()
 
     @handler
+    def print_statement(self, size: int) -> bytes:
+        return bytes(size)
+
+    @handler
     async def wait(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
