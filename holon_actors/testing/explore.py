@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.schedules import Schedules
@@ -37,7 +37,7 @@ from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Exploration", "Liveness", "explore", "lively"]
 
-Liveness: TypeAlias = "Callable[[Simulation], object]"
+type Liveness = Callable[[Simulation], object]
 
 # Exceptions that are no failure of a run. Those by which pytest and Hypothesis end or skip a test
 # are given by name, as the libraries may not be installed.

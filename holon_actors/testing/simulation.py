@@ -19,7 +19,7 @@ import hashlib
 import random
 import warnings
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Literal, Self, TypeAlias, TypeVar
+from typing import Any, Literal, Self, TypeAlias
 
 from holon_actors.actors.keyed.send_order import isolate_sends
 from holon_actors.actors.system import ActorSystem
@@ -41,11 +41,9 @@ from holon_actors.testing.trace import Trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.loops.asyncio_private import running_loop
 
-T = TypeVar("T")
-
 Strategy: TypeAlias = Literal["random", "pct", "fifo"]
 _STRATEGIES = ("random", "pct", "fifo")
-Scenario: TypeAlias = "Callable[[Simulation], Awaitable[T]]"
+type Scenario[T] = Callable[[Simulation], Awaitable[T]]
 
 
 class Simulation:
@@ -143,7 +141,7 @@ class Simulation:
 
     # --- a run ---
 
-    def run(self, scenario: Scenario[T]) -> T:
+    def run[T](self, scenario: Scenario[T]) -> T:
         """Run `scenario(sim)` to completion, then shut down all actor systems. Returns the result
         of the scenario.
 
@@ -185,7 +183,7 @@ class Simulation:
             self.faults = self._given_faults._draw_for_nodes(self._choices.stream("plan"))
         self._session = SimulationRun(self._choices, self._scheduler(), self.faults, self._limits)
 
-    def step(self, scenario: Scenario[T]) -> T:
+    def step[T](self, scenario: Scenario[T]) -> T:
         """Run `scenario(sim)` to completion, and return its result. All other work of the cluster
         is suspended at that point, and continues in the next step. Raises the errors of `run`, and
         `SimulationNotRunning` before `begin` and after `end`.

@@ -113,6 +113,17 @@ def test_an_alias_in_a_signature_links_to_its_definition(alias):
     assert f"```python\n{alias} = " in entry("index", alias)
 
 
+@pytest.mark.parametrize("name", reference.PACKAGES)
+def test_inspect_reads_the_signature_of_each_public_function_and_method(name):
+    # The reference reads annotations as text, but `inspect` and `mock` evaluate them.
+    for package in map(import_module, reference.PACKAGES[name]):
+        for public_name in package.__all__:
+            value = getattr(package, public_name)
+            members = [*vars(value).values()] if inspect.isclass(value) else [value]
+            for function in filter(inspect.isfunction, members):
+                inspect.signature(function)
+
+
 def test_a_function_that_returns_a_coroutine_is_shown_as_async():
     assert "async send(" in entry("durable", "EntityRef.send")
     assert "Coroutine" not in entry("durable", "EntityRef.send")
