@@ -89,7 +89,7 @@ extra:
     concepts/security.md: security.md
     concepts/actors.md: concepts/overview.md#actors
     concepts/clusters.md: concepts/overview.md#clusters
-    storage-formats.md: upgrading.md#storage-formats
+    storage-formats.md: upgrading.md#compatibility-guarantees
     how-to/spread-actors.md: remote-children.md#pools
 
 # A page without a label is listed under its title.
