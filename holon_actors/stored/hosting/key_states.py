@@ -194,7 +194,7 @@ class StoredStates:
         """
         tables = {write.row.layout.name for write in joined if write.row is not None}
         has_other_table = any(table != name_table(self.codec.name) for table in tables)
-        return self.store.open_joint_writer() if has_other_table else self.writer
+        return self.store.open_writer("joint writes") if has_other_table else self.writer
 
     def _open_table(self) -> None:
         from holon_actors.stored.sql.keeper import TableKeeper  # noqa: PLC0415  # for a fast start

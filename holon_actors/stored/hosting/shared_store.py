@@ -10,7 +10,7 @@ import asyncio
 import os
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.connection import StoreConnection, connect
@@ -39,7 +39,7 @@ class SharedStore:
         context = self._context = system._context
         self.connection = context.copy().run(connect, store_at(address), context)
         self.roster = StoredRoster(self, is_shared=not is_private)
-        self._joint_writer: StoreConnection | None = None
+        self._writers: dict[str, StoreConnection] = {}  # By their purposes.
 
     def is_at(self, address: Any) -> bool:
         """Return whether this is the store at an address."""
@@ -76,14 +76,14 @@ class SharedStore:
 
         return JobCreator(self.connection.store).staged
 
-    def open_joint_writer(self) -> StoreConnection:
-        """Return the connection for joint writes with a row in the table of a later key's class."""
+    def open_writer(self, purpose: Literal["joint writes", "fences"]) -> StoreConnection:
+        """Return a connection for writes that may wait for a lock in another class's table."""
         store = self.connection.store
-        if self._joint_writer is None and isinstance(store, SqlStore):
+        if purpose not in self._writers and isinstance(store, SqlStore):
             branch = store.branch()
             if branch is not store:
-                self._joint_writer = StoreConnection(branch, self._context)
-        return (self._joint_writer or self.connection).background
+                self._writers[purpose] = StoreConnection(branch, self._context)
+        return self._writers.get(purpose, self.connection).background
 
     def identify_server(self) -> object:
         """Return a value that changes when the store's server restarts or is replaced."""
@@ -93,9 +93,9 @@ class SharedStore:
 
     def close(self) -> None:
         """Give up the writes that remain, and close the store unless it is the program's object."""
-        if self._joint_writer is not None:
-            self._joint_writer.close()
-            self._joint_writer.store.close()
+        for writer in self._writers.values():
+            writer.close()
+            writer.store.close()
         self.connection.close()
         if isinstance(self._address, str):
             self.connection.store.close()

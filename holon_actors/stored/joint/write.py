@@ -161,4 +161,6 @@ class JointWrite:
     def _fence(self, unchanged: Write) -> asyncio.Future[bool]:
         """It has the version of a command, so that the fill of a SQL table visits the key again."""
         stamp = entity_layouts.make_command_version(unchanged.expected, unchanged.stamp)
-        return self._key.states.background.write(unchanged._replace(stamp=stamp))
+        # A joint write that waits for a row of a table has locked this head.
+        writer = self._key.states.store.open_writer("fences")
+        return writer.write(unchanged._replace(stamp=stamp))

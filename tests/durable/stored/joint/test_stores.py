@@ -20,6 +20,8 @@ pytestmark = pytest.mark.system
 PATIENT = {"ask_timeout": 120, "bind": "tcp://127.0.0.1:0"}
 BOOKS = "SELECT key, cents FROM holon_state_purse ORDER BY key"
 WAITING = "SELECT FROM pg_locks WHERE relation = 'holon_state_purse'::regclass AND NOT granted"
+WAITERS = """SELECT virtualtransaction FROM pg_locks WHERE NOT granted AND pid IN
+             (SELECT pid FROM pg_locks WHERE relation = 'holon_rows'::regclass) ORDER BY 1"""
 LIMITS = {
     "sqlite": """CREATE TRIGGER ceiling BEFORE UPDATE ON holon_state_purse WHEN NEW.cents > 10
                  BEGIN SELECT RAISE(ABORT, 'too rich'); END""",
@@ -101,6 +103,24 @@ async def test_a_lock_on_the_table_of_a_later_key_holds_up_no_other_key(postgres
             await until(lambda: migration.execute(WAITING).fetchall())
             assert await bob.ask(Account.add(3)) == 3
             assert "lock timeout" not in caplog.text
+        assert await paying == (-2, None)
+
+
+@pytest.mark.services("postgres")
+async def test_a_fence_behind_a_locked_row_holds_up_no_other_key(postgres_url):
+    async with ActorSystem("bank", **PATIENT) as system:
+        for cls in (Account, Purse):
+            system.cluster.host(cls, store=postgres_url)
+        ada, bob = (system.cluster.ref(Account, key) for key in ("ada", "bob"))
+        asks = (ada, Account.add(-1)), (system.cluster.ref(Purse, "a"), Purse.add(1))
+        await transact(*asks)
+        with psycopg.connect(postgres_url) as report:
+            report.execute("SELECT FROM holon_state_purse FOR UPDATE")
+            paying = asyncio.create_task(transact(*asks))
+            await until(lambda: len(report.execute(WAITERS).fetchall()) == 2)
+            waiters = report.execute(WAITERS).fetchall()
+            assert await bob.ask(Account.add(3)) == 3
+            assert report.execute(WAITERS).fetchall() == waiters
         assert await paying == (-2, None)
 
 
