@@ -101,6 +101,7 @@ class HistoryGap(HolonError, LookupError):
 @wire_named("holon.stored.OutcomeUnknown")
 class OutcomeUnknown(errors.OutcomeUnknown):
     """The handler of an ask with an id has saved a part of its changes, and has not replied.
+    Or a transaction may be stored, and its caller cannot get the replies.
 
     Attributes: `id` and `reason`.
     """

@@ -306,6 +306,12 @@ class Transactions:
         if not self.is_turn_open:
             self._note_change()
 
+    def keep_default_after_delete(self) -> None:
+        """Have a generated default stored, as a further handler of the turn may show it."""
+        if self._deleted_data is not None and self._shell.is_default_generated():
+            self._deleted_data = b""  # This equals no state, and the erasure still follows.
+            self._is_deleting = False
+
     def note_shown(self) -> None:
         """Note that an output is about to leave, which may show a generated default."""
         self._is_shown = True

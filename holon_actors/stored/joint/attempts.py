@@ -22,6 +22,7 @@ from holon_actors.actors.keyed.send_order import follow_sends, names_with_sends
 from holon_actors.actors.keyed.stored_messages import AskWithId, Transact
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.codec import load_error
+from holon_actors.persistence.errors import OutcomeUnknown
 from holon_actors.stored.core.joint import Vote
 from holon_actors.stored.inbox.messages import PARTLY_STORED, reused
 from holon_actors.typed_values.setting_checks import Duration
@@ -31,6 +32,14 @@ _OLD_HOST = "transact: a key has a host of Holon 0.15.0, so nothing is stored; u
 _OLD_HOSTS_ANSWER = f"{wire_name(Transact)}: not a message class here"
 
 WaitsOut = Callable[[Exception], bool]
+
+
+def explain_no_replies(ask_id: str, reason: str) -> OutcomeUnknown:
+    """Return what replaces an error that would tell the caller that nothing is stored."""
+    error = OutcomeUnknown(ask_id)
+    error.reason = reason
+    error.args = (f"the transaction {reason}",)
+    return error
 
 
 class Attempts:
@@ -69,7 +78,10 @@ class Attempts:
                 vote = await self._fetch_replies(vote)
         except AskTimeout as cause:
             raise self._explain_timeout(cause) from None
-        except CodecError as cause:
+        except (CodecError, ConfigError) as cause:
+            if self._request.may_be_stored:  # Unlike a vote, these do not follow a look for the id.
+                reason = f"may be stored, but its repeat has failed: {cause}"
+                raise explain_no_replies(self._request.id, reason) from cause
             if _OLD_HOSTS_ANSWER in str(cause):
                 raise ConfigError(_OLD_HOST) from cause
             raise
@@ -122,6 +134,7 @@ class Attempts:
 
     async def _fetch_replies(self, first: Vote) -> Vote:
         self._obstacle = "it has been stored before"
+        self._request.may_be_stored = True
         votes = await self._probe(1)
         while any(vote.obstacle for vote in votes):
             votes = await self._probe(1)

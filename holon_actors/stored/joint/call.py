@@ -21,7 +21,7 @@ from holon_actors.persistence.rows import pack
 from holon_actors.stored.core.joint import plan_parts
 from holon_actors.stored.entity_ref import ASK_TIMEOUT_S, EntityRef, allow_reply, load_with_refs
 from holon_actors.stored.handler_checks import check_is_message
-from holon_actors.stored.joint.attempts import Attempts, WaitsOut
+from holon_actors.stored.joint.attempts import Attempts, WaitsOut, explain_no_replies
 from holon_actors.telemetry.application_spans import innermost_span
 from holon_actors.typed_values.setting_checks import Duration
 from holon_actors.util.current_engine import current_engine
@@ -212,8 +212,12 @@ class _Call:
         refs = [refs_by_key[part.name, part.key] for part in parts]
         data = await Attempts(refs, request, messages, timeout, waits_out).run()
         replies: list[Any] = [None] * len(messages)
-        for position, reply in zip(positions, data, strict=True):
-            replies[position] = _load_reply(self._refs[position], reply)
+        try:
+            for position, reply in zip(positions, data, strict=True):
+                replies[position] = _load_reply(self._refs[position], reply)
+        except Exception as cause:  # Decoding runs the user's constructors.
+            reason = f"has taken effect, but a reply cannot be read: {cause}"
+            raise explain_no_replies(request.id, reason) from cause
         return tuple(replies)
 
 

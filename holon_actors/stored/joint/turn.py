@@ -32,6 +32,7 @@ from holon_actors.stored.inbox.messages import (
     reused,
 )
 from holon_actors.stored.joint.write import JointWrite, announce
+from holon_actors.stored.turns.encoded_turn import dump_entity_reply
 from holon_actors.stored.turns.message_spans import MessageSpan
 from holon_actors.stored.turns.outputs import copy_contents, settle
 
@@ -194,12 +195,14 @@ class JointTurn:
 
     def _call_handlers(self, handler: Handler, messages: list[Any]) -> Vote:
         instance = self._instance
+        dump_reply = dump_entity_reply if instance.actor._holon_is_entity else values.dump
         replies = []
         for message in messages:
             instance.cell.replace_current(message)  # Logs and tools now name the user's handler.
             try:
+                instance.transactions.keep_default_after_delete()
                 allow_reply(message.__class__)
-                replies.append(values.dump(self._call(handler, message)))
+                replies.append(dump_reply(self._call(handler, message)))
             except Exception as error:  # noqa: BLE001  # The caller gets it.
                 self._note_failure(message, error)
                 return Vote(refusal=error)
@@ -304,11 +307,13 @@ class JointTurn:
         write = JointWrite(key, participant, self._later_parts, vote.writes, hand_over)
         try:
             if self._request.id:
-                # An error within `on_checkpoint` would come too late to undo the state.
                 self.on_checkpoint = partial(self._store_id, values.dump(own_vote.replies))
             key.write_jointly(write, transactions.checkpoint)
         except Exception as error:  # noqa: BLE001  # The state or the replies cannot be stored.
             self._decline(Vote(refusal=error), has_doubts=True)
+            if not key.writes.is_saved:  # No undo reaches these changes, and none may go alone.
+                self._answer(Vote(refusal=error))
+                key.close(ActorStopped(key.address, "restarted", error))
             return
         participant.take_checkpoint()  # The write itself may have to wait for an erasure.
         await self._wait_for_store()
@@ -318,6 +323,8 @@ class JointTurn:
             return
         if is_committed:
             self._answer(Vote(vote.replies))
+        elif participant.phase is Phase.UNKNOWN:  # The key's own error says that it is undone.
+            reject(self._reply, ActorStopped(key.address, "restarted"))
         elif participant.phase is not Phase.ABORTED:
             reject(self._reply, key.error or ActorStopped(key.address, "restarted"))
         elif write.refusal is not None:

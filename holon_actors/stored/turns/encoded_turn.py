@@ -30,13 +30,15 @@ from holon_actors.stored.turns.message_spans import MessageSpan
 if TYPE_CHECKING:
     from holon_actors.stored.turns.instance import Instance
 
+dump_entity_reply = partial(values.dump_for_callers, any_class=True)
+
 
 class EncodedTurn(IdTurn):
     """One attempt of an `EncodedAsk`."""
 
     __slots__ = ("_data_before", "_encoded", "_token_use")
 
-    _dump_reply = staticmethod(partial(values.dump_for_callers, any_class=True))
+    _dump_reply = staticmethod(dump_entity_reply)
 
     def __init__(self, instance: Instance, ask: AskWithId, sender: Any, reply: Any) -> None:
         encoded: EncodedAsk = ask.message

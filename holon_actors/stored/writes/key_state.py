@@ -409,7 +409,10 @@ class StoredKey:
                 self._report_change()
 
     def write_jointly(self, joint_write: JointWrite, checkpoint: Callable[[], None]) -> None:
-        """Make a checkpoint whose write is a part of a joint one, even if it has no change."""
+        """Make a checkpoint whose write is a part of a joint one, even if it has no change.
+
+        If this raises, the key may have taken a part of the checkpoint. It then has to be closed.
+        """
         assert self.writes.is_saved
         self.joint_write = joint_write
         try:

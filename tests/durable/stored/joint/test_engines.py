@@ -1,10 +1,23 @@
 """`transact` with jobs, entities and blocking references, in a `TestEngine`."""
 
+from unittest import mock
+
 import pytest
 
-from holon_actors import ConfigError, Rejected, blocking, flow, flows, transact
+from holon_actors import CodecError, ConfigError, Rejected, blocking, flow, flows, transact
+from holon_actors.durable import OutcomeUnknown
+from holon_actors.persistence.codec import values
 from holon_actors.testing import crash_test
-from tests.durable.stored.joint.wallets import SHIPPED, Basket, Till, Wallet, Yard, list_asks, ship
+from tests.durable.stored.joint.wallets import (
+    SHIPPED,
+    Basket,
+    Receipt,
+    Till,
+    Wallet,
+    Yard,
+    list_asks,
+    ship,
+)
 
 
 @flow(durable=True)
@@ -70,6 +83,19 @@ def test_the_delete_of_an_entity_does_not_erase_a_later_ask_of_the_transaction(e
     till.ask(Till.add(1))
     assert blocking.transact((till, Till.close()), (till, Till.add(5))) == (None, 105)
     assert till.ask(Till.add(0)) == 105
+
+
+def test_an_entity_may_reply_with_a_class_that_no_hint_names(engine):
+    till = engine.ref(Till, "front")
+    assert blocking.transact((till, Till.print_receipt())) == (Receipt(101),)
+
+
+def test_a_reply_that_the_caller_cannot_read_is_no_refusal(engine):
+    till = engine.ref(Till, "front")
+    lacking_class = mock.patch.object(values, "load_reply", side_effect=CodecError("no class"))
+    with lacking_class, pytest.raises(OutcomeUnknown, match="has taken effect"):
+        blocking.transact((till, Till.print_receipt()))
+    assert till.ask(Till.add(0)) == 101
 
 
 def test_a_transaction_comes_after_its_callers_earlier_sends(engine):

@@ -2,13 +2,33 @@
 
 import asyncio
 import logging
+from unittest import mock
 
 import pytest
 
-from holon_actors import AskDeadlock, AskTimeout, CodecError, ConfigError, Rejected, transact
-from holon_actors.durable import DurableEngine, KeyReused
+from holon_actors import (
+    ActorStopped,
+    AskDeadlock,
+    AskTimeout,
+    CodecError,
+    ConfigError,
+    Rejected,
+    transact,
+)
+from holon_actors.durable import DurableEngine, KeyReused, OutcomeUnknown
+from holon_actors.storage.store import StoreFailure, Write
+from holon_actors.stored.joint import turn
+from holon_actors.stored.turns.ids import KeyIds
 from holon_actors.viz import metrics_registry
-from tests.durable.stored.joint.wallets import STARTS, Till, Wallet, list_asks, read_cents, transfer
+from tests.durable.stored.joint.wallets import (
+    STARTS,
+    Card,
+    Till,
+    Wallet,
+    list_asks,
+    read_cents,
+    transfer,
+)
 from tests.durable.stored.kit import Account, simulated
 
 
@@ -59,6 +79,67 @@ async def test_replies_that_are_too_large_for_their_id_change_no_key(bank, payer
     with pytest.raises(CodecError):
         await transact(*list_asks(keys, payer, payee, 5), *statements, id="order")
     assert await read_cents(keys, payer, payee) == [100, 100]
+
+
+@simulated
+async def test_a_failure_in_the_middle_of_a_checkpoint_changes_no_key(bank):
+    keys = await host_wallets(bank)
+    with mock.patch.object(KeyIds, "put", side_effect=MemoryError), pytest.raises(MemoryError):
+        await transfer(keys, "ada", "bob", 5, id="order")
+    await asyncio.sleep(1)
+    assert await read_cents(keys, "ada", "bob") == [100, 100]
+
+
+@simulated
+async def test_a_default_that_a_reply_shows_after_a_delete_is_stored(bank):
+    await bank.host(Card)
+    card = bank.ref(Card)
+    first = await card.ask(Card.read())
+    _, second = await transact((card, Card.close()), (card, Card.read()))
+    await bank.crash_and_restart()
+    assert first != second == await card.ask(Card.read())
+    await transact((card, Card.read()), (card, Card.close()))
+    assert (await bank.read_stored(Card)).state is None
+
+
+@pytest.mark.parametrize("error", [CodecError("other classes"), ConfigError("another table")])
+@simulated
+async def test_a_host_that_refuses_the_repeat_of_a_committed_attempt_gives_no_refusal(bank, error):
+    await bank.host(Wallet)
+    keys = bank.caller.cluster
+    await read_cents(keys, "ada", "bob")
+    bank.sim.network.cut("a", "caller", one_way=True)
+    paying = asyncio.create_task(transfer(keys, "ada", "bob", 5, id="order", timeout=60))
+    await asyncio.sleep(0.5)
+    with mock.patch.object(turn, "load_ask", side_effect=error):
+        bank.sim.crash("a")
+        bank.sim.network.heal()
+        bank.sim.restart("a")
+        with pytest.raises(OutcomeUnknown, match="may be stored"):
+            await paying
+        with pytest.raises(type(error)):
+            await transfer(keys, "ada", "bob", 5, id="another")
+    assert await read_cents(keys, "ada", "bob") == [95, 105]
+
+
+@simulated
+async def test_an_unknown_outcome_is_not_described_as_undone(bank):
+    await bank.host(Wallet)
+    store = bank.sim.store()
+    commit = store.commit
+
+    async def lose_answer(writes):
+        outcomes = await commit(writes)
+        for write in writes:
+            if write.joined and outcomes[0]:  # A command changes the head before the retry.
+                await commit([Write(write.key, write.stamp, write.stamp + 1, write.value)])
+                raise StoreFailure("the answer is lost")
+        return outcomes
+
+    with mock.patch.object(store, "commit", lose_answer), pytest.raises(ActorStopped) as raised:
+        await transfer(bank.caller.cluster, "ada", "bob", 5)
+    assert await read_cents(bank.caller.cluster, "ada", "bob") == [95, 105]
+    assert "undone" not in str(raised.value)
 
 
 @simulated

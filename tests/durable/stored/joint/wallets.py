@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from dataclasses import dataclass, field
+from uuid import UUID, uuid4
 
 from holon_actors import Entity, Rejected, StoredActor, StoredDict, flow, handler, transact
 
@@ -58,6 +59,33 @@ class Till(Adding, Entity[Funds]):
     @handler
     def close(self) -> None:
         self.delete()
+
+    @handler
+    def print_receipt(self):
+        return RECEIPTS["plain"](self.add(1))
+
+
+@dataclass
+class Receipt:
+    cents: int
+
+
+RECEIPTS = {"plain": Receipt}  # No hint or method names this class.
+
+
+@dataclass
+class Serial:
+    number: UUID = field(default_factory=uuid4)
+
+
+class Card(StoredActor[Serial]):
+    @handler
+    def close(self) -> None:
+        self.delete()
+
+    @handler
+    def read(self) -> UUID:
+        return self.state.number
 
 
 @flow
