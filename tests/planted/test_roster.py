@@ -60,8 +60,8 @@ def overlooks_its_mark(roster, entries, started_at, now):
     take_read(roster, entries, started_at, now)
 
 
-def requires_no_permit(rows, _):
-    return write(rows)
+def requires_no_permit(rows, _, row=None):
+    return write(rows, b"", row)
 
 
 BUGS = {

@@ -143,7 +143,7 @@ BUGS = {
     ),
     # The ask of a job outlasts deploys and outages.
     "a job's ask does not wait for a host": (
-        (calls._Patience, "waits_out", does_nothing),
+        (calls.StepCall, "waits_out", does_nothing),
         during("job", "no host", "store down"),
         "has stopped",
     ),

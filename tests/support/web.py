@@ -15,4 +15,5 @@ def get(url: str) -> tuple[int, str]:
         with opener.open(url, timeout=30) as answer:
             return answer.status, answer.read().decode()
     except HTTPError as error:
-        return error.code, error.read().decode()
+        with error:
+            return error.code, error.read().decode()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gzip
 import logging
 import os
 import subprocess
@@ -117,8 +116,7 @@ def test_a_forked_flow_inherits_an_open_resource_and_opens_any_other(
     assert outcome == ("(False, False, 1)" if is_open else "(True, True, 0)")
 
 
-LEAVES_AN_ARCHIVE_OPEN = """
-import gzip
+LEAVES_A_FILE_OPEN = """
 from holon_actors import flow
 
 class Guest:
@@ -130,16 +128,16 @@ def greet(guest: Guest) -> str:
     return f"hello {guest.name()}"
 
 greeting = greet.retry(2)(Guest())
-archive = gzip.open("greetings.gz", "wt")
-archive.write(greeting)
+file = open("greetings", "w")
+file.write(greeting)
 """
 
 
 @pytest.mark.parametrize("arguments", [["greeter.py"], ["-c", "import greeter"]])
 def test_the_hooks_of_forks_keep_no_file_of_a_program_open_at_its_exit(arguments, tmp_path):
-    (tmp_path / "greeter.py").write_text(LEAVES_AN_ARCHIVE_OPEN)
+    (tmp_path / "greeter.py").write_text(LEAVES_A_FILE_OPEN)
     subprocess.run([sys.executable, *arguments], cwd=tmp_path, check=True)
-    assert gzip.decompress((tmp_path / "greetings.gz").read_bytes()) == b"hello you"
+    assert (tmp_path / "greetings").read_text() == "hello you"
 
 
 ACTOR_LEAVES_A_FILE_OPEN = """

@@ -106,7 +106,7 @@ MATRIX = np.asfortranarray(np.arange(12).reshape(3, 4))
 
 @pytest.mark.parametrize("array", [MATRIX, MATRIX.T, MATRIX[:2], np.broadcast_to([1, 2], (3, 2))])
 def test_the_copy_of_a_reply_is_in_fortran_order_only_if_the_original_is(array: Any) -> None:
-    assert np.isfortran(snapshot(array, is_reply=True)) == np.isfortran(array)
+    assert snapshot(array, is_reply=True).flags.fnc == array.flags.fnc
 
 
 @dataclass

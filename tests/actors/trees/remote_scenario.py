@@ -406,7 +406,7 @@ class Round:
             return
         for other in others:
             world.sim.network.cut(host, other)
-        with patch.object(world.hosts[host].cluster, "_send", lambda *_: None):
+        with patch.object(world.hosts[host].cluster._membership, "_send", lambda *_: None):
             await eventually(lambda: world.state_of(host) == "suspect", within=10 * LOSS_S)
             await self.traffic()
             await asyncio.sleep(1.0)

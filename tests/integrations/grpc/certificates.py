@@ -15,7 +15,7 @@ def make_certificates(folder: Path) -> None:
     """Write `NAME.pem` and `NAME.key` for ca, server and client."""
     if shutil.which("openssl") is None:
         pytest.skip("needs openssl")
-    _request(folder, "ca", "-subj", "/CN=test authority")
+    _request(folder, "ca", "-subj", "/CN=test authority", "-addext", "keyUsage=keyCertSign")
     issue_certificate(folder, "server", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1")
     issue_certificate(folder, "client", "/CN=caller")
 
@@ -23,7 +23,9 @@ def make_certificates(folder: Path) -> None:
 def issue_certificate(folder: Path, name: str, subject: str, *options: str) -> None:
     """Write `NAME.pem` and `NAME.key`, signed by the authority in the folder."""
     issued_by = "-CA", str(folder / "ca.pem"), "-CAkey", str(folder / "ca.key")
-    _request(folder, name, "-subj", subject, *options, *issued_by)
+    _request(
+        folder, name, "-subj", subject, "-addext", "basicConstraints=CA:FALSE", *options, *issued_by
+    )
 
 
 def _request(folder: Path, name: str, *options: str) -> None:

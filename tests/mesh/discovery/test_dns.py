@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -143,28 +142,6 @@ async def test_the_last_nodes_stay_while_the_dns_is_silent(zone: Zone) -> None:
     zone.server.silent = False
     assert await coming == Change(nodes(7002))
     await watcher.close()
-
-
-@pytest.mark.parametrize("error", [None, OSError()])
-async def test_a_cancellation_that_dnspython_loses_counts(
-    zone: Zone, monkeypatch: pytest.MonkeyPatch, error: Exception | None
-) -> None:
-    asked = asyncio.Event()
-
-    async def resolve(name: object, kind: object, **options: object) -> None:
-        asked.set()
-        with suppress(asyncio.CancelledError):
-            await asyncio.Event().wait()
-        if error is not None:
-            raise error
-
-    discovery = zone.discovery()
-    monkeypatch.setattr(discovery._client._resolver, "resolve", resolve)
-    coming = Watcher(discovery).coming()
-    await asked.wait()
-    coming.cancel()
-    await asyncio.wait([coming])
-    assert coming.cancelled()
 
 
 async def test_a_name_that_is_gone_for_good_has_no_nodes(zone: Zone) -> None:

@@ -12,9 +12,6 @@ from tests.transports.conformance import Net, TransportSuite
 
 uvloop = pytest.importorskip("uvloop")
 
-# The newest pytest-asyncio has a hook for it, which the others do not know.
-pytestmark = pytest.mark.filterwarnings("ignore:Overriding the .event_loop_policy")
-
 
 class IpcNet(Net):
     def __init__(self, folder) -> None:
@@ -26,12 +23,6 @@ class IpcNet(Net):
 
     def endpoint(self, node):
         return f"ipc://{self.folder}/{node}"
-
-
-@pytest.fixture(scope="module")
-def event_loop_policy():
-    uvloop.new_event_loop().close()  # the first loop opens a pipe that stays with the process
-    return uvloop.EventLoopPolicy()
 
 
 class TestOnUvloop(TransportSuite):
