@@ -28,8 +28,6 @@ class Steps:
 
     def __init__(self, clock: VirtualClock, timeline: Timeline) -> None:
         self.fakes: dict[str, Callable[..., Any]] = {}  # by the name of a step
-        # The number of attempts that have ended.
-        self.ended = 0
         self.thread: WaitingThread | None = None
         # If this is true, steps start at once, and run where a real engine would run them.
         self.keeps_isolation = False
@@ -40,6 +38,7 @@ class Steps:
         self._timeline = timeline
         self._committed: dict[str, Any] = {}  # the results of transactions, by idempotency key
         self._attempts: dict[WatchedAttempt, None] = {}
+        self._ended = 0  # the number of attempts that have ended
 
     def submit(self, engine: Engine, head: Head, call: StepCall) -> Execution[Any]:
         """See `StandIn.submit`."""
@@ -62,7 +61,7 @@ class Steps:
 
     def _note_end(self, attempt: WatchedAttempt) -> None:
         del self._attempts[attempt]
-        self.ended += 1
+        self._ended += 1
         execution = attempt.execution
         if execution.cancelled():
             # The attempt's thread may still be waiting for `proceed`.
@@ -72,6 +71,15 @@ class Steps:
         if error is not None and not attempt.is_lost:
             text = f"{attempt.step.name} raises {error_line(error)}"
             self._timeline.add(attempt.head.id, "error", text)
+
+    @property
+    def progress(self) -> object:
+        """A value that changes when an attempt ends or begins to wait. The engine reacts to either
+        only in later iterations of the event loop.
+        """
+        open_steps = (attempt.call.position.opens for attempt in self._attempts)
+        inner_calls = sum(step.inner_calls for step in open_steps if step is not None)
+        return self._ended, self.in_flight, inner_calls
 
     @property
     def in_flight(self) -> list[WatchedAttempt]:

@@ -164,6 +164,48 @@ def test_a_job_finishes_after_a_crash_at_any_point(function):
     )
 
 
+async def pass_iterations(count):
+    for _ in range(count):
+        await asyncio.sleep(0)
+
+
+def test_a_test_engine_notices_a_call_in_any_iteration_of_the_event_loop():
+    @flow(durable=True)
+    async def job(iterations: int):
+        async def tool():
+            await pass_iterations(iterations)
+            return await echo("yes")
+
+        return await opened(tool)
+
+    with testing.TestEngine([job]) as engine:
+        for iterations in range(40):
+            assert engine.execute(job, iterations) == "yes"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("between", range(12, 15))
+@pytest.mark.parametrize("before", range(14, 17))
+def test_a_test_engine_notices_a_call_that_follows_a_recorded_one(before, between):
+    async def tool():
+        await pass_iterations(before)
+        await echo("recorded")
+        await pass_iterations(between)
+        return await echo("yes")
+
+    @flow(durable=True)
+    async def job():
+        return await opened(tool)
+
+    results = []
+    testing.crash_test(
+        lambda engine: results.append(engine.execute(job)),
+        lambda engine: results.pop() == "yes",
+        faults=["crash"],
+        flows=[job],
+    )
+
+
 def test_calls_with_the_same_key_are_told_apart():
     @flow(durable=True)
     async def job():
