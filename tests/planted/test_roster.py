@@ -64,6 +64,10 @@ def requires_no_permit(rows, _, row=None):
     return write(rows, b"", row)
 
 
+# A late commit matters only if a successor has loaded the key before it, and keeps that key.
+QUICK_TAKEOVERS = {"links": "bind", "hosts": 3, "uses_engine": False, "delay": 0.002, "calm_s": 3}
+QUICK_TAKEOVERS |= {"max_active": 100, "idle_timeout": 120}
+
 BUGS = {
     "a lease never ends": (StoreLease, "grant", grants_for_ever, ["freeze"], "twice|stale"),
     "a step needs no lease": (LeaseGate, "check", does_nothing, ["freeze"], "twice"),
@@ -90,7 +94,8 @@ BUGS = {
 def test_the_bug_is_found(bug, monkeypatch):
     owner, name, replacement, faults, symptom = BUGS[bug]
     monkeypatch.setattr(owner, name, replacement)
-    with_bug = partial(promises_hold, workload=Tallies, faults=faults)
+    choices = QUICK_TAKEOVERS if "late commit" in faults else {}
+    with_bug = partial(promises_hold, workload=Tallies, faults=faults, **choices)
     assert_found(with_bug, Exception, symptom, steps_max=10**7, check_determinism=False)
 
 
