@@ -20,13 +20,15 @@ from tests.examples.served_search import ADA, API, BOB, served
 ROOT = Path(__file__).parents[2]
 SEARCH = ROOT / "examples" / "search"
 PAGES = ("dashboard", "kafka", "resources", "security")
+# Some mirrors advise a timeout of years, with which httpcore2 fails to connect.
+HUB_SETTINGS = {"HF_HUB_DISABLE_TELEMETRY": "1", "HF_HUB_ETAG_TIMEOUT": "250"}
 
 
 def python(*arguments, **variables):
     ended = subprocess.run(
         [sys.executable, "-m", *arguments],
         cwd=SEARCH,
-        env=os.environ | {"HF_HUB_DISABLE_TELEMETRY": "1"} | variables,
+        env=os.environ | HUB_SETTINGS | variables,
         capture_output=True,
         text=True,
         check=False,
