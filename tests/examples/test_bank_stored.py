@@ -6,19 +6,19 @@ import sys
 
 import pytest
 
-from tests.examples.pages import REPOSITORY, blocks
-from tests.examples.shell import commands
+from tests.examples.pages import REPOSITORY
 
-BANK = "python examples/bank_stored.py"
-COMMANDS = [BANK]
+PRINTED = """\
+one host is killed
+{'ada': 500, 'bob': 100, 'cyd': 100, 'dee': 100, 'eve': 100, 'fay': 100}
+"""
 
 
 @pytest.mark.full
 @pytest.mark.system
-def test_the_bank_prints_the_balances_that_the_manual_shows():
-    (block,) = (each for each in blocks() if each.source.endswith("/test_bank_stored.py"))
+def test_the_bank_ends_with_the_right_balances():
     ended = subprocess.run(
-        [sys.executable, "-W", "error", *BANK.split()[1:]],
+        [sys.executable, "-W", "error", "examples/bank_stored.py"],
         cwd=REPOSITORY,
         env=os.environ | {"PYTHONPATH": str(REPOSITORY)},
         capture_output=True,
@@ -26,5 +26,5 @@ def test_the_bank_prints_the_balances_that_the_manual_shows():
         timeout=55,
         check=False,
     )
-    assert (ended.returncode, ended.stdout) == (0, commands(block.text)[0].output), ended.stderr
+    assert (ended.returncode, ended.stdout) == (0, PRINTED), ended.stderr
     assert "Traceback" not in ended.stderr

@@ -105,6 +105,15 @@ def test_the_core_of_the_manual_does_not_grow():
     assert sum(len(page.read_text().split()) for page in pages) <= 23_000
 
 
+def test_five_short_pages_lead_to_an_application_without_further_concepts():
+    section = (REPOSITORY / "README.md").read_text().partition("## Build an application")[2]
+    names = re.findall(r"\((docs/\S+\.md)\)", section.partition("\n## ")[0])
+    assert len(names) == 5
+    pages = [REPOSITORY / name for name in ("README.md", *names)]
+    assert sum(len(page.read_text().split()) for page in pages) <= 9_000
+    assert [page.name for page in pages if re.search(r"(?i)\b(voter|entit)", prose(page))] == []
+
+
 def test_the_main_names_of_the_reference_can_be_imported_from_the_top():
     assert set(reference.MAIN_NAMES) <= set(holon_actors.__all__)
 
