@@ -51,17 +51,17 @@ METAS = st.builds(
     NUMBERS,
 )
 FIELDS = {
-    "int": NUMBERS,
-    "bool": st.booleans(),
-    "str": st.text(max_size=20),
-    "int | None": st.none() | NUMBERS,
-    "bytes": st.binary(max_size=20),
-    "bytes | memoryview": st.binary(max_size=20),
-    "SnapshotMeta": METAS,
-    "tuple[Entry, ...]": entries(),
-    "tuple[tuple[int, bytes], ...]": st.lists(st.tuples(NUMBERS, st.binary())).map(tuple),
-    "tuple[tuple[int, int, int], ...]": st.lists(st.tuples(NUMBERS, NUMBERS, NUMBERS)).map(tuple),
-    "tuple[tuple[int, str], ...]": st.lists(st.tuples(NUMBERS, st.text(max_size=9))).map(tuple),
+    int: NUMBERS,
+    bool: st.booleans(),
+    str: st.text(max_size=20),
+    int | None: st.none() | NUMBERS,
+    bytes: st.binary(max_size=20),
+    bytes | memoryview: st.binary(max_size=20),
+    SnapshotMeta: METAS,
+    tuple[Entry, ...]: entries(),
+    tuple[tuple[int, bytes], ...]: st.lists(st.tuples(NUMBERS, st.binary())).map(tuple),
+    tuple[tuple[int, int, int], ...]: st.lists(st.tuples(NUMBERS, NUMBERS, NUMBERS)).map(tuple),
+    tuple[tuple[int, str], ...]: st.lists(st.tuples(NUMBERS, st.text(max_size=9))).map(tuple),
 }
 CLASSES = list(typing.get_args(core.Message))
 
@@ -70,7 +70,7 @@ def messages(cls: type[Any]) -> st.SearchStrategy[Any]:
     return st.builds(
         cls,
         **{
-            field.name: NAMES if field.name in ("sender", "to") else FIELDS[str(field.type)]
+            field.name: NAMES if field.name in ("sender", "to") else FIELDS[field.type]
             for field in dataclasses.fields(cls)
         },
     )
