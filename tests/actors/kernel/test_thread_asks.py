@@ -148,11 +148,11 @@ async def test_cancelling_ends_the_ask_but_not_its_message(system: ActorSystem) 
 
 async def test_an_answer_after_a_blocked_ask_has_given_up_is_late(system: ActorSystem) -> None:
     late = Heard(system, LateAnswer)
-    replies: list[Any] = []
-    ref = system.spawn(Scripted, lambda me, *_: replies.append(me.defer_reply()))
+    replies: asyncio.Queue[Any] = asyncio.Queue()
+    ref = system.spawn(Scripted, lambda me, *_: replies.put_nowait(me.defer_reply()))
     with pytest.raises(AskTimeout):
         await in_thread(lambda: ref._ask_blocking(Ping(), 0.05, None))
-    replies[0].send("pong")
+    (await replies.get()).send("pong")
     await late.wait()
 
 
