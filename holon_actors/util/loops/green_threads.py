@@ -19,7 +19,12 @@ from collections.abc import Callable
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from holon_actors.util.loops.asyncio_private import running_loop, set_running_loop
+from holon_actors.util.loops.asyncio_private import (
+    enter_task,
+    leave_task,
+    running_loop,
+    set_running_loop,
+)
 
 _traced_hubs: WeakSet[Any] = WeakSet()
 
@@ -89,8 +94,8 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
 
 
 def _keep_running_loops_apart(hub: Any) -> None:
-    """Hide a greenlet's running loop while it waits. Otherwise no second loop could start, and
-    Django would reject the queries of all other greenlets.
+    """Hide a greenlet's running loop and task while it waits. Otherwise no second loop could run,
+    and Django would reject the queries of all other greenlets.
 
     Only switches to and from the hub count: SQLAlchemy's greenlets need their parent's loop.
     """
@@ -98,18 +103,23 @@ def _keep_running_loops_apart(hub: Any) -> None:
     if hub in _traced_hubs:
         return
     _traced_hubs.add(hub)
-    hidden: WeakKeyDictionary[Any, tuple[asyncio.AbstractEventLoop, Any]] = WeakKeyDictionary()
+    hidden: WeakKeyDictionary[Any, tuple[asyncio.AbstractEventLoop, Any, Any]] = WeakKeyDictionary()
 
     def on_switch(event: str, greenlets: tuple[Any, Any]) -> None:
         origin, target = greenlets
         loop = running_loop() if target is hub else None
         if loop is not None:
-            hidden[origin] = loop, sys.get_asyncgen_hooks()
+            task = asyncio.current_task(loop)
+            hidden[origin] = loop, task, sys.get_asyncgen_hooks()
+            if task is not None:
+                leave_task(loop, task)
             set_running_loop(None)
             sys.set_asyncgen_hooks(None, None)
         elif target in hidden:
-            loop, hooks = hidden.pop(target)
+            loop, task, hooks = hidden.pop(target)
             set_running_loop(loop)
+            if task is not None:
+                enter_task(loop, task)
             sys.set_asyncgen_hooks(*hooks)
         if earlier is not None:
             earlier(event, greenlets)

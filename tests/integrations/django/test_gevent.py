@@ -9,7 +9,6 @@ import pytest
 pytestmark = [pytest.mark.system, pytest.mark.matrix]
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("patched", ["early", "late"])
 def test_blocking_clients_let_other_greenlets_run_and_use_the_orm(patched, store_url):
     program = Path(__file__).with_name("under_gevent.py")

@@ -12,6 +12,7 @@ from gevent import monkey
 if sys.argv[1] == "early":
     monkey.patch_all()
 
+import asyncio
 import os
 import sqlite3
 import subprocess
@@ -110,6 +111,19 @@ def use_the_other_clients() -> None:
     servers.close()
 
 
+def switch_within_a_task() -> None:
+    first, second = Loop("first"), Loop("second")
+
+    async def wait_for_the_second_loop() -> bool:
+        task = asyncio.current_task()
+        gevent.spawn(lambda: second.run(asyncio.sleep(0))).get(timeout=30)
+        return asyncio.current_task() is task
+
+    assert first.run(wait_for_the_second_loop())
+    first.close()
+    second.close()
+
+
 def wait_for_a_locked_file() -> None:
     other = sqlite3.connect(STORE, isolation_level=None)
     other.execute("begin immediate")
@@ -130,6 +144,7 @@ def fork() -> None:
     assert client.count(flow="forked") == 60
 
 
+switch_within_a_task()
 use_jobs_and_entities()
 fork()
 if STORE.endswith(".db"):
