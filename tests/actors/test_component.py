@@ -319,6 +319,7 @@ def test_calls_survive_a_failure_of_each_actor_in_turn(start: Any, seed: int) ->
 
         await under_load(fail_users_actors(world))
         kinds = await under_load(find_kinds(world))
+        kinds.discard(("host", "Echo"))  # This is the code of a user, whose caller gets its error.
         users = [parser._actor for parser in world.parsers.values()]
         for kind in sorted(kinds):
             await under_load(fail_one(world, kind))

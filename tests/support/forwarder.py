@@ -35,6 +35,8 @@ class Forwarder:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._server.abort_clients()  # A connection may have been accepted meanwhile.
+        await self._server.wait_closed()
 
     def reset_after(self, size: float) -> None:
         """Close a caller's connection once this many further bytes have come from callers. As a

@@ -218,7 +218,10 @@ async def test_localhost_is_this_machine_for_both_sides(make):
 async def test_much_that_was_sent_just_before_the_end_still_arrives(make):
     server, client = make("server"), make("client", ZmqSettings(linger_s=30))
     channel = client.transport.dial(server.transport.bind("tcp://127.0.0.1:0"))
-    for n in range(200):
+    # A node without keys must see the user of a connection while that is open.
+    assert channel.send([b"0"])
+    await server.wait_frames(1)
+    for n in range(1, 200):
         assert channel.send([b"%d" % n, bytes(90_000)])
     client.transport.close()
     await server.wait_frames(200)
