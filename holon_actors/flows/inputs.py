@@ -20,6 +20,8 @@ parameter, and so does a callable without a readable signature.
 This module does not check types; `schema` does.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property

@@ -4,6 +4,8 @@ Only `integrations.http` serves a route. The class is here so that a flow can de
 importing the server, and so that a mistake in it fails where the flow is defined.
 """
 
+from __future__ import annotations
+
 import re
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field

@@ -4,6 +4,8 @@ The bucket holds up to `burst` tokens and gains `max_requests` tokens per `inter
 finds no token waits. It is never rejected; only a full queue rejects work.
 """
 
+from __future__ import annotations
+
 from dataclasses import dataclass
 from typing import cast
 

@@ -7,6 +7,8 @@
   is too low. Neither are cancellations and the timeout that the caller has set.
 """
 
+from __future__ import annotations
+
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

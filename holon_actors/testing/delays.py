@@ -4,6 +4,8 @@ Every delay is drawn as a single integer, so that a *tape*, which holds a run's 
 can store it. The integer 0 gives the shortest delay.
 """
 
+from __future__ import annotations
+
 import math
 from dataclasses import dataclass, field
 from typing import TypeAlias

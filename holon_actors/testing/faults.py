@@ -8,6 +8,8 @@ faults. The network, the disks, the store and the nemesis carry them out. The *n
 that crashes, pauses and partitions nodes.
 """
 
+from __future__ import annotations
+
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace

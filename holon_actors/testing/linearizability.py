@@ -16,6 +16,8 @@ of all, and hardly with the length of the history. Recording histories does not 
 neither do models.
 """
 
+from __future__ import annotations
+
 import heapq
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass

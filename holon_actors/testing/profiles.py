@@ -2,6 +2,8 @@
 link.
 """
 
+from __future__ import annotations
+
 from dataclasses import dataclass
 
 from holon_actors.testing._text.showing import short_repr

@@ -5,6 +5,8 @@ identifies it, and a *span* is one run of it. A node's *own time* is the time in
 parts was running. Parts that overlap count once, so own times never exceed the elapsed time.
 """
 
+from __future__ import annotations
+
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -7,6 +7,8 @@ Changes of the directory take effect while the node runs; a peer whose key is re
 disconnected.
 """
 
+from __future__ import annotations
+
 import os
 from dataclasses import dataclass
 

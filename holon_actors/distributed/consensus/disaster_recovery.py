@@ -5,6 +5,8 @@ operator has to choose the member whose directory is used. `force_new_group` mak
 it, with a new id, so that old members that come back never mix with the new group.
 """
 
+from __future__ import annotations
+
 import random
 from dataclasses import dataclass
 from pathlib import Path

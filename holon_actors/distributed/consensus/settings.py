@@ -4,6 +4,8 @@
 are in `core/settings.py`.
 """
 
+from __future__ import annotations
+
 from dataclasses import dataclass, field
 
 from holon_actors.distributed.consensus.core.settings import CoreSettings

@@ -6,6 +6,8 @@ return the calls that are *open*: started, and not returned earlier. If one call
 at which another returns, the start counts as first.
 """
 
+from __future__ import annotations
+
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -5,6 +5,8 @@ commands. `Control` decides where the flow pauses, `PausingRunner` runs the node
 wait, and `Launched` is the task or thread in which the flow runs.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace

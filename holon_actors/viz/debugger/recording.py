@@ -5,6 +5,8 @@ composition within the flow. Values that have no JSON form are kept as their `re
 format number, and a file with another number is rejected.
 """
 
+from __future__ import annotations
+
 import json
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field, fields

@@ -4,6 +4,8 @@ It is computed from the *spans* of the run's trace. A span is one run of a *node
 function or a composition within the flow. `report_page` draws the page.
 """
 
+from __future__ import annotations
+
 import json
 import math
 import os

@@ -1,5 +1,7 @@
 """The public classes of pools: their reference, and the size `PerNode`."""
 
+from __future__ import annotations
+
 from collections.abc import Awaitable
 from dataclasses import dataclass
 from numbers import Integral
