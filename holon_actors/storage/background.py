@@ -32,7 +32,7 @@ def _lower_priority() -> None:
 def run_in_thread[T](threads: ThreadPoolExecutor, work: Callable[[], T]) -> asyncio.Future[T]:
     """Start `work` in a thread, and return the future of its result.
 
-    From Python 3.15 on, the future of `run_in_executor` may already be done when it is returned.
+    The future of `run_in_executor` may already be done when it is returned.
     This future never is. So the jobs of one thread complete in order, and the callbacks of a job
     run before its caller continues.
     """

@@ -104,6 +104,7 @@ async def test_a_local_key_gets_its_own_copy_of_a_list(verb):
                 ref.tell(Busy.keep(notes))
             elif verb == "tell from thread":
                 await asyncio.to_thread(ref.tell, Busy.keep(notes))
+                await asyncio.sleep(0)  # `to_thread` may return before the loop has had the tell.
             elif verb == "send":
                 await ref.send(Busy.keep(notes), id=str(time.time_ns()))
             else:

@@ -42,7 +42,7 @@ if sys.argv[1] == "qt":
     app.setQuitOnLastWindowClosed(False)
     asyncio.run(main(), loop_factory=qasync.QEventLoop)
 else:
-    import nest_asyncio
+    import nest_asyncio2
 
-    nest_asyncio.apply()
+    nest_asyncio2.apply()
     asyncio.run(main())
