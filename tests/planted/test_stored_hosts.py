@@ -10,6 +10,7 @@ import pytest
 from holon_actors.stored.core.ids import KnownIds
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.writes import KeyWrites
+from holon_actors.stored.turns import instance
 from tests.durable.stored import ledgers
 from tests.durable.stored.ledger_fleet import HOSTS, running_fleet
 from tests.durable.stored.test_processes import kill_host, kill_host_without_database
@@ -20,7 +21,14 @@ pytestmark = [pytest.mark.services("hosts"), pytest.mark.full, pytest.mark.timeo
 
 
 def reply_before_the_commit(system):
-    KeyWrites.hold = releases_at_once
+    hold = KeyWrites.hold
+
+    def release_replies(writes, release, **options):
+        # A turn that waits for an earlier write would try again without end.
+        is_wait = getattr(release, "func", None) is instance.settle
+        (hold if is_wait else releases_at_once)(writes, release, **options)
+
+    KeyWrites.hold = release_replies
     ledgers.setup(system)
 
 

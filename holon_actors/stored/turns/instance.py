@@ -208,9 +208,8 @@ class Instance:
         """Wait for the write of the last turn, if a SQL table may refuse it."""
 
     async def _handle_after_write(self, handler: Handler, message: Any, sender: Any) -> Any:
-        with suppress(
-            ActorError, RowRefused
-        ):  # The turn finds out that the key has lost its changes.
+        # After these errors, the turn finds out that the key has lost its changes.
+        with suppress(ActorError, RowRefused):
             await self.wait_for_earlier_turns()
         result = self.handle(handler, message, sender)
         return await result if isawaitable(result) else result
