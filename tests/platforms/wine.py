@@ -14,7 +14,7 @@ REPOSITORY = Path(__file__).parents[2]
 HOME = REPOSITORY / ".venv-windows"
 PYTHON = HOME / "python"
 PREFIX = HOME / "wine"
-VERSION = "3.11"  # In later ones, the module `platform` asks WMI, which crashes Wine 8.
+VERSION = "3.14"
 # Wine would offer to download the first two, and its debugger would keep a crashed process alive.
 DISABLED = "mscoree,mshtml,winedbg.exe"
 WINE = {"WINEPREFIX": str(PREFIX), "WINEDEBUG": "-all", "WINEDLLOVERRIDES": f"{DISABLED}="}
@@ -28,6 +28,8 @@ def install_python():
     if not (PYTHON / "python.exe").exists():
         source = "--override-channels", "--channel=conda-forge", "--platform=win-64"
         run("micromamba", "create", "-qy", "--prefix", PYTHON, *source, f"python={VERSION}")
+    # With this module, `platform` would ask WMI, which crashes Wine 8.
+    (PYTHON / "DLLs/_wmi.pyd").unlink(missing_ok=True)
 
 
 def prepare_wine():
