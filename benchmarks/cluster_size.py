@@ -83,7 +83,7 @@ async def _peers(kind: str, count: int, center: ActorSystem) -> AsyncIterator[li
     finally:
         for process in processes:
             process.kill()
-            await process.wait()
+            await process.communicate()
 
 
 async def _measure_idle(center: ActorSystem) -> None:

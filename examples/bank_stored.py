@@ -79,7 +79,7 @@ async def main(store: str) -> None:
         while sum(balances.values()) < 1_000:  # the last deposits may still be in flight
             balances = {ref.key: await ref.ask(Account.balance()) for ref in (ada, *others)}
         print(balances)
-    await asyncio.gather(first.wait(), second.communicate(b""))
+    await asyncio.gather(first.communicate(b""), second.communicate(b""))
 
 
 if __name__ == "__main__":

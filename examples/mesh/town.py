@@ -30,7 +30,7 @@ async def serve(stack: AsyncExitStack, file: str, *options: str) -> tuple[Proces
 async def end(process: Process) -> None:
     if process.returncode is None:
         process.terminate()
-    await process.wait()
+    await process.communicate()
 
 
 async def main() -> None:

@@ -53,7 +53,7 @@ async def services():
         yield
     finally:
         process.terminate()
-        await process.wait()
+        await process.communicate()
 
 
 async def keep_running(name: str, arguments: list[str], pids: dict[str, int]) -> None:

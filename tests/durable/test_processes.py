@@ -63,7 +63,7 @@ class Engines:
     async def kill(self, process):
         with suppress(ProcessLookupError):
             process.kill()
-        await process.wait()
+        await process.communicate()
 
     async def freeze(self, process):
         """Suspend a process between two commits: in one, it would block a SQLite store."""
@@ -136,8 +136,7 @@ async def engines(tmp_path):
     made = Engines(tmp_path)
     yield made
     for process in made.started:
-        if process.returncode is None:
-            await made.kill(process)
+        await made.kill(process)
     if made.client is not None:
         await made.client.shutdown()
 

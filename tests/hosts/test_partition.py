@@ -41,9 +41,7 @@ class Hosted:
     async def close(self) -> None:
         with contextlib.suppress(ProcessLookupError):
             self._process.kill()
-        await self._process.wait()
-        transport: Any = self._process._transport
-        transport.close()
+        await self._process.communicate(b"")
 
 
 @pytest.fixture

@@ -99,8 +99,9 @@ async def servers(tmp_path: Path) -> AsyncIterator[dict[str, Server]]:
         for process, _ in servers.values():
             if process.returncode is None:
                 process.kill()
-            await process.wait()
         await asyncio.gather(*log_readers)
+        for process, _ in servers.values():
+            await process.communicate()
 
 
 @asynccontextmanager

@@ -47,7 +47,7 @@ async def test_a_killed_process_is_downed_and_its_next_start_takes_its_place() -
             await wait_members(system, lambda s=system: alive(s) == ["a", "b", "child"])
         first = member(a, "child").incarnation
         child.send_signal(signal.SIGKILL)
-        await child.wait()
+        await child.communicate()
         for system in (a, b):
             await wait_members(system, lambda s=system: member(s, "child").state == "down")
         await wait_members(a, lambda: alive(a) == ["a", "b"])
@@ -60,7 +60,7 @@ async def test_a_killed_process_is_downed_and_its_next_start_takes_its_place() -
             assert len(a.cluster.members) == 3
         finally:
             again.kill()
-            await again.wait()
+            await again.communicate()
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals as on POSIX")
@@ -81,4 +81,4 @@ async def test_a_process_that_was_stopped_for_long_comes_back_and_takes_nobody_d
             assert {n for n in after if after[n] != before[n]} == {"child"}
         finally:
             child.kill()
-            await child.wait()
+            await child.communicate()

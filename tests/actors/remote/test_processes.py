@@ -38,7 +38,7 @@ class Child:
         if self.process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 self.process.kill()
-        await self.process.wait()
+        await self.process.communicate(b"")
 
 
 class Children(list[Child]):
@@ -66,8 +66,6 @@ async def children() -> AsyncIterator[Children]:
     yield started
     for child in started:
         await child.end()
-        transport: Any = child.process._transport
-        transport.close()
 
 
 @pytest.fixture

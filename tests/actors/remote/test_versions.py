@@ -60,9 +60,7 @@ async def _running(release: Release) -> AsyncIterator[Other]:
     finally:
         if process.returncode is None:
             process.kill()
-            await process.wait()
-        transport: Any = process
-        transport._transport.close()
+        await process.communicate(b"")
 
 
 @pytest.fixture(params=["previous_release", "this_version"])

@@ -228,5 +228,4 @@ async def test_the_jobs_of_a_worker_of_the_previous_release_are_found_and_repair
             assert (await client.retry_now(), await client.resume_all(error="503")) == (2, 1)
             assert [await job for job in jobs] == [7, 7, 7]
         finally:
-            worker.stdin.close()
-            await worker.wait()
+            await worker.communicate(b"")

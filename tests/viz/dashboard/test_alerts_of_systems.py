@@ -226,7 +226,7 @@ async def test_a_lost_node_has_an_alert_until_a_successor_joins(tmp_path):
         async def start_member(socket):
             command = [sys.executable, "-c", MEMBER, f"ipc://{tmp_path}/{socket}", seed]
             process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE)
-            stack.push_async_callback(process.wait)
+            stack.push_async_callback(process.communicate)
             stack.callback(lambda: process.returncode is None and process.kill())
             await process.stdout.readline()
             return process
