@@ -90,7 +90,7 @@ class KeyBuffer:
         self._index_times()
         self.is_changed = False  # whether there is anything for the next write
         self.unwritten_bytes = 0  # The rows for the next write have at most this size.
-        # A `delete` waits for `entities.erasure`, which has to come before the next write.
+        # A `delete` waits for `stored.writes.erasure`, which has to come before the next write.
         self.must_erase = False
         self._key = self.name.head
         self._new_row_version = new_row_version
@@ -153,7 +153,7 @@ class KeyBuffer:
             return
         prefix = name.history
         if len(numbers) > entity_layouts.CLEARED_EVENTS_MAX:
-            # So many rows are only marked. `entities/histories.py` deletes them in the background.
+            # So many rows are only marked. `hosting.cleanup` deletes them in the background.
             end = prefix + keys.number(last + 1)
             self._rows = {
                 key: value
@@ -360,24 +360,16 @@ class KeyBuffer:
         if had_failed or reminder is not None:
             self._plan_wake()
 
-    def fail(
-        self,
-        key: bytes,
-        error: str,
-        latest: float,
-        *,
-        is_final: bool,
-        asked: RetryWait | None = None,
-    ) -> int | None:
-        """Count a failed attempt. Returns the number of attempts if it was the last one."""
+    def fail(self, key: bytes, error: str, latest: float, asked: RetryWait | None) -> bool:
+        """Count a failed attempt. Return False if it was the last, which changes nothing."""
         attempts = 1 + self.count_failures(key)
-        if is_final or attempts > len(RETRY_DELAYS_S):
-            return attempts
+        if attempts > len(RETRY_DELAYS_S):
+            return False
         delay_s = RETRY_DELAYS_S[attempts - 1] if asked is None else asked.seconds_from(latest)
         self.head.failure = [*FailedWork(key, attempts, latest + delay_s, error)]
         self.is_changed = True
         self._plan_wake()
-        return None
+        return True
 
     def give_up(self, work: Work, error: bytes, attempts: int, now: float) -> None:
         """Make a dead letter of some work. The caller ends the work by `consume`."""

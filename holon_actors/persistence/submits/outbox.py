@@ -5,7 +5,7 @@ removes the row. So any host or reader may do this, any number of times.
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 from holon_actors.errors import ConfigError
@@ -43,21 +43,14 @@ async def start_missed_job(connection: StoreConnection, job_id: str) -> None:
                     return
 
 
-async def start_job(
-    connection: StoreConnection, row: Row, create: Callable[[NewJob], Awaitable[bool]] | None = None
-) -> bool:
-    """Store the job of a row, or have `create` do that. Return True if it has become a dead letter
-    instead.
-    """
+async def start_job(connection: StoreConnection, row: Row) -> bool:
+    """Store the job of a row. Return True if it has become a dead letter instead."""
     submitted = Submitted.of(row.value)
     job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
     job.head.has_typed_update = values.is_validated(job.given.value)
     job.schedule(min(keys.time_of(row.key[1:]), connection.in_seconds(0)))
     job.put(row.key, None)
-    if create is None:
-        is_created = await connection.write(job.write(connection.new_row_version()))
-    else:
-        is_created = await create(job)
+    is_created = await connection.write(job.write(connection.new_row_version()))
     if is_created:
         return False
 

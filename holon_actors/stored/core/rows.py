@@ -294,9 +294,9 @@ class KeyRows(KeyBuffer):
 
     def plan_retry(self, work: Work, error: str, latest: float, asked: RetryWait | None) -> bool:
         """Count a failed attempt. Return False if it was the last, which changes nothing."""
-        last_attempt = self.fail(work.key, error, latest, is_final=False, asked=asked)
+        has_retry = self.fail(work.key, error, latest, asked)
         self._forget_crashes_if_idle()
-        return last_attempt is None
+        return has_retry
 
     def allow_further_retry(self) -> None:
         """Let the next failure have the longest delay, and not be the last."""

@@ -8,7 +8,6 @@ that an ask without an id was applied, and is needed only while its caller may r
 
 import asyncio
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import Name, entity_layouts, keys, pack, unpack
@@ -18,28 +17,22 @@ from holon_actors.storage.store import Range, Row, Write
 _EXPIRED_PAGE = 500
 
 
-class EventPage(NamedTuple):
-    """What one read of an entity's history shows."""
-
-    rows: Sequence[Row]
-    last_rows: Sequence[Row]  # the newest event, if there is one
-
-
-async def read_events(connection: StoreConnection, name: Name, after: int, limit: int) -> EventPage:
-    """Return up to `limit` events with numbers above `after`, and the newest event. Events that are
-    being deleted are left out of the page.
+async def read_events(
+    connection: StoreConnection, name: Name, after: int, limit: int
+) -> Sequence[Row]:
+    """Return up to `limit` events with numbers above `after`. Events that are being deleted are
+    left out.
     """
     prefix = name.history
-    newest = keys.under(prefix, 1)._replace(reverse=True)
     while True:
         page = Range(prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), limit)
-        snapshot = await connection.read([page, newest, keys.only(name.deleted_history)])
-        rows, last_rows, deleted = snapshot.rows
+        snapshot = await connection.read([page, keys.only(name.deleted_history)])
+        rows, deleted = snapshot.rows
         if not deleted:
-            return EventPage(rows, last_rows)
+            return rows
         _, _, deleted_until, *_ = unpack(deleted[0].value)
         if deleted_until <= after:
-            return EventPage(rows, last_rows)
+            return rows
         after = deleted_until
 
 

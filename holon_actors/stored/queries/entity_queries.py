@@ -484,8 +484,8 @@ async def read_history(
 ) -> list[Event]:
     """Return at most `limit` events, from the one behind `after`."""
     async with connection.time_limit():
-        page = await read_events(connection, Name(entity_type, key), after, limit)
-    return [Event(int.from_bytes(row.key[-8:]), *plain_of(row.value)) for row in page.rows]
+        rows = await read_events(connection, Name(entity_type, key), after, limit)
+    return [Event(int.from_bytes(row.key[-8:]), *plain_of(row.value)) for row in rows]
 
 
 # --- new code ---

@@ -17,9 +17,8 @@ class WriteBuffer(KeyBuffer):
         row_version: int,
         reminders: Iterable[Reminder],
         new_row_version: Callable[[], int],
-        last_deleted_event: int = 0,
     ) -> None:
-        super().__init__(head, row_version, reminders, new_row_version, last_deleted_event)
+        super().__init__(head, row_version, reminders, new_row_version)
         if row_version != ABSENT and head.owner is None and head.is_empty:
             # A stored actor has deleted this key, and has listed its empty row.
             self._indexed[self.name.deleted_key] = b""
