@@ -1,4 +1,4 @@
-"""Decides when and where a poll searches for *orphans*: jobs and entities whose owner has no lease.
+"""Decides when and where a poll searches for *orphans*: jobs whose owner has no lease.
 
 A *lease* is a row that says until when its engine counts as alive, and a *poll* is an engine's
 periodic read of the store. The *holders* are the engines that have a lease, expired or not.
@@ -27,8 +27,7 @@ class OrphanSearch:
         self._local_time = local_time
         self._is_costly = is_costly
         self._expected_until = -math.inf  # Until this local time, each poll searches for orphans.
-        # When to search for orphans next, by key prefix.
-        self._next_search: dict[bytes, float] = {}
+        self._next_search_at = -math.inf
 
     @property
     def are_expected(self) -> bool:
@@ -38,18 +37,18 @@ class OrphanSearch:
     def expect(self) -> None:
         """Have the next polls search for rows whose engine has no lease."""
         self._expected_until = self._local_time() + _LATE_COMMIT_S
-        self._next_search.clear()
+        self._next_search_at = -math.inf
 
-    def ranges(self, holders: Sequence[str], prefix: bytes = keys.OWNED) -> list[Range]:
-        """Return the ranges of the orphans under `prefix`, or none if no search is due."""
+    def ranges(self, holders: Sequence[str]) -> list[Range]:
+        """Return the ranges of the orphans, or none if no search is due."""
         local_now = self._local_time()
-        if self._expected_until < local_now < self._next_search.get(prefix, local_now):
+        if self._expected_until < local_now < self._next_search_at:
             return []
         if self._is_costly:
-            self._next_search[prefix] = local_now + _ORPHAN_SEARCH_S
-        held = sorted({prefix + keys.text(engine) for engine in (*holders, self._engine_id)})
-        starts = [prefix, *map(keys.after, held)]
-        ends = [*held, keys.after(prefix)]
+            self._next_search_at = local_now + _ORPHAN_SEARCH_S
+        held = sorted({keys.owned(engine) for engine in (*holders, self._engine_id)})
+        starts = [keys.OWNED, *map(keys.after, held)]
+        ends = [*held, keys.after(keys.OWNED)]
         return [
             Range(start, end, _ORPHANS_PER_POLL) for start, end in zip(starts, ends, strict=True)
         ]

@@ -5,8 +5,8 @@
 
 When a process crashes, it is unknown which of its many jobs was the cause. So each of them counts
 the crash, and from the second crash on the suspects run apart from each other. `CrashedSteps` does
-that for steps, and `CrashedCode` for the code of jobs and entities between their steps. A crash of
-code that ran alone is a *blame*. What keeps crashing is *poison*, and does not run again.
+that for steps, and `CrashedCode` for the code of jobs between their steps. A crash of code that ran
+alone is a *blame*. What keeps crashing is *poison*, and does not run again.
 
 For example, with 200 slots, 35 suspected steps start at once after two crashes, and 6 after three.
 After four crashes they run one at a time, so a fifth crash pauses only the job that has caused it.
@@ -138,7 +138,7 @@ class Slots:
 
 
 class CrashedCode:
-    """Finds the code that crashes the process, among the jobs and entities that were in memory.
+    """Finds the code that crashes the process, among the jobs that were in memory.
 
     From the second crash in a row on, their code runs one at a time, and each commits beforehand
     that it does. So a crash is blamed on one of them at most.

@@ -7,9 +7,9 @@ that keeps it in memory. Three of those parts are defined here:
 - `TimeSlice` keeps jobs from occupying the event loop for too long.
 - `Report` logs what happens to jobs, and counts it for the metrics.
 
-A job's *head* is the row with its state. A *turn* is an entity's handling of one message. A
-*reaction* is all that a job's code does after one result, and a *replay* runs a job's code again
-with its recorded results. A job is *unloaded* when its engine has made its last write.
+A job's *head* is the row with its state. A *reaction* is all that a job's code does after one
+result, and a *replay* runs a job's code again with its recorded results. A job is *unloaded* when
+its engine has made its last write.
 """
 
 import asyncio
@@ -112,7 +112,7 @@ class StepSlots:
 
 
 class TimeSlice:
-    """Limits how long turns, reactions and replays keep the event loop without a break.
+    """Limits how long reactions and replays keep the event loop without a break.
 
     Each of them may be short, but hundreds can be ready at once. Without a limit they delay all
     else on the loop: commits, replies, timers, heartbeats of the actor system, and health checks.
