@@ -10,7 +10,7 @@ IS_FREE_THREADED = "free-threading" in sys.version
 
 def is_gil_enabled() -> bool:
     """Return whether the GIL is on. In a free-threaded build, an import can turn it on."""
-    return bool(getattr(sys, "_is_gil_enabled", lambda: True)())
+    return sys._is_gil_enabled()
 
 
 def start_without_context[T](start: Callable[[], T]) -> T:

@@ -337,14 +337,13 @@ class _ForkServer:
         """Collect the processes that have exited, kill what they have started, and report them."""
         for client in tuple(self._clients.values()):
             for pid, token in tuple(client.tokens.items()):
-                if hasattr(os, "waitid"):
-                    ended = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-                    if ended is None:
-                        continue
-                    # The process has exited, but WNOWAIT has left it unreaped. Its id, which is
-                    # also that of its group, cannot be reused yet, so this signal reaches no
-                    # unrelated process.
-                    _kill_group(pid, signal.SIGKILL)
+                ended = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+                if ended is None:
+                    continue
+                # The process has exited, but WNOWAIT has left it unreaped. Its id, which is also
+                # that of its group, cannot be reused yet, so this signal reaches no unrelated
+                # process.
+                _kill_group(pid, signal.SIGKILL)
                 reaped, status = os.waitpid(pid, os.WNOHANG)
                 if reaped:
                     self._ended(client, pid)
@@ -361,7 +360,7 @@ class _ForkServer:
         pids: list[int] = []
         for client in self._clients.values():
             pids += client.tokens
-        if self._is_terminated and hasattr(os, "waitid"):
+        if self._is_terminated:
             _terminate(pids)
         for pid in pids:
             _kill_group(pid, signal.SIGKILL)

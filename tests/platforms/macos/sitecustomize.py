@@ -27,7 +27,7 @@ sys.platform = "darwin"
 selectors.DefaultSelector = selectors.PollSelector
 
 ONLY_ON_LINUX = {
-    os: "sched_getaffinity sched_setaffinity memfd_create pidfd_open eventfd pipe2 fdatasync waitid"
+    os: "sched_getaffinity sched_setaffinity memfd_create pidfd_open eventfd pipe2 fdatasync"
     " posix_fadvise posix_fallocate getrandom splice copy_file_range O_DIRECT O_PATH",
     signal: "SIGRTMIN SIGRTMAX pidfd_send_signal sigtimedwait sigwaitinfo",
     socket: "SO_PEERCRED TCP_INFO TCP_KEEPIDLE TCP_CORK TCP_QUICKACK TCP_USER_TIMEOUT MSG_MORE",
