@@ -7,7 +7,6 @@ selects, and then the own row (the *head*) of each job. No list knows errors, re
 finishing, so those filters test each job of the statuses that can match.
 """
 
-import logging
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from heapq import merge
@@ -29,8 +28,6 @@ _OLDEST = 200
 _PAGE = 1_000
 # To find whether a key or a tag has fewer jobs, their lists are first counted up to this.
 _FIRST_COUNT = 1_000
-
-_log = logging.getLogger("holon_actors.durable")
 
 
 class QueueMeasure(NamedTuple):

@@ -410,7 +410,7 @@ class Raft:
         assert leader_state is not None
         self._replication.start(leader_state)
 
-    def _on_commit(self, leader_state: LeaderState, previous_commit: int) -> None:
+    def _on_commit(self, leader_state: LeaderState) -> None:
         self._state.moved_at = self._state.ticks
         self._reads.on_commit(leader_state)
         self._membership.advance(leader_state)
