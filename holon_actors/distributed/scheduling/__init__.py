@@ -13,7 +13,6 @@ from holon_actors.distributed.scheduling.spans import Span, Spans
 from holon_actors.distributed.scheduling.worker import (
     FINGERPRINT_MARK,
     Assignment,
-    FlowKey,
     Needs,
     Offer,
     codes_differ,
@@ -22,7 +21,6 @@ from holon_actors.distributed.scheduling.worker import (
 __all__ = [
     "FINGERPRINT_MARK",
     "Assignment",
-    "FlowKey",
     "JobPlan",
     "JobTasks",
     "Lost",

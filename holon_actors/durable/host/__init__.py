@@ -14,6 +14,6 @@
 from holon_actors.durable.host.checking import check_job
 from holon_actors.durable.host.job_runner import JobRunner, StagedWatcher
 from holon_actors.durable.host.preparation import prepare_steps
-from holon_actors.durable.host.services import Report, TimeSlice
+from holon_actors.durable.host.services import Report
 
-__all__ = ["JobRunner", "Report", "StagedWatcher", "TimeSlice", "check_job", "prepare_steps"]
+__all__ = ["JobRunner", "Report", "StagedWatcher", "check_job", "prepare_steps"]

@@ -10,11 +10,7 @@ Start with `program`, which ties the parts together, and `matching`, which pairs
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.replay.same_flows import defines_another, is_same_flow
-from holon_actors.persistence.submits.variants import (
-    are_names_of_one_flow,
-    job_name_of,
-    variants_of,
-)
+from holon_actors.persistence.submits.variants import job_name_of, variants_of
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
@@ -36,7 +32,6 @@ if TYPE_CHECKING:
     from holon_actors.durable.replay.compiling import (
         compiled,
         global_limits_of,
-        mark_as_message,
         step_name,
         step_names_in,
     )
@@ -78,7 +73,6 @@ __all__ = [
     "Submission",
     "TimeoutCall",
     "Watch",
-    "are_names_of_one_flow",
     "can_find_cleanup",
     "compiled",
     "defines_another",
@@ -89,7 +83,6 @@ __all__ = [
     "is_same_flow",
     "is_submission",
     "job_name_of",
-    "mark_as_message",
     "may_be_of_module",
     "pause_for",
     "single_step_of",
