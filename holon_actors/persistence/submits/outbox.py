@@ -43,8 +43,8 @@ async def start_missed_job(connection: StoreConnection, job_id: str) -> None:
                     return
 
 
-async def start_job(connection: StoreConnection, row: Row) -> bool:
-    """Store the job of a row. Return True if it has become a dead letter instead."""
+async def start_job(connection: StoreConnection, row: Row) -> None:
+    """Store the job of a row, or a dead letter if another job has its id."""
     submitted = Submitted.of(row.value)
     job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
     job.head.has_typed_update = values.is_validated(job.given.value)
@@ -52,17 +52,17 @@ async def start_job(connection: StoreConnection, row: Row) -> bool:
     job.put(row.key, None)
     is_created = await connection.write(job.write(connection.new_row_version()))
     if is_created:
-        return False
+        return
 
     # The job was not created, so look at the job that has its id.
     ranges = [keys.only(keys.head(job.head.id)), keys.only(keys.outcome(job.head.id))]
     snapshot = await connection.read(ranges)
     heads, outcomes = snapshot.rows
     if not heads:
-        return False
+        return
     other = Head.of(heads[0].value)
     if other.nonce == job.head.nonce:  # This very outbox row has already become the job.
-        return False
+        return
 
     name = Name(*submitted.sender)
     error = _conflict(job, other)
@@ -84,7 +84,6 @@ async def start_job(connection: StoreConnection, row: Row) -> bool:
     is_dead_letter = await connection.write(removal) and error is not None
     if is_dead_letter:
         _log.error("%s: a job that it has submitted is now a dead letter: %s", name, error)
-    return is_dead_letter
 
 
 def _conflict(job: NewJob, stored: Head) -> KeyReused | None:
