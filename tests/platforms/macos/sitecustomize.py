@@ -25,6 +25,7 @@ import psutil  # noqa: F401
 sysconfig.get_config_vars()
 sys.platform = "darwin"
 selectors.DefaultSelector = selectors.PollSelector
+os.process_cpu_count = os.cpu_count  # That of Linux calls `sched_getaffinity`.
 
 ONLY_ON_LINUX = {
     os: "sched_getaffinity sched_setaffinity memfd_create pidfd_open eventfd pipe2 fdatasync"
