@@ -8,5 +8,4 @@ from holon_actors.stored.states.codec import StateCodec
 
 def make_codec(cls: type[StoredActor[Any]]) -> StateCodec:
     """Return the codec of a class. Raises `ConfigError`."""
-    noun = "entity" if cls._holon_is_entity else "stored actor"
-    return StateCodec(cls, StoredActor, noun, cls._holon_stored_name, cls._state_version)
+    return StateCodec(cls, StoredActor, cls._holon_stored_name, cls._state_version)

@@ -84,18 +84,18 @@ class Loaded(NamedTuple):
 class StateCodec:
     """The codec of the states of one class. The constructor raises `ConfigError`.
 
-    `cls` is a subclass of `root`, which is `StoredActor`, and `noun` is the word for
-    that in errors. `name` is the type in the store.
+    `cls` is a subclass of `root`, which is `StoredActor`. `name` is the type in the store.
     """
 
-    def __init__(self, cls: Any, root: Any, noun: str, name: str, version: int) -> None:
+    def __init__(self, cls: Any, root: Any, name: str, version: int) -> None:
         self.cls = cls
         self.name = name
         self.version = version
-        self.subject = f"{noun} {name}"
+        self.subject = f"entity {name}" if cls._holon_is_entity else f"stored actor {name}"
         check_upgrade(self.subject, cls, root, version)
         self.state_class = get_origin(cls._state_class) or cls._state_class
-        self._hints = dict(hints_of_state(self.subject, cls._state_class, root))
+        base_name = "Entity" if cls._holon_is_entity else "StoredActor"
+        self._hints = dict(hints_of_state(self.subject, cls._state_class, base_name))
         self.entry_codecs: dict[str, EntryCodec] = {}  # for each `StoredDict`, by its field
         for field in self._hints:
             self._check_stored_dict(field)

@@ -39,11 +39,11 @@ def check_upgrade(where: str, cls: Any, root: Any, version: int) -> None:
     check_call(f"{where}: the classmethod upgrade", "(cls, state, version)", cls.upgrade, 2)
 
 
-def hints_of_state(where: str, hint: Any, root: type) -> dict[str, Any]:
+def hints_of_state(where: str, hint: Any, base_name: str) -> dict[str, Any]:
     """Return the hints of the fields of a state class, which may have type arguments."""
     cls = get_origin(hint) or hint
     if cls is None or isinstance(cls, TypeVar):
-        raise ConfigError(f"{where} has no state class: derive it from {root.__name__}[State]")
+        raise ConfigError(f"{where} has no state class: derive it from {base_name}[State]")
     if isinstance(cls, type) and dataclasses.is_dataclass(cls):
         fields = dataclasses.fields(cls)
         hints = hints_by_field(cls)

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 import pytest
 
-from holon_actors import ActorSystem, DurableEngine, Entity, StoredActor
+from holon_actors import ActorSystem, ConfigError, DurableEngine, Entity, StoredActor
 
 S = TypeVar("S")
 
@@ -87,3 +87,11 @@ async def test_a_mixin_does_not_hide_the_state_class_of_a_stored_actor(base, pla
     async with ActorSystem("shop") as system:
         system.cluster.host(Customer, store=":memory:")
         assert await system.cluster.ref(Customer, "ada").ask("plan", 30) == plan
+
+
+def test_an_entity_without_a_state_class_is_advised_to_stay_an_entity():
+    class Untyped(Entity):
+        pass
+
+    with pytest.raises(ConfigError, match=r"derive it from Entity\[State\]"):
+        DurableEngine(":memory:", entities=[Untyped])
