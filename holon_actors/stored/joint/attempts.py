@@ -11,18 +11,16 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from holon_transports.errors import CodecError
-
-from holon_actors.actors.errors import AskTimeout, NodeUnreachable
+from holon_actors.actors.errors import AskTimeout, MailboxFull, NodeUnreachable
 from holon_actors.actors.kernel.asks.deadlines import DURATION_TYPES, ExtensibleLimit, parse_timeout
 from holon_actors.actors.kernel.message import wire_name
-from holon_actors.actors.keyed.repeated_asks import LOST_HOSTS_MAX, ask_with_id
+from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, LOST_HOSTS_MAX, ask_with_id
 from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.actors.keyed.send_order import follow_sends, names_with_sends
 from holon_actors.actors.keyed.stored_messages import AskWithId, Transact
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.codec import load_error
-from holon_actors.persistence.errors import OutcomeUnknown
+from holon_actors.persistence.errors import OutcomeUnknown, StoreUnavailable
 from holon_actors.stored.core.joint import Vote
 from holon_actors.stored.inbox.messages import PARTLY_STORED, reused
 from holon_actors.typed_values.setting_checks import Duration
@@ -30,6 +28,8 @@ from holon_actors.util.backoff import backoff_s
 
 _OLD_HOST = "transact: a key has a host of Holon 0.15.0, so nothing is stored; upgrade all hosts"
 _OLD_HOSTS_ANSWER = f"{wire_name(Transact)}: not a message class here"
+# These tell the caller that the outcome is unknown. Any other error would look like a refusal.
+_UNDECIDED = (*INTERRUPTIONS, StoreUnavailable, MailboxFull)
 
 WaitsOut = Callable[[Exception], bool]
 
@@ -78,7 +78,9 @@ class Attempts:
                 vote = await self._fetch_replies(vote)
         except AskTimeout as cause:
             raise self._explain_timeout(cause) from None
-        except (CodecError, ConfigError) as cause:
+        except _UNDECIDED:
+            raise
+        except Exception as cause:
             if self._request.may_be_stored:  # Unlike a vote, these do not follow a look for the id.
                 reason = f"may be stored, but its repeat has failed: {cause}"
                 raise explain_no_replies(self._request.id, reason) from cause

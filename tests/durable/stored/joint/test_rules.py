@@ -102,7 +102,9 @@ async def test_a_default_that_a_reply_shows_after_a_delete_is_stored(bank):
     assert (await bank.read_stored(Card)).state is None
 
 
-@pytest.mark.parametrize("error", [CodecError("other classes"), ConfigError("another table")])
+@pytest.mark.parametrize(
+    "error", [CodecError("other classes"), ConfigError("another table"), LookupError("a setting")]
+)
 @simulated
 async def test_a_host_that_refuses_the_repeat_of_a_committed_attempt_gives_no_refusal(bank, error):
     await bank.host(Wallet)
