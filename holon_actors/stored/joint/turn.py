@@ -44,6 +44,7 @@ class JointTurn:
     """One attempt of a transaction, on one key. It answers its ask by itself. See `StrictTurn`."""
 
     __slots__ = (
+        "_has_table",
         "_instance",
         "_is_writing",
         "_key",
@@ -68,6 +69,7 @@ class JointTurn:
                 store_id=key.states.store_id,
                 begin_by=connection.in_seconds(joint.BEGIN_S),
             )
+        self._has_table = request.has_table or key.states.table is not None
         self.is_in_handler = False
         self.on_checkpoint: Callable[[], None] | None = None
         self.keeps_default = request.has_callers_id
@@ -246,6 +248,7 @@ class JointTurn:
         request = self._request
         name, key, _ = self._later_parts[0]
         onward = replace(request, parts=self._later_parts, is_writing=self._is_writing)
+        onward.has_table = self._has_table
         try:
             # This ask is never repeated, because one attempt must name one write of each key.
             ref = self._key.states.system._keyed_actors.make_ref(name, key)
@@ -304,7 +307,9 @@ class JointTurn:
         if key.writes.has_generated_default:
             transactions.note_shown()
         hand_over = partial(self._hand_over, vote)
-        write = JointWrite(key, participant, self._later_parts, vote.writes, hand_over)
+        write = JointWrite(
+            key, participant, self._later_parts, vote.writes, hand_over, has_table=self._has_table
+        )
         try:
             if self._request.id:
                 self.on_checkpoint = partial(self._store_id, values.dump(own_vote.replies))

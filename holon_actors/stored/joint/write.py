@@ -43,7 +43,8 @@ def announce(key: StoredKey, participant: Participant, later_parts: Sequence[Any
 class JointWrite:
     """One key's part of a joint write.
 
-    The first key commits it with `later_writes`. Any other key gives it to `hand_over`.
+    The first key commits it with `later_writes`. Any other key gives it to `hand_over`. `has_table`
+    is true if this key or an earlier one has a SQL table.
 
     Attributes:
         refusal: The error of a SQL table that has refused one of the rows.
@@ -52,6 +53,7 @@ class JointWrite:
     __slots__ = (
         "_failed_commits",
         "_hand_over",
+        "_has_table",
         "_is_committed",
         "_key",
         "_later_parts",
@@ -74,6 +76,8 @@ class JointWrite:
         later_parts: Sequence[Any],
         later_writes: Sequence[Write | bytes],
         hand_over: Callable[[Write], None],
+        *,
+        has_table: bool,
     ) -> None:
         self.refusal: RowRefused | None = None
         self._key = key
@@ -81,6 +85,7 @@ class JointWrite:
         self._later_parts = later_parts
         self._later_writes = later_writes
         self._hand_over = hand_over
+        self._has_table = has_table
         self._failed_commits = 0
         self._is_committed: asyncio.Future[bool] = key.states.system.loop.create_future()
 
@@ -161,6 +166,14 @@ class JointWrite:
     def _fence(self, unchanged: Write) -> asyncio.Future[bool]:
         """It has the version of a command, so that the fill of a SQL table visits the key again."""
         stamp = entity_layouts.make_command_version(unchanged.expected, unchanged.stamp)
-        # A joint write that waits for a row of a table has locked this head.
-        writer = self._key.states.store.open_writer("fences")
-        return writer.write(unchanged._replace(stamp=stamp))
+        return self._choose_fence_writer().write(unchanged._replace(stamp=stamp))
+
+    def _choose_fence_writer(self) -> StoreConnection:
+        """A joint write that waits for a row of a table has locked this key's head, so the fence
+        must not hold up other keys. Any other fence should not depend on a free connection.
+        """
+        states = self._key.states
+        later_rows = [joint.unpack_write(write).row for write in self._later_writes]
+        if self._has_table or any(later_rows):
+            return states.store.open_writer("fences")
+        return states.background

@@ -93,7 +93,7 @@ class EncodedTurn(IdTurn):
     def _answer_if_duplicate(self) -> bool:
         """Give the stored reply, and return True, if an earlier attempt has taken effect."""
         if self.ask.seed:  # After a rollback, 0.15.0 knows a repeated step only by this digest.
-            self._plain_digest = digest_of(self.ask.message)
+            self._plain_digest = digest_of(self.ask.message, self._encoded.class_name)
         if not self._encoded.token:
             return super()._answer_if_duplicate()
         if self._token_use is not None:

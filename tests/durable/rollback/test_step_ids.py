@@ -3,15 +3,20 @@
 import asyncio
 import os
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 
 import pytest
 
-from holon_actors import flow
+from holon_actors import flow, message
 from holon_actors.durable import DurableEngine, Entity
 from tests.support.last_release import THIS_VERSION
 
 pytestmark = pytest.mark.system
+
+
+# The deploy that crashes has renamed the class of the message.
+_CLASS_NAME = "Deposit" if sys.argv[-1] == "crash" else "Add"
+Add = message(name="shop.Add")(make_dataclass(_CLASS_NAME, [("cents", int)], frozen=True))
 
 
 @dataclass
@@ -20,14 +25,22 @@ class Total:
 
 
 class Till(Entity[Total]):
-    def receive(self, cents: int, sender: object) -> int:
-        self.state.cents += cents
+    def receive(self, added: object, sender: object) -> int:
+        self.state.cents += added.cents
         return self.state.cents
+
+
+@flow
+async def end_first_deploy() -> None:
+    if sys.argv[-1] == "begin":
+        os._exit(0)
 
 
 @flow(durable=True)
 async def pay() -> int:
-    return await Till.ref("main").ask(5)
+    await Till.ref("main").ask(Add(1))
+    await end_first_deploy()
+    return await Till.ref("main").ask(Add(5))
 
 
 async def _run(store, action):
@@ -47,6 +60,7 @@ def test_the_previous_release_gets_the_first_reply(previous_release, tmp_path):
     from tests.durable.rollback.test_handovers import end_leases
 
     store = tmp_path / "jobs.db"
-    THIS_VERSION.run(__name__, str(store), "crash")
-    asyncio.run(end_leases(store))
-    assert previous_release.run(__name__, str(store), "finish") == "5"
+    for action in ("begin", "crash"):
+        THIS_VERSION.run(__name__, str(store), action)
+        asyncio.run(end_leases(store))
+    assert previous_release.run(__name__, str(store), "finish") == "6"

@@ -3,12 +3,14 @@
 import asyncio
 from contextlib import AsyncExitStack, suppress
 from itertools import permutations
+from unittest import mock
 
 import psycopg
 import pytest
 import sqlalchemy as sa
 
 from holon_actors import ActorSystem, Rejected, RowRefused, transact
+from holon_actors.stored.hosting.key_states import StoredStates
 from holon_actors.viz import TraceRecorder
 from tests.durable.stored.kit import Account
 from tests.durable.stored.ledgers import Purse
@@ -122,6 +124,29 @@ async def test_a_fence_behind_a_locked_row_holds_up_no_other_key(postgres_url):
             assert await bob.ask(Account.add(3)) == 3
             assert report.execute(WAITERS).fetchall() == waiters
         assert await paying == (-2, None)
+
+
+@pytest.mark.services("postgres")
+async def test_a_fence_without_a_table_needs_no_free_connection(postgres, postgres_url, caplog):
+    may_commit = asyncio.Event()
+
+    def choose_late_writer(states, _joined):
+        async def commit(write):
+            await may_commit.wait()
+            return await states.writer.write(write)
+
+        return mock.Mock(failed_commits=0, write=lambda write: asyncio.create_task(commit(write)))
+
+    async with ActorSystem("bank", **PATIENT) as system:
+        system.cluster.host(Account, store=postgres_url)
+        asks = [(system.cluster.ref(Account, key), Account.add(1)) for key in ("ada", "bob")]
+        await transact(*asks)
+        postgres.sql(f"ALTER DATABASE {postgres_url.rpartition('/')[2]} ALLOW_CONNECTIONS false")
+        with mock.patch.object(StoredStates, "choose_writer", choose_late_writer):
+            paying = asyncio.create_task(transact(*asks))
+            await until(lambda: "gives up a transaction" in caplog.text)
+            may_commit.set()
+            assert await paying == (2, 2)
 
 
 async def test_each_span_has_the_name_of_the_users_handler():
