@@ -90,7 +90,8 @@ BUGS = {
     "a send is not undone": (
         (Transactions, "stage_effects", applies_effects_at_once),
         during("transfer"),
-        f"{TWICE}|but received|but applied",
+        # No write follows the undone handler, and the next async one of an entity waits for that.
+        f"{TWICE}|but received|but applied|the work does not end",
     ),
     "event numbers restart after a delete": (
         (KeyBuffer, "remove_events", restarts_numbers),
