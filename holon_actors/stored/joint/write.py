@@ -169,8 +169,10 @@ class JointWrite:
         return self._choose_fence_writer().write(unchanged._replace(stamp=stamp))
 
     def _choose_fence_writer(self) -> StoreConnection:
-        """A joint write that waits for a row of a table has locked this key's head, so the fence
-        must not hold up other keys. Any other fence should not depend on a free connection.
+        """Return the shared connection, unless a key of the transaction has a SQL table.
+
+        While a joint write waits for a row of a table, it keeps this key's head locked. The fence
+        then waits too, and would hold up all other writes of its connection.
         """
         states = self._key.states
         later_rows = [joint.unpack_write(write).row for write in self._later_writes]
