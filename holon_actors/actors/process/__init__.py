@@ -20,7 +20,7 @@ Limits:
   returns, and not by `stash`.
 
 The modules, from the bottom up:
-- `pipe` carries bytes between the two processes, and `rpc` messages between their actors.
+- `rpc` carries messages between the actors of the two processes, over an `interprocess.pipe`.
 - `forkserver_process`, `_forkserver_main` and `forkserver` start and reap processes.
 - `program_copy` is a fork server that starts as a copy of the program, for Thespian's interface.
 - `actor_process` is one process as the system sees it, and `cell` is the actor in that system.

@@ -7,7 +7,7 @@ import socket
 import threading
 from typing import Any
 
-from holon_actors.actors.process.pipe import Pipe
+from holon_actors.interprocess.pipe import Pipe
 
 
 class End:

@@ -1,7 +1,7 @@
 """Carries messages between two processes over a socket pair, on an event loop.
 
 A *message* here is a list of *frames* of bytes: a head, and any large buffers that go with it.
-`interprocess.processes` defines how they are laid out in the stream. There are no heartbeats,
+`processes` defines how they are laid out in the stream. There are no heartbeats,
 because the stream ends when a process does, and a handler may block its process for an hour.
 """
 
@@ -12,9 +12,7 @@ import socket
 from collections import deque
 from collections.abc import Callable, Sequence
 
-from holon_transports import Buffer
-
-from holon_actors.interprocess.processes import FrameReader, framed, receive
+from holon_actors.interprocess.processes import Frame, FrameReader, framed, receive
 
 # For 128 KiB or more, the C library would map and unmap memory at every read.
 _READ_BYTES = 1 << 16
@@ -36,7 +34,7 @@ class Pipe:
         self,
         loop: asyncio.AbstractEventLoop,
         link: socket.socket,
-        received: Callable[[list[Buffer]], None],
+        received: Callable[[list[Frame]], None],
         ended: Callable[[], None],
         *,
         waits: bool,
@@ -49,14 +47,14 @@ class Pipe:
         self._ended = ended
         self._waits = waits
         self._reader = FrameReader()
-        self._unread: deque[list[Buffer]] = deque()  # Complete messages that await `received`.
+        self._unread: deque[list[Frame]] = deque()  # Complete messages that await `received`.
         self._unsent: deque[memoryview] = deque()
         self.unsent_bytes = 0
         self.is_open = True
         self.broken: Exception | None = None
         loop.add_reader(link, self._readable)
 
-    def send(self, frames: Sequence[Buffer]) -> None:
+    def send(self, frames: Sequence[Frame]) -> None:
         """Send one message. A closed pipe drops the message, as a dead process would."""
         if not self.is_open:
             return
@@ -143,7 +141,7 @@ class Pipe:
             self._received(self._unread.popleft())
         return had_data
 
-    def next_message(self, timeout_s: float) -> list[Buffer] | None:
+    def next_message(self, timeout_s: float) -> list[Frame] | None:
         """Block until the next message arrives, and return it instead of passing it to `received`.
 
         Return None after `timeout_s`. Raises `EOFError` if the pipe has ended.
