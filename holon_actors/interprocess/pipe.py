@@ -38,6 +38,7 @@ class Pipe:
         ended: Callable[[], None],
         *,
         waits: bool,
+        reader: FrameReader | None = None,
     ) -> None:
         link.setblocking(False)
         link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SOCKET_BYTES)
@@ -46,10 +47,11 @@ class Pipe:
         self._received = received
         self._ended = ended
         self._waits = waits
-        self._reader = FrameReader()
+        self._reader = reader or FrameReader()
         self._unread: deque[list[Frame]] = deque()  # Complete messages that await `received`.
         self._unsent: deque[memoryview] = deque()
         self.unsent_bytes = 0
+        self.sent_bytes = 0  # All that the socket has accepted so far.
         self.is_open = True
         self.broken: Exception | None = None
         loop.add_reader(link, self._readable)
@@ -114,6 +116,7 @@ class Pipe:
     def _written(self, count: int) -> None:
         """Remove the `count` bytes that the socket has taken from the front of `_unsent`."""
         self.unsent_bytes -= count
+        self.sent_bytes += count
         unsent = self._unsent
         while count:
             size = len(unsent[0])
@@ -172,8 +175,8 @@ class Pipe:
             self.broken = error
             messages = None
         if messages is None:
+            self._ended()  # It may kill the other process, before that sees the end and exits.
             self.close()
-            self._ended()
             return False
         self._unread += messages
         return True

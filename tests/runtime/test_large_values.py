@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 
 from holon_actors import Engine, ResourceLimits, flow
-from holon_actors.interprocess.processes import FrameReader
+from holon_actors.interprocess.processes import FrameReader, framed
 from holon_actors.runtime.processes.worker_codec import (
     FRAMES_MAX,
     decode_message,
@@ -36,7 +36,7 @@ class Blob:
 
 def send(value):
     """Return a value as the other process gets it, and the number of frames of its message."""
-    stream = b"".join(encode_message((pack(value),)))
+    stream = b"".join(framed(encode_message((pack(value),))))
     (frames,) = FrameReader(FRAMES_MAX).feed(stream)
     count = len(frames)
     (packed,) = decode_message(frames)
