@@ -5,7 +5,7 @@ The dump also lists missing responses, with the node, the request and the time w
 
 import asyncio
 import platform
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
@@ -13,7 +13,6 @@ from holon_actors.actors import admin
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.cli.attach.connection import Attached, attached
 from holon_actors.cli.attach.targets import Access, AttachTarget
-from holon_actors.cli.attach.views import as_data
 from holon_actors.errors import HolonError
 from holon_actors.version import __version__
 
@@ -71,14 +70,14 @@ async def gather(system: Attached, access: Access, *, cluster: bool) -> Dump:
 async def _add_node(dump: Dump, system: Attached) -> dict[str, Any]:
     """Add one node, and return its facts. Raises `HolonError` if the node does not respond."""
     identity = await system.ask(admin.GetIdentity())
-    sections: dict[str, Any] = {"node": system.label, "identity": as_data(identity)}
+    sections: dict[str, Any] = {"node": system.label, "identity": asdict(identity)}
     for section, question in _QUESTIONS.items():
         answer = await _response_to(dump, system, section, question)
         if system.blocked is not None and "blocked" not in sections:
             # Note once what blocks the loop. The response within it has its own section.
-            sections["blocked"] = as_data(system.blocked) | {"answer": None}
+            sections["blocked"] = asdict(system.blocked) | {"answer": None}
         if answer is not None:
-            sections[section] = answer if isinstance(answer, dict) else as_data(answer)
+            sections[section] = answer if isinstance(answer, dict) else asdict(answer)
         for gap in _gaps(section, answer):
             dump.miss(system.label, section, 0.0, gap)
         if section == "busy" and isinstance(answer, admin.ActorPage):
@@ -112,7 +111,7 @@ async def _details(dump: Dump, system: Attached, page: admin.ActorPage) -> list[
     answers = [
         await _response_to(dump, system, f"actor {path}", admin.Inspect(path)) for path in busy
     ]
-    return [as_data(answer) for answer in answers if answer is not None]
+    return [asdict(answer) for answer in answers if answer is not None]
 
 
 async def _response_to(dump: Dump, system: Attached, section: str, question: Any) -> Any:

@@ -28,6 +28,8 @@ from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
 
+# Seconds for a request and its response to travel, added to the timeout that the actor gets.
+TRANSIT_S = 2.0
 _POLL_S = 0.1  # between two searches for a system that is starting
 
 yes_option = click.option(

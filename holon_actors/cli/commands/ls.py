@@ -8,11 +8,10 @@ import click
 
 from holon_actors.actors import admin
 from holon_actors.actors.runtime_folder import systems_elsewhere
-from holon_actors.cli.attach.connection import Attached, attached, check_complete
+from holon_actors.cli.attach.connection import attached, check_complete
 from holon_actors.cli.attach.options import access_options, words_argument
-from holon_actors.cli.attach.session import run_attached
+from holon_actors.cli.attach.session import ask_attached
 from holon_actors.cli.attach.targets import Access, AttachTarget, no_more, split_words
-from holon_actors.cli.attach.views import as_data
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.table import table_text
@@ -63,22 +62,19 @@ def command(words: tuple[str, ...], systems: bool, access: Access, as_json: bool
             click.echo(table_text(rows, of="systems"))
         return
 
-    async def look(system: Attached) -> None:
-        path = parsed.path or TOP
-        # The roots are not actors, so their level 0 already has the top-level actors. For any other
-        # path, level 0 is the actor itself.
-        levels = 0 if path.strip("/") in ("", "user", "system") else 1
-        page: admin.ActorPage = await system.ask(admin.ListActors(path, "path", 0, LIMIT, levels))
-        _show(page, path, as_json)
-        check_complete(page, "holon tree --limit shows more")
-
-    run_attached(parsed, access, look)
+    path = parsed.path or TOP
+    # The roots are not actors, so their level 0 already has the top-level actors. For any other
+    # path, level 0 is the actor itself.
+    levels = 0 if path.strip("/") in ("", "user", "system") else 1
+    page = ask_attached(parsed, access, admin.ListActors(path, "path", 0, LIMIT, levels))
+    _show(page, path, as_json)
+    check_complete(page, "holon tree --limit shows more")
 
 
 def _show(page: admin.ActorPage, path: str, as_json: bool) -> None:
     rows = [row for row in page.rows if row.path != path.rstrip("/")]
     if as_json:
-        click.echo(json_line([as_data(row) for row in rows]))
+        click.echo(json_line([asdict(row) for row in rows]))
         return
     for row in rows:
         click.echo(visible(f"{row.path}/" if row.children else row.path))

@@ -1,5 +1,6 @@
 """`holon ps`: show the actors of a running system, and what they are doing."""
 
+from dataclasses import asdict
 from typing import Any
 
 import click
@@ -119,14 +120,14 @@ def _data(
     """Return the actors as plain data, with the details that are known, and the stack of the actor
     that blocks the loop.
     """
-    details_by_path = {detail.row.path: views.as_data(detail) for detail in details}
+    details_by_path = {detail.row.path: asdict(detail) for detail in details}
     data = []
     for row in page.rows:
-        entry = views.as_data(row)
+        entry = asdict(row)
         extra = details_by_path.get(row.path)
         if extra is not None:
             entry |= {name: value for name, value in extra.items() if name != "row"}
         if blocked is not None and blocked.path == row.path:
-            entry |= {"blocks_loop_s": blocked.seconds, "stack": views.as_data(blocked.stack)}
+            entry |= {"blocks_loop_s": blocked.seconds, "stack": asdict(blocked.stack)}
         data.append(entry)
     return data

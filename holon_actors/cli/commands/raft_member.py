@@ -20,7 +20,7 @@ from holon_actors.actors.kernel.message import wire_name
 from holon_actors.actors.remote.endpoints import named_peer
 from holon_actors.cli.attach.connection import Attached, attached
 from holon_actors.cli.attach.errors import Declined, NodeNotAnswering
-from holon_actors.cli.attach.session import run_attached
+from holon_actors.cli.attach.session import TRANSIT_S, run_attached
 from holon_actors.cli.attach.targets import Access, AttachTarget, split_words
 from holon_actors.cli.attach.targets import Words as Given
 from holon_actors.cli.exits import ExitCode, exit_code_of
@@ -33,8 +33,6 @@ from holon_actors.distributed.consensus.wire.requests import objection_to
 
 Words: TypeAlias = tuple[str, ...]
 
-# Seconds for a request and its response to travel, added to the timeout that the member gets.
-_TRANSIT_S = 2.0
 _ACTORS_MAX = 20_000
 _PAUSE_S = 0.1  # between two attempts while there is no leader
 # Rejections that end when a leader has been elected.
@@ -62,7 +60,7 @@ class MemberAddress:
         text = json.dumps({"type": wire_name(type(request)), **asdict(request)})
         limit = self.access.timeout_s
         delivery = Deliver(member_path(self.group), text, True, limit)
-        answer: Asked = await self.system.ask(delivery, limit + _TRANSIT_S)
+        answer: Asked = await self.system.ask(delivery, limit + TRANSIT_S)
         return answer.value
 
     async def ask_leader(self, request: Any) -> Any:

@@ -4,13 +4,10 @@ import click
 
 from holon_actors.actors.admin import StopActor
 from holon_actors.cli.attach.options import access_options, words_argument
-from holon_actors.cli.attach.session import ask_attached, confirmed, yes_option
+from holon_actors.cli.attach.session import TRANSIT_S, ask_attached, confirmed, yes_option
 from holon_actors.cli.attach.targets import Access, actor_in
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.terminal_text import json_line
-
-# Seconds for a request and its response to travel, added to the timeout that the actor gets.
-TRANSIT_S = 2.0
 
 
 @click.command(name="stop", cls=DetailedCommand, epilog="JSON of `stop`: `stopped`, with the path.")

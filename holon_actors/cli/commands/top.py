@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from dataclasses import asdict
 
 import click
 
@@ -10,7 +11,7 @@ from holon_actors.cli.attach.connection import Attached
 from holon_actors.cli.attach.options import access_options, sort_option, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Access, no_more, split_words
-from holon_actors.cli.attach.views import as_data, table_cells
+from holon_actors.cli.attach.views import table_cells
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
@@ -83,7 +84,7 @@ async def _print_snapshots(
     for remaining in range(count, 0, -1):
         page: ActorPage = await system.ask(ListActors(path, sort, 0, ROWS))
         if as_json:
-            click.echo(json_line([as_data(row) for row in page.rows]))
+            click.echo(json_line([asdict(row) for row in page.rows]))
         else:
             click.echo(table_text(table_cells(page.rows), of="actors"))
         sys.stdout.flush()

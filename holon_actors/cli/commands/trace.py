@@ -6,6 +6,7 @@ records, and ends the trace when it exits.
 
 import asyncio
 import sys
+from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 
 import click
@@ -16,7 +17,7 @@ from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_of, node_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
-from holon_actors.cli.attach.views import as_data, record_text
+from holon_actors.cli.attach.views import record_text
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import DURATION
@@ -134,6 +135,6 @@ async def _end(system: Attached, trace: int) -> None:
 def _line(record: admin.TraceRecord, handled_at: datetime, as_json: bool) -> str:
     if not as_json:
         return record_text(record, handled_at.strftime("%H:%M:%S.%f")[:-3])
-    data = as_data(record)
+    data = asdict(record)
     del data["age_s"]
     return json_line({"time": handled_at.isoformat(timespec="milliseconds"), **data})

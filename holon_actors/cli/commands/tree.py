@@ -1,15 +1,15 @@
 """`holon tree`: the actors of a running system as a tree."""
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 
 import click
 
 from holon_actors.actors.admin import ActorPage, ListActors
-from holon_actors.cli.attach.connection import Attached, check_complete
+from holon_actors.cli.attach.connection import check_complete
 from holon_actors.cli.attach.options import access_options, is_chosen, limit_option, words_argument
-from holon_actors.cli.attach.session import run_attached
+from holon_actors.cli.attach.session import ask_attached
 from holon_actors.cli.attach.targets import Access, no_more, split_words
-from holon_actors.cli.attach.views import as_data, drop_most_keyed, tree_text
+from holon_actors.cli.attach.views import drop_most_keyed, tree_text
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.terminal_text import json_line
@@ -35,20 +35,15 @@ def command(
     no_more(parsed)
     is_limit_chosen = is_chosen("limit")
     starts_at_root = (parsed.path or "").strip("/") in ("", "user")
-    shortens_keyed = starts_at_root and not (is_limit_chosen or as_json)
-
-    async def look(system: Attached) -> None:
-        page: ActorPage = await system.ask(ListActors(parsed.path or "/", "path", 0, limit, levels))
-        if shortens_keyed:
-            page = _shorten_keyed(page)
-        rows = page.rows
-        if as_json:
-            click.echo(json_line([as_data(row) for row in rows]))
-        else:
-            click.echo(tree_text(rows))
-        check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
-
-    run_attached(parsed, access, look)
+    request = ListActors(parsed.path or "/", "path", 0, limit, levels)
+    page: ActorPage = ask_attached(parsed, access, request)
+    if starts_at_root and not (is_limit_chosen or as_json):
+        page = _shorten_keyed(page)
+    if as_json:
+        click.echo(json_line([asdict(row) for row in page.rows]))
+    else:
+        click.echo(tree_text(page.rows))
+    check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
 
 def _shorten_keyed(page: ActorPage) -> ActorPage:

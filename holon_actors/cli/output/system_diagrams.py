@@ -3,6 +3,7 @@
 Each function returns a `Picture`: the drawing, and the same facts as data for `--json`.
 """
 
+from dataclasses import asdict
 from typing import Any
 
 from holon_actors.actors import admin
@@ -10,7 +11,6 @@ from holon_actors.cli.attach.connection import Attached, check_complete
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Access, no_more, split_words
-from holon_actors.cli.attach.views import as_data
 from holon_actors.cli.commands.raft_member import MemberAddress, run_on_member
 from holon_actors.cli.commands.raft_views import without_type
 from holon_actors.cli.interrupts import run_interruptible
@@ -38,7 +38,7 @@ def actors(words: tuple[str, ...], access: Access) -> Picture:
         parents = [row.path for row in page.rows if row.children][:_PARENTS_MAX]
         strategies = {path: await _supervision(system, path) for path in parents}
         return draw_actors(identity.system, page.rows, strategies), [
-            as_data(row) for row in page.rows
+            asdict(row) for row in page.rows
         ]
 
     return run_attached(parsed, access, look)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import asdict
 
 import pytest
 
@@ -10,7 +11,7 @@ from holon_actors import (
     Remote,
 )
 from holon_actors.actors.admin._actor_list import row_of
-from holon_actors.cli.attach.views import as_data, table_cells, tree_text
+from holon_actors.cli.attach.views import table_cells, tree_text
 from tests.actors.placement.kit import (
     Do,
     Scene,
@@ -61,7 +62,7 @@ async def test_the_tools_name_the_host_and_count_moves_apart_from_restarts(scene
     await scene.hosts["a"].shutdown()
     await ref.ask(Work(2))
     row = row_of(ref, 0.0)
-    assert as_data(row).items() >= {"restarts": 2, "moves": 1, "node": "sim://b"}.items()
+    assert asdict(row).items() >= {"restarts": 2, "moves": 1, "node": "sim://b"}.items()
     [cells] = table_cells([row])
     assert cells.items() >= {"restarts": 1, "moves": 1, "node": "sim://b (b)"}.items()
     assert "on sim://b (b), 1 move, 1 restart" in tree_text([row])
