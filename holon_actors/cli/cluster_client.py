@@ -19,6 +19,7 @@ from holon_actors import distributed
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.errors import FlowFailed
 from holon_actors.cli.options.cluster import JobTarget, addresses_of, naming_key_options
+from holon_actors.cli.options.mesh import curve_of
 from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.distributed import JobError, Progress
@@ -48,7 +49,7 @@ async def cluster_at(
 
     Raises UsageError, `CoordinatorUnreachable`, and `NoWorkers` for a Dask or Ray cluster.
     """
-    from holon_actors.cli.attach.connection import client_name, security_of
+    from holon_actors.cli.attach.connection import client_name
 
     cluster: distributed.Coordinator | distributed.CoordinatorClient
     if where.startswith(BACKENDS):
@@ -61,7 +62,7 @@ async def cluster_at(
             cluster = distributed.CoordinatorClient(
                 addresses_of("--on", where),
                 name=client_name(access),
-                security=security_of(access),
+                security=curve_of(access.key, access.authorized),
                 insecure=access.insecure,
             )
     # Ask for results as plain data, because this process may lack the flow's classes.

@@ -15,10 +15,11 @@ from typing import Any
 from holon_actors.actors.errors import ActorNotFound
 from holon_actors.actors.remote.endpoints import named_peer
 from holon_actors.actors.remote.error_codec import rebuild
-from holon_actors.cli.attach.connection import client_name, linked, security_of
+from holon_actors.cli.attach.connection import client_name, linked
 from holon_actors.cli.attach.errors import NodeNotAnswering, NodeNotReached
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.errors import FlowFailed
+from holon_actors.cli.options.mesh import curve_of
 from holon_actors.errors import HolonError
 from holon_actors.flows.errors import mark_in_flow
 from holon_actors.flows.inputs import NO_INPUT
@@ -70,7 +71,7 @@ async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGen
     router = Router(
         discovery=StaticDiscovery(addresses),
         name=client_name(access),
-        security=security_of(access),
+        security=curve_of(access.key, access.authorized),
         insecure=access.insecure,
     )
     options = {

@@ -12,7 +12,13 @@ import click
 
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.options.configuration import option
-from holon_actors.cli.options.params import DURATION, add_options, debug_option, json_option
+from holon_actors.cli.options.params import (
+    DURATION,
+    add_options,
+    debug_option,
+    json_option,
+    key_options,
+)
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -56,19 +62,11 @@ def reach_options[F: Callable[..., Any]](function: F, timeout_s: float | None = 
             help='Exit with 124 if there is no response within this time (such as "250ms").  '
             f"[default: {timeout_s or _TIMEOUT_S:g}s]",
         ),
-        click.option(
-            "--security",
-            "key",
-            metavar="KEY",
-            help="Secret key to connect with (NAME.key_secret, from `holon keygen`).",
-        ),
-        click.option(
-            "--authorized",
-            metavar="DIR",
-            help="Directory with the public keys of trusted nodes. Requires --security.",
-        ),
-        click.option(
-            "--insecure", is_flag=True, help="Allow connections to other machines without keys."
+        key_options(
+            click.option,
+            key="Secret key to connect with (NAME.key_secret, from `holon keygen`).",
+            authorized="Directory with the public keys of trusted nodes. Requires --security.",
+            insecure="Allow connections to other machines without keys.",
         ),
     )
     return add_options(options, function)

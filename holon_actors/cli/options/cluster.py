@@ -15,7 +15,7 @@ import click
 
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.mesh import curve_of, heartbeat_option
-from holon_actors.cli.options.params import DURATION, add_options
+from holon_actors.cli.options.params import DURATION, add_options, key_options, split_at_commas
 
 if TYPE_CHECKING:
     from holon_actors.cli.attach.targets import Access
@@ -34,19 +34,11 @@ def peer_options[F: Callable[..., Any]](function: F) -> F:
             metavar="ENDPOINT",
             help="Endpoint that peers should connect to, if it differs from --bind.",
         ),
-        option(
-            "--security",
-            "key",
-            metavar="KEY",
-            help="Secret key of this process, from `holon keygen`.",
-        ),
-        option(
-            "--authorized", metavar="DIR", help="Directory with the public keys of trusted peers."
-        ),
-        option(
-            "--insecure",
-            is_flag=True,
-            help="Allow connections to and from other machines without keys.",
+        key_options(
+            option,
+            key="Secret key of this process, from `holon keygen`.",
+            authorized="Directory with the public keys of trusted peers.",
+            insecure="Allow connections to and from other machines without keys.",
         ),
         heartbeat_option,
     )
@@ -196,18 +188,11 @@ def elsewhere_options[F: Callable[..., Any]](function: F) -> F:
             help="Run on the workers of this coordinator, or on dask://HOST:PORT or ray://auto.",
         ),
         job_options,
-        click.option(
-            "--security", "key", metavar="KEY", help="Secret key to connect with. Requires --on."
-        ),
-        click.option(
-            "--authorized",
-            metavar="DIR",
-            help="Directory with the public keys of the coordinators. Requires --on.",
-        ),
-        click.option(
-            "--insecure",
-            is_flag=True,
-            help="Allow --on to connect to another machine without keys.",
+        key_options(
+            click.option,
+            key="Secret key to connect with. Requires --on.",
+            authorized="Directory with the public keys of the coordinators. Requires --on.",
+            insecure="Allow --on to connect to another machine without keys.",
         ),
     )
     return add_options(options, command)  # type: ignore[return-value]
@@ -220,7 +205,7 @@ def addresses_of(flag: str, text: str | None) -> tuple[str, ...]:
     from holon_actors.actors import InvalidAddress  # noqa: PLC0415  # keeps startup fast
     from holon_actors.actors.remote.endpoints import checked_endpoint  # noqa: PLC0415
 
-    addresses = tuple(part.strip() for part in text.split(",") if part.strip())
+    addresses = tuple(split_at_commas(text))
     if not addresses:
         raise click.UsageError(f"{flag}: no address")
     for address in addresses:

@@ -142,6 +142,26 @@ def add_options[F: Callable[..., Any]](options: Sequence[Callable[[Any], Any]], 
     return function
 
 
+def key_options[F: Callable[..., Any]](
+    option: Callable[..., Callable[[F], F]], *, key: str, authorized: str, insecure: str
+) -> Callable[[F], F]:
+    """Add `--security`, `--authorized` and `--insecure`, with these help texts.
+
+    `option` is `click.option`, or the one of `configuration` for options with variables.
+    """
+    options = (
+        option("--security", "key", metavar="KEY", help=key),
+        option("--authorized", metavar="DIR", help=authorized),
+        option("--insecure", is_flag=True, help=insecure),
+    )
+    return lambda function: add_options(options, function)
+
+
+def split_at_commas(text: str | None) -> list[str]:
+    """Return the entries of a list with commas, without spaces around them and empty ones."""
+    return [entry.strip() for entry in (text or "").split(",") if entry.strip()]
+
+
 def input_option(text: str = "Input for the flow, as for `holon run`.") -> Callable[[F], F]:
     """Add `--input`, which may be given several times. Passed on as `sources`."""
     return click.option("--input", "sources", metavar="VALUE", multiple=True, help=text)

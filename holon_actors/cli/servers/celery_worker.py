@@ -12,6 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.cli.options.params import split_at_commas
 from holon_actors.cli.servers.logs import notice
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.flows.loading_errors import FlowLoadError
@@ -49,12 +50,12 @@ def load_with_tasks(
     for warning in warnings_of(worker):
         notice(f"warning: {warning}")
     file = load_durable(target, packages) if target or packages else DurableFile([], [], [])
-    queues = [queue.strip() for names in options["queues"] for queue in names.split(",")]
+    queues = split_at_commas(",".join(options["queues"]))
     schedules = schedules_of(app)
     has_own_work = file.flows or file.imported or file.schedules or file.entities
     return replace(
         file,
-        flows=file.flows + flows_of(worker, list(dict.fromkeys(filter(None, queues)))),
+        flows=file.flows + flows_of(worker, list(dict.fromkeys(queues))),
         schedules=file.schedules + schedules,
         punctual_flows=[
             schedule.flow for schedule in schedules if not isinstance(schedule.flow, str)
