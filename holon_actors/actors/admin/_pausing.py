@@ -61,11 +61,9 @@ class Pausing:
 
     async def answer(self, request: Any) -> Any:
         """Return the reply to one of the requests in `PAUSING`."""
-        path = request.path
-        tops = [] if self._queries.is_root(path) else self._queries.tops(path)
-        if not tops:
-            return not_found(path)
-        cell = tops[0]
+        cell = self._queries.find(request.path)
+        if cell is None:
+            return not_found(request.path)
         self._renew(cell)
         match request:
             case ReadMailbox(limit=limit, with_content=with_content):

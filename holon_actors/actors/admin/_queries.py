@@ -118,9 +118,8 @@ class QueryHandler:
             path, _, _ = path.rstrip("/").rpartition("/")
             if not path:
                 return None
-            tops = [] if self.is_root(path) else self.tops(path)
-            if tops:
-                ancestor = tops[0]
+            ancestor = self.find(path)
+            if ancestor is not None:
                 return ancestor if ancestor.has_children_elsewhere else None
 
     async def inspect(self, path: str) -> Any:
@@ -158,6 +157,10 @@ class QueryHandler:
                 top_level += root.child_cells
         return top_level
 
+    def find(self, path: str) -> Cell | None:
+        """Return the actor at a path. A root of the tree does not count as an actor."""
+        return None if self.is_root(path) else next(iter(self.tops(path)), None)
+
     def is_root(self, path: str) -> bool:
         """Return True if a path is a root of the tree: "/", "/user" or "/system"."""
         return path.strip("/") in ("", "user", "system")
@@ -192,13 +195,12 @@ class QueryHandler:
         return picker, walk_keyed_last(tops, request.levels)
 
     def _inspect(self, path: str) -> Any:
-        tops = [] if self.is_root(path) else self.tops(path)
-        if not tops:
+        cell = self.find(path)
+        if cell is None:
             refusal = not_found(path)
             if error := self._history.find_final_error(path):
                 return replace(refusal, text=f"{refusal.text}: it was stopped after {error}")
             return refusal
-        cell = tops[0]
         return detail_of(cell, self._system.clock(), self._history.last_failure(cell.path))
 
 

@@ -6,8 +6,7 @@ renews the trace's *lease*: a trace that nobody reads for `LEASE_S` seconds ends
 in the time.
 """
 
-from collections import deque
-from dataclasses import dataclass
+from dataclasses import replace
 
 from holon_actors.actors.admin.messages import TraceBatch, TraceRecord
 from holon_actors.util.throttle import Throttle
@@ -17,33 +16,14 @@ _CAPACITY = 5_000
 _PER_SECOND = 2_000
 
 
-@dataclass(frozen=True, slots=True)
-class Seen:
-    """A stored record, with the time of the message instead of its age."""
-
-    at: float
-    sender: str
-    recipient: str
-    verb: str
-    message: str
-    outcome: str
-    took_s: float | None
-
-    def record(self, now: float) -> TraceRecord:
-        """Return the record for a client that reads at the time `now`."""
-        age = max(0.0, now - self.at)
-        return TraceRecord(
-            age, self.sender, self.recipient, self.verb, self.message, self.outcome, self.took_s
-        )
-
-
 class TraceBuffer:
     """The records of a trace of the actors at and under `path`."""
 
     def __init__(self, number: int, path: str, now: float) -> None:
         self.number = number
         self.path = path.rstrip("/") or "/"
-        self._unread: deque[Seen] = deque()
+        # Each record with the time of its message, from which `read` computes its age.
+        self._unread: list[tuple[float, TraceRecord]] = []
         self._dropped = 0
         self._read_at = now
         self._throttle = Throttle(_PER_SECOND)
@@ -62,14 +42,15 @@ class TraceBuffer:
         self._dropped += 1
         return False
 
-    def put(self, seen: Seen) -> None:
+    def put(self, record: TraceRecord, now: float) -> None:
         """Add a record that `admits` has accepted."""
-        self._unread.append(seen)
+        self._unread.append((now, record))
 
     def read(self, now: float, actors: int) -> TraceBatch:
         """Return the records since the last read, and renew the lease."""
         self._read_at = now
-        records = [self._unread.popleft().record(now) for _ in range(len(self._unread))]
+        records = [replace(record, age_s=max(0.0, now - at)) for at, record in self._unread]
+        self._unread.clear()
         dropped, self._dropped = self._dropped, 0
         return TraceBatch(records, dropped, actors)
 

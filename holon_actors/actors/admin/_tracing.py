@@ -18,7 +18,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin._plain import in_words
-from holon_actors.actors.admin._trace_buffer import Seen, TraceBuffer
+from holon_actors.actors.admin._trace_buffer import TraceBuffer
+from holon_actors.actors.admin.messages import TraceRecord
 from holon_actors.actors.kernel.cells.behaviours import Handler
 from holon_actors.actors.kernel.cells.calls import Call
 from holon_actors.actors.kernel.cells.cell import Cell
@@ -146,7 +147,7 @@ class ActiveTraces:
         recipient_path = _label(recipient)
         sender_path = _label(sender)
         now = self._system.clock()
-        record: Seen | None = None
+        record: TraceRecord | None = None
         for trace in self.traces:
             if trace.covers(recipient_path):
                 is_wanted = outcome != "sent"
@@ -159,8 +160,10 @@ class ActiveTraces:
                     continue
                 if record is None:  # It is built at most once, and only if a trace has room.
                     text = in_words(message)
-                    record = Seen(now, sender_path, recipient_path, verb, text, outcome, took_s)
-                trace.put(record)
+                    record = TraceRecord(
+                        0.0, sender_path, recipient_path, verb, text, outcome, took_s
+                    )
+                trace.put(record, now)
 
     def _on_dead_letter(self, dead_letter: DeadLetter) -> None:
         outcome = f"dead-letter {dead_letter.reason}"

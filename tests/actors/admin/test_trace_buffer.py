@@ -8,13 +8,11 @@ from holon_actors.actors.admin._trace_buffer import (
     _CAPACITY,
     _PER_SECOND,
     LEASE_S,
-    Seen,
     TraceBuffer,
 )
+from holon_actors.actors.admin.messages import TraceRecord
 
-
-def seen(at: float) -> Seen:
-    return Seen(at, "-", "/user/a", "tell", "1", "handled", 0.1)
+RECORD = TraceRecord(0.0, "-", "/user/a", "tell", "1", "handled", 0.1)
 
 
 @pytest.mark.parametrize(
@@ -34,7 +32,7 @@ def test_it_covers_an_actor_and_all_below(path, inside, outside):
 def test_records_are_read_once_with_their_age():
     trace_buffer = TraceBuffer(1, "/", 0.0)
     assert trace_buffer.admits(1.0)
-    trace_buffer.put(seen(1.0))
+    trace_buffer.put(RECORD, 1.0)
     batch = trace_buffer.read(3.0, 7)
     assert [(record.age_s, record.message) for record in batch.records] == [(2.0, "1")]
     assert (batch.dropped, batch.actors) == (0, 7)
@@ -55,7 +53,7 @@ def test_without_a_reader_the_room_is_bounded():
     for second in range(10):
         for _ in range(_PER_SECOND):
             if trace_buffer.admits(float(second)):
-                trace_buffer.put(seen(0.0))
+                trace_buffer.put(RECORD, 0.0)
     assert len(trace_buffer.read(10.0, 0).records) == _CAPACITY
 
 
