@@ -28,11 +28,8 @@ class Router(EndedByBlock):
     def __init__(self, **options: Any) -> None:
         self._router = mesh.Router(**options)
         self._loop = Loop("router")
-        try:
+        with self._loop.closing_on_error():
             self._loop.run(self._router.start())
-        except BaseException:
-            self._loop.close()
-            raise
 
     @overload
     def call(self, service: str, data: Any = NO_INPUT, **options: Unpack[CallOptions]) -> Any: ...
