@@ -39,6 +39,7 @@ class Pipe:
         *,
         waits: bool,
         reader: FrameReader | None = None,
+        read_bytes: int = _READ_BYTES,
     ) -> None:
         link.setblocking(False)
         link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SOCKET_BYTES)
@@ -48,6 +49,7 @@ class Pipe:
         self._ended = ended
         self._waits = waits
         self._reader = reader or FrameReader()
+        self._read_bytes = read_bytes
         self._unread: deque[list[Frame]] = deque()  # Complete messages that await `received`.
         self._unsent: deque[memoryview] = deque()
         self.unsent_bytes = 0
@@ -165,7 +167,7 @@ class Pipe:
         if not self.is_open:
             return False
         try:
-            messages = receive(self._link, self._reader, _READ_BYTES)
+            messages = receive(self._link, self._reader, self._read_bytes)
         except BlockingIOError:
             return False
         except OSError:
