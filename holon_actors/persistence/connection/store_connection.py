@@ -18,7 +18,7 @@ import asyncio
 import logging
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from contextvars import Context, copy_context
 from dataclasses import dataclass
 from functools import partial
@@ -410,11 +410,16 @@ class StoreConnection:
                 return
             start = rows[-1].key + b"\x00"
 
-    async def scan_by_size(self, key_range: Range) -> AsyncIterator[Sequence[Row]]:
-        """Like `scan`, for rows that may be large. The pages grow while their rows are small."""
+    async def scan_by_size(
+        self, key_range: Range, *, has_time_limit: bool = False
+    ) -> AsyncIterator[Sequence[Row]]:
+        """Like `scan`, for rows that may be large. The pages grow while their rows are small. With
+        `has_time_limit`, each is read within a `time_limit` of its own.
+        """
         page = key_range._replace(limit=2)
         while True:
-            (rows,) = (await self.read([page])).rows
+            async with self.time_limit() if has_time_limit else nullcontext():
+                (rows,) = (await self.read([page])).rows
             if rows:
                 yield rows
             if len(rows) != page.limit:

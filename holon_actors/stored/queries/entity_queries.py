@@ -8,7 +8,8 @@ A key's own row is its *head*, and its *inbox* has the messages that wait for it
 
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import batched
 from typing import Any, Literal
 
 from holon_transports.errors import CodecError
@@ -41,7 +42,7 @@ from holon_actors.stored.states.baseline import Baseline
 from holon_actors.stored.states.class_codecs import make_codec
 from holon_actors.stored.states.codec import StateCodec
 from holon_actors.stored.states.stored_fields import Link, find_links, find_shown_links, plain_state
-from holon_actors.stored.states.table_reading import WholeState, read_whole_state
+from holon_actors.stored.states.table_reading import WholeState, add_large_states, read_whole_state
 
 Kind = Literal["message", "reminder", "event", "reply"]
 StateOwner = type[StoredActor[Any]]
@@ -53,11 +54,7 @@ _ROOTS: dict[Kind, bytes] = {
     "event": Name("", "").history[:1],
     "reply": Name("", "").id_key("")[:1],
 }
-# The first page of messages is short, because each row may have up to 16 MB.
-_FIRST_PAGE = 16
 _SHOWN_ENTRIES = 100  # of each `StoredDict`
-_PAGE_MAX = 128
-_PAGE_BYTES = 16 * 1024 * 1024
 # The different errors that are reported for one message class. There is a limit because an error
 # may quote values that differ in every row.
 _ERRORS_MAX = 5
@@ -80,45 +77,43 @@ _LARGE_PAGE = 16
 # --- reminders, waiting messages, events and replies that the loaded classes cannot read ---
 
 
-@dataclass(slots=True)
-class Unreadable:
-    """The `count` rows of one message class that have the same error. `key_part` is the entity of
-    the first, as in its row's key, and `id` is its id, a reminder's name or an event's number.
-    """
-
-    message_type: str | None
-    error: str
-    key_part: bytes
-    id: str
-    count: int = 0
-
-
-async def find_unreadable(
-    connection: StoreConnection, entity_type: str, entity_class: type, kind: Kind
-) -> tuple[int, list[Unreadable]]:
+async def _find_unreadable(
+    connection: StoreConnection, codec: StateCodec, kind: Kind
+) -> tuple[int, list[StateProblem]]:
     """Load all rows of one kind and type, as a turn or a caller by the class would. Returns their
-    number, and those that fail.
+    number, and one problem for the rows of each message class that have the same error.
     """
-    prefix = _ROOTS[kind] + keys.text(entity_type)
+    prefix = _ROOTS[kind] + keys.text(codec.name)
     checked = 0
-    groups: dict[tuple[str | None, str], Unreadable] = {}
+    groups: dict[tuple[str | None, str], StateProblem] = {}
     error_counts = Counter[str | None]()
     async for row in _rows_under(connection, prefix):
         checked += 1
         end = len(keys.with_next_text(row.key, prefix))
         row_id, stored = _open_row(kind, row.key[end:], row.value)
-        error = _error_of(kind, stored, entity_class)
+        error = _error_of(kind, stored, codec.cls)
         if error is None:
             continue
         message_type = plain_message(stored).type
         if (message_type, error) not in groups and error_counts[message_type] >= _ERRORS_MAX:
             error = _OTHER_ERRORS
-        if (message_type, error) not in groups:
+        group = groups.get((message_type, error))
+        if group is None:
             error_counts[message_type] += 1
-            key_part = row.key[len(prefix) : end]
-            groups[message_type, error] = Unreadable(message_type, error, key_part, row_id)
-        groups[message_type, error].count += 1
+            key = await _find_key(connection, codec.name, row.key[len(prefix) : end])
+            reason = f"unreadable-{kind}"
+            group = StateProblem(codec.name, key, reason, None, error, 0, message_type, row_id)
+        groups[message_type, error] = replace(group, count=group.count + 1)
     return checked, list(groups.values())
+
+
+async def _find_key(connection: StoreConnection, entity_type: str, key_part: bytes) -> str:
+    """Return the key that a part of a row's key stands for. It is taken from the entity's own row
+    if there is one, because row keys shorten a long key.
+    """
+    head = keys.only(HEADS + keys.text(entity_type) + key_part)
+    (rows,) = (await _read(connection, [head])).rows
+    return EntityHead.of(rows[0].value).key if rows else _text_of(key_part)
 
 
 def _open_row(kind: Kind, key_end: bytes, value: bytes) -> tuple[str, Stored]:
@@ -146,17 +141,9 @@ def _error_of(kind: Kind, stored: Stored, entity_class: type) -> str | None:
 
 
 async def _rows_under(connection: StoreConnection, prefix: bytes) -> AsyncIterator[Row]:
-    """Yield the rows under a prefix. The larger the rows of a page, the shorter the next page."""
-    page = keys.under(prefix, _FIRST_PAGE)
-    while True:
-        async with connection.time_limit():
-            (rows,) = (await connection.read([page])).rows
+    async for rows in connection.scan_by_size(keys.under(prefix), has_time_limit=True):
         for row in rows:
             yield row
-        if len(rows) != page.limit:
-            return
-        fitting = _PAGE_BYTES // max(len(row.value) for row in rows)
-        page = page._replace(start=rows[-1].key + b"\x00", limit=min(max(fitting, 1), _PAGE_MAX))
 
 
 # --- reports ---
@@ -553,11 +540,11 @@ class _StateCheck:
         # For each stored field that the state class lacks, the number of entities that have it.
         self._unused_fields = Counter[str]()
 
-    async def add(self, connection: StoreConnection, head: EntityHead, data: bytes) -> None:
+    async def add(self, connection: StoreConnection, head: EntityHead) -> None:
         """Check the state of one entity."""
         name = Name(head.type, head.key)
         async with connection.time_limit():
-            whole = await read_whole_state(connection, name, head.version, data)
+            whole = await read_whole_state(connection, name, head.version, head.state)
         if not whole.version:
             return
         self.checked += 1
@@ -597,31 +584,28 @@ class _StateCheck:
 
 
 async def _check_type(connection: StoreConnection, kind: StateCodec) -> StateReport:
-    page = keys.under(HEADS + keys.text(kind.name), _PAGE)
     baseline = Baseline(kind)
     async with connection.time_limit():
         await baseline.read(connection)
     states = _StateCheck(kind, baseline.names)
     invalid_keys = await _find_invalid_recipients(connection, kind.name)
-    while rows := (await _read(connection, [page])).rows[0]:
-        all_heads = [EntityHead.of(row.value) for row in rows]
-        used_keys = (head.key for head in all_heads if not head.is_empty)
+    of_type = keys.under(HEADS + keys.text(kind.name))
+    async for rows in connection.scan_by_size(of_type, has_time_limit=True):
+        heads = [EntityHead.of(row.value) for row in rows]
+        used_keys = (head.key for head in heads if not head.is_empty)
         invalid_keys.update(key for key in used_keys if not is_valid_key(key))
-        heads = [head for head in all_heads if head.version]
-        for head in heads:
-            if head.state:
-                await states.add(connection, head, head.state)
-        large = [Name(head.type, head.key) for head in heads if not head.state]
-        for start in range(0, len(large), _LARGE_PAGE):
-            await _check_large(connection, states, large[start : start + _LARGE_PAGE])
-        page = page._replace(start=rows[-1].key + b"\x00")
+        for group in batched((head for head in heads if head.version), _LARGE_PAGE, strict=False):
+            async with connection.time_limit():
+                whole_heads = [head async for head in add_large_states(connection, group)]
+            for head in whole_heads:
+                await states.add(connection, head)
     problems = states.problems
     for key in sorted(invalid_keys):
         problems.append(StateProblem(kind.name, key, "invalid-key", None, _INVALID_KEY))
     counts = {}
     for row_kind in _ROOTS:
-        counts[row_kind], groups = await find_unreadable(connection, kind.name, kind.cls, row_kind)
-        problems += [await _group_problem(connection, kind, row_kind, group) for group in groups]
+        counts[row_kind], unreadable = await _find_unreadable(connection, kind, row_kind)
+        problems += unreadable
     return StateReport(
         states.checked, problems, counts["reminder"], counts["message"], states.warnings()
     )
@@ -632,38 +616,3 @@ async def _find_invalid_recipients(connection: StoreConnection, entity_type: str
     markers = _rows_under(connection, entity_layouts.inbox_markers(entity_type))
     recipients = {unpack(row.value)[0] async for row in markers}
     return {key for key in recipients if not is_valid_key(key)}
-
-
-async def _group_problem(
-    connection: StoreConnection, kind: StateCodec, row_kind: str, group: Unreadable
-) -> StateProblem:
-    """Return the problem for a group of unreadable rows. The entity's key is taken from its own row
-    if there is one, because row keys shorten a long key.
-    """
-    head = keys.only(HEADS + keys.text(kind.name) + group.key_part)
-    (rows,) = (await _read(connection, [head])).rows
-    return StateProblem(
-        type=kind.name,
-        key=EntityHead.of(rows[0].value).key if rows else _text_of(group.key_part),
-        reason=f"unreadable-{row_kind}",
-        field=None,
-        detail=group.error,
-        count=group.count,
-        message_type=group.message_type,
-        id=group.id,
-    )
-
-
-async def _check_large(
-    connection: StoreConnection, states: _StateCheck, names: Sequence[Name]
-) -> None:
-    """Check entities whose state has a row of its own. Their heads are read again, because a state
-    and its version must be of the same moment.
-    """
-    ranges = [keys.only(key) for name in names for key in (name.head, name.large_state)]
-    rows = (await _read(connection, ranges)).rows
-    for heads, large in zip(rows[::2], rows[1::2], strict=True):
-        head = EntityHead.of(heads[0].value) if heads else None
-        if head is not None and head.version:
-            state = large[0].value if large else head.state
-            await states.add(connection, head, state)
