@@ -3,6 +3,7 @@
 - `rows/` has the keys and layouts of all rows, and `codec/` the values within them.
 - `connection/` commits the writes of many callers together, and repeats them through an outage.
 - `submits/` creates jobs, and applies the calls that applications have committed.
+- `batches` bounds the size of reads and writes.
 - `drivers` lets an open `TestEngine` stand in for the store of its process.
 - `plain_values` shows a stored value to a tool.
 """

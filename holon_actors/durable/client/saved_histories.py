@@ -7,13 +7,14 @@ from their outcomes: a job may have any number of them, and each replays on code
 
 import asyncio
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from holon_actors.durable.client.history_format import History, history_text, parse_history
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.errors import ConfigError
+from holon_actors.persistence.batches import split_by_size
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import Head, JobRecord, keys
 from holon_actors.storage.store import Range, Row
@@ -112,7 +113,9 @@ class _Reader:
         rows = await self.read(self._without_results)
         records = keys.records(self._job_id)
         results = keys.results(self._job_id)
-        for page in _pages([row for row in rows if row.key.startswith(records)]):
+        record_rows = [row for row in rows if row.key.startswith(records)]
+        large = [row for row in record_rows if JobRecord.of(row.value).is_large]
+        for page in split_by_size(large, _size_of_result, _PAGE_BYTES, _PAGE_ROWS):
             row_keys = [row.key for row in page] + [
                 results + row.key[len(records) :] for row in page
             ]
@@ -126,21 +129,8 @@ class _Reader:
         return await self.read([*self._without_results, keys.under(keys.results(self._job_id))])
 
 
-def _pages(records: Iterable[Row]) -> Iterator[list[Row]]:
-    """Yield the records that have large results, in groups whose results fit into one read."""
-    page: list[Row] = []
-    size = 0
-    for row in records:
-        record = JobRecord.of(row.value)
-        if record.is_large:
-            page.append(row)
-            size += record.size or _UNKNOWN_SIZE
-        if size >= _PAGE_BYTES or len(page) == _PAGE_ROWS:
-            yield page
-            page = []
-            size = 0
-    if page:
-        yield page
+def _size_of_result(row: Row) -> int:
+    return JobRecord.of(row.value).size or _UNKNOWN_SIZE
 
 
 # --- the file ---

@@ -15,7 +15,7 @@ import asyncio
 import logging
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextvars import Context
 from dataclasses import astuple, dataclass, field, replace
 from functools import partial
@@ -38,6 +38,7 @@ from holon_actors.durable.schedules.scheduled_jobs import (
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
+from holon_actors.persistence.batches import split_by_size
 from holon_actors.persistence.codec.inputs import encode_input
 from holon_actors.persistence.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.persistence.rows import (
@@ -274,7 +275,9 @@ class StoredScheduler:
         await self._find_waiting(batch)
         self._plan(batch, await _alive(self._connection, self._fleet, snapshot.now), now)
         changed = []
-        for group in _groups([due for due in batch if _needs_write(due, now)]):
+        to_write = [due for due in batch if _needs_write(due, now)]
+        # Only few large inputs may be in memory at once.
+        for group in split_by_size(to_write, _size_of_inputs, BATCH_BYTES):
             changed += await self._write(group, now)
         return changed
 
@@ -400,19 +403,8 @@ def _needs_write(due: _Due, now: int) -> bool:
     return due.plan.until > due.schedule.decided or is_check_due
 
 
-def _groups(batch: Sequence[_Due]) -> Iterator[list[_Due]]:
-    """Split a batch, so that few large inputs are in memory at once."""
-    group: list[_Due] = []
-    size = 0
-    for due in batch:
-        group.append(due)
-        size += due.schedule.input_size * len(due.plan.jobs)
-        if size > BATCH_BYTES:
-            yield group
-            group = []
-            size = 0
-    if group:
-        yield group
+def _size_of_inputs(due: _Due) -> int:
+    return due.schedule.input_size * len(due.plan.jobs)
 
 
 def _job(due: _Due, time: int, nonce: bytes, input_row: Row | None) -> NewJob:

@@ -10,10 +10,11 @@ set its time of expiry to 0, so after a crash any engine continues the deletion.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 
 from holon_actors.jobs import FINISHED
+from holon_actors.persistence.batches import split_by_size
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import (
     Head,
@@ -71,7 +72,7 @@ class Deletion:
         await self._forget_events([job.head for job in jobs if job.head.deletes_descendants])
 
         applied: dict[JobRows, bool] = {}
-        for group in _groups(sizes):
+        for group in split_by_size(sizes, sizes.__getitem__, _COMMIT_ROWS):
             deletions = [job.deletion(self._connection.new_row_version()) for job in group]
             applied.update(zip(group, await self._write(deletions), strict=True))
 
@@ -216,20 +217,6 @@ class Deletion:
 
 def _has_descendants_to_delete(head: Head) -> bool:
     return head.deletes_descendants and head.has_children
-
-
-def _groups(sizes: dict[JobRows, int]) -> Iterator[list[JobRows]]:
-    """Split small jobs into groups of at most `_COMMIT_ROWS` rows."""
-    group: list[JobRows] = []
-    rows = 0
-    for job, size in sizes.items():
-        if rows + size > _COMMIT_ROWS:
-            yield group
-            group = []
-            rows = 0
-        group.append(job)
-        rows += size
-    yield group
 
 
 def _deletion_of(rows: Sequence[Row], job_id: str, row_version: int) -> Write:
