@@ -15,17 +15,15 @@ import asyncio
 import logging
 import math
 from collections import defaultdict
-from collections.abc import Callable, Sequence
-from contextvars import Context
+from collections.abc import Sequence
 from dataclasses import astuple, dataclass, field, replace
 from functools import partial
 from itertools import takewhile
 from typing import Any
 
-from holon_actors.durable.claiming import IDLE_POLL_S, Capacity, Fleet, FlowRanges, OwnLease
+from holon_actors.durable.claiming import IDLE_POLL_S, Fleet, FlowRanges
 from holon_actors.durable.client import NewJob, SubmitOptions
-from holon_actors.durable.host import Report
-from holon_actors.durable.replay import Registry
+from holon_actors.durable.host import JobRunner
 from holon_actors.durable.schedules.planning import BATCH, FiringPlan, advanced, after_plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.durable.schedules.schedule_client import NamedFlow, job_at
@@ -115,24 +113,12 @@ class StoredScheduler:
     batches. The due schedules of one flow are listed under one *prefix*.
     """
 
-    def __init__(
-        self,
-        *,
-        connection: StoreConnection,
-        registry: Registry,
-        fleet: Fleet,
-        capacity: Capacity,
-        report: Report,
-        on_created: Callable[[], None],
-    ) -> None:
+    def __init__(self, runner: JobRunner) -> None:
         self.periodic_task = PeriodicTask("stored-schedules", self._work)
         self.timers: Sequence[bytes] = ()
-        self._connection = connection
-        self._registry = registry
-        self._fleet = fleet
-        self._capacity = capacity
-        self._report = report
-        self._on_created = on_created
+        self._connection = runner.connection
+        self._fleet = runner.fleet
+        self._runner = runner
         self._flows = FlowRanges(schedule_rows.DUE)
         # By prefix: how long this engine leaves a due schedule to newer ones.
         self._delays: dict[bytes, float] = {}
@@ -160,7 +146,7 @@ class StoredScheduler:
         """Return what a poll reads: the due schedules of the flows that have had any, and the gaps
         between those flows.
         """
-        self._flows.set_flows(self._registry.names(self._fleet.peers))
+        self._flows.set_flows(self._runner.registry.names(self._fleet.peers))
         gaps = self._flows.gaps()
         self._gaps = len(gaps)
         return [*gaps, *self._due_ranges(1).values()]
@@ -169,7 +155,7 @@ class StoredScheduler:
         """Take the rows that a poll has read."""
         if self._flows.take_gaps(rows[: self._gaps]) is None:
             # Poll again at once, because the next poll finds further flows.
-            self._on_created()
+            self._runner.poll_if_on_duty()
         self.timers = self._prefixes()
         if any(rows):
             self._has_any = self._is_due = True
@@ -185,7 +171,7 @@ class StoredScheduler:
             self.periodic_task.trigger()
 
     def _prefixes(self) -> list[bytes]:
-        return [] if self._capacity.is_draining else [*self._flows.in_use.values()]
+        return [] if self._runner.is_draining else [*self._flows.in_use.values()]
 
     def _due_ranges(self, limit: int) -> dict[bytes, Range]:
         """Return the schedules of each flow that are due before the next poll, by their prefix.
@@ -195,7 +181,7 @@ class StoredScheduler:
         poll_s = IDLE_POLL_S if connection.is_listening else POLL_S
         soon = connection.in_seconds(poll_s)
         ranges = {}
-        in_use = {} if self._capacity.is_draining else self._flows.in_use
+        in_use = {} if self._runner.is_draining else self._flows.in_use
         for flow, prefix in in_use.items():
             newer = self._fleet.peers.newer_than(self._fleet.engine_id, flow)
             self._delays[prefix] = _delay_s(newer)
@@ -259,7 +245,7 @@ class StoredScheduler:
         self._connection.rng.shuffle(batches)
         changed = []
         for batch in batches:
-            if not self._capacity.is_draining:
+            if not self._runner.is_draining:
                 changed += await self._fire_batch(batch)
         return changed
 
@@ -296,7 +282,7 @@ class StoredScheduler:
                 # This machine may lack the schedule's time zone, for example.
                 errors[name] = error
                 continue
-            flow = self._registry.flow_for(schedule.flow, _ANY_VERSION, Peers())
+            flow = self._runner.registry.flow_for(schedule.flow, _ANY_VERSION, Peers())
             if flow is not None:
                 batch.append(_Due(rows[0], schedule, flow))
         if errors:
@@ -351,7 +337,7 @@ class StoredScheduler:
         applied = await fire(self._connection, [self._firing_of(due, now) for due in batch])
         done = [due for due, is_applied in zip(batch, applied, strict=True) if is_applied]
         if any(due.plan.jobs for due in done):
-            self._on_created()
+            self._runner.poll_if_on_duty()
         self._report_missed(done)
         return [
             due.schedule.name
@@ -376,7 +362,7 @@ class StoredScheduler:
         """Count and log by flow, as there may be any number of schedules."""
         by_flow = defaultdict(list)
         for due in batch:
-            self._report.missed[f"stored:{due.schedule.flow}"] += due.plan.missed
+            self._runner.report.missed[f"stored:{due.schedule.flow}"] += due.plan.missed
             if due.plan.missed:
                 by_flow[due.schedule.flow].append(due)
         for flow, late in by_flow.items():
@@ -440,28 +426,16 @@ class Scheduler:
 
     timers: Sequence[bytes] = ()
 
-    def __init__(
-        self,
-        flows: dict[Schedule, NamedFlow],
-        *,
-        connection: StoreConnection,
-        context: Context,
-        lease: OwnLease,
-        fleet: Fleet,
-        capacity: Capacity,
-        report: Report,
-        on_created: Callable[[], None],
-    ) -> None:
+    def __init__(self, flows: dict[Schedule, NamedFlow], runner: JobRunner) -> None:
         self._declared: list[_Declared] = []
         for number, (schedule, flow) in enumerate(flows.items()):
-            declared = _Declared(
-                schedule, flow, connection, context, fleet, capacity, report, on_created
-            )
+            declared = _Declared(schedule, flow, runner)
             declared.periodic_task = PeriodicTask(f"schedule-{number}", declared.check)
-            lease.capabilities.setdefault(SCHEDULING, {})[declared.name] = astuple(declared.times)
-            report.missed[declared.name] = 0
+            times_by_name = runner.lease.capabilities.setdefault(SCHEDULING, {})
+            times_by_name[declared.name] = astuple(declared.times)
+            runner.report.missed[declared.name] = 0
             self._declared.append(declared)
-        self._connection = connection
+        self._connection = runner.connection
         # The schedules whose rows the current poll reads.
         self._watched: list[_Declared] = []
         self._by_name = {declared.name: declared for declared in self._declared}
@@ -497,32 +471,19 @@ class _Declared:
 
     periodic_task: PeriodicTask
 
-    def __init__(
-        self,
-        schedule: Schedule,
-        flow: NamedFlow,
-        connection: StoreConnection,
-        context: Context,
-        fleet: Fleet,
-        capacity: Capacity,
-        report: Report,
-        on_created: Callable[[], None],
-    ) -> None:
+    def __init__(self, schedule: Schedule, flow: NamedFlow, runner: JobRunner) -> None:
         self.name = schedule.name
         self.times = schedule._times
         # True while the schedule waits for its previous job.
         self.is_waiting = False
-        self._context = context
-        self._capacity = capacity
-        self._report = report
-        self._on_created = on_created
-        self._connection = connection
+        self._runner = runner
+        self._connection = runner.connection
         self._schedule = schedule
         self._flow = flow
         # The time of the first check on this engine.
         self._since: int | None = None
         self._logged = 0  # the last time that was logged as waiting
-        self._fleet = fleet
+        self._fleet = runner.fleet
         # While the schedule is left to newer engines: the time from which polls read its row.
         self._watch_at: float | None = None
         # The running engines, as of the last call of `_declared_in`.
@@ -593,7 +554,7 @@ class _Declared:
         fresh_at = math.inf if is_changed else snapshot.now
         declared = self._declared_in(await _alive(connection, self._fleet, fresh_at))
         is_outdated = bool(declared) and declared[-1] != self.times
-        if self._capacity.is_draining or is_outdated:
+        if self._runner.is_draining or is_outdated:
             return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply
         if declared_row is None or row is None or is_changed:
             await connection.write(self._definition(declared_row, now))
@@ -668,7 +629,7 @@ class _Declared:
                 if max_jobs
                 else f"job {previous!r} is unfinished"
             )
-            self._report.missed_times(self.name, planned.missed, reason)
+            self._runner.report.missed_times(self.name, planned.missed, reason)
         if max_jobs:
             return 0.0
 
@@ -698,10 +659,10 @@ class _Declared:
         firing = Firing(self.name, planned, self._schedule._options, self._job_at, write_of)
         (is_applied,) = await fire(self._connection, [firing])
         if planned.jobs:
-            self._on_created()
+            self._runner.poll_if_on_duty()
         return is_applied
 
     def _job_at(self, time: int, nonce: bytes, _: Row | None) -> NewJob:
         # The job is made in the engine's context, so that it does not get the trace of whatever has
         # woken this periodic task.
-        return self._context.copy().run(job_at, self._schedule, self._flow, time, nonce)
+        return self._runner.context.copy().run(job_at, self._schedule, self._flow, time, nonce)
