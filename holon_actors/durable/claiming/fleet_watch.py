@@ -9,11 +9,13 @@ Any engine that finds an expired lease deletes it. The jobs that the dead engine
 
 import logging
 from collections.abc import Iterable, Sequence
+from itertools import chain
 
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.declarations import Declarations
 from holon_actors.durable.claiming.engine_process import engine_in_words, is_gone
+from holon_actors.durable.claiming.waking import Takeover
 from holon_actors.persistence.rows import Lease
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import Range, Row
@@ -35,6 +37,7 @@ class FleetWatch:
         self.declarations = Declarations(claimer.connection, claimer.registry)
         self._connection = claimer.connection
         self._lease = claimer.lease
+        self._takeover = Takeover(claimer)
         self._registry = claimer.registry
         self._is_simulated = is_simulated(claimer.connection.loop)
         self._created_at = claimer.connection.local_time()
@@ -50,12 +53,25 @@ class FleetWatch:
             self._connection.now(), fleet.holders, fleet.peers, self._has_exited
         )
 
-    async def observe(self, rows: Sequence[Row], now: float, written_until: float) -> bool:
-        """Record all leases, and delete those of dead engines. Returns whether any were dead.
+    async def take_over(
+        self, rows_by_range: Sequence[Sequence[Row]], now: float, written_until: float
+    ) -> bool:
+        """Act on the rows of `ranges`. Returns whether to poll again at once.
 
         `written_until` is this engine's own expiry as of before the read. A read that shows an
         earlier one is stale.
         """
+        _, leases, *orphans = rows_by_range
+        has_more = False
+        if self._fleet.reads.has_read_all:
+            has_more = await self._observe(leases, now, written_until)
+        if any(orphans):
+            self._fleet.orphans.expect()
+            has_more |= await self._takeover.recover(list(chain(*orphans)))
+        return has_more
+
+    async def _observe(self, rows: Sequence[Row], now: float, written_until: float) -> bool:
+        """Record all leases, and delete those of dead engines. Returns whether any were dead."""
         fleet = self._fleet
         self._compare_clocks()
         survey = fleet.survey(rows, now, self._reachable_s(now), self._has_exited)

@@ -55,7 +55,7 @@ from holon_actors.durable.claiming.queues import (
 from holon_actors.durable.claiming.read_ahead import ReadAhead
 from holon_actors.durable.claiming.sharing import DEMAND_S
 from holon_actors.durable.claiming.slots import Release
-from holon_actors.durable.claiming.waking import StoppingJobs, Takeover, Timers
+from holon_actors.durable.claiming.waking import StoppingJobs, Timers
 from holon_actors.durable.replay import Permit
 from holon_actors.persistence.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.persistence.rows import Ticket, keys, staged_rows
@@ -569,18 +569,12 @@ class Poller:
     """Finds the work of one engine."""
 
     def __init__(
-        self,
-        claimer: Claimer,
-        takeover: Takeover,
-        timers: Timers,
-        next_jobs: NextJobs,
-        stopping_jobs: StoppingJobs,
+        self, claimer: Claimer, timers: Timers, next_jobs: NextJobs, stopping_jobs: StoppingJobs
     ) -> None:
         self._connection = claimer.connection
         self._lease = claimer.lease
         self._fleet = claimer.fleet
         self._fleet_watch = FleetWatch(claimer)
-        self._takeover = takeover
         self._timers = timers
         self._next_jobs = next_jobs
         self._stopping_jobs = stopping_jobs
@@ -626,13 +620,8 @@ class Poller:
         if self._fleet.reads.is_outdated(lease_ranges, fleet_rows, self._connection.now()):
             return 0.0
 
-        has_more = False
-        _, lease_rows, *orphans = fleet_rows
-        if self._fleet.reads.has_read_all:
-            has_more = await self._fleet_watch.observe(lease_rows, snapshot.now, written_until)
-        if any(orphans):
-            self._fleet.orphans.expect()
-            has_more |= await self._takeover.recover([*chain(*orphans)])
+        _, _, *orphans = fleet_rows
+        has_more = await self._fleet_watch.take_over(fleet_rows, snapshot.now, written_until)
         has_more |= await self._timers.wake_jobs(timers)
         has_more |= await self._stopping_jobs.claim_all(stopping)
         read_ahead = self._next_jobs.read_ahead

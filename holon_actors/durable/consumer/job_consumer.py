@@ -51,7 +51,6 @@ _CLAIMS = 256  # One poll claims at most this many jobs.
 # While changes are frequent, those of this time share a commit. A crash loses them.
 _BATCH_S = 0.02
 _BUSY_POLL_S = 0.1  # Notifications cause no more polls than this while the program has enough jobs.
-_STAGED_S = 0.1  # A staged call is left to each newer owner for this long.
 _LAST_WRITES_S = 5.0  # `close` waits this long for the store.
 
 _log = logging.getLogger("holon_actors.durable")
@@ -137,7 +136,6 @@ class JobConsumer:
             claim=lambda job: None,
         )
         self._fleet_watch = FleetWatch(self._claimer)
-        self._takeover = Takeover(self._claimer)
         spans = JobSpans(connection, lambda: None)
         self._timers = Timers(
             self._claimer, retention_s, failed_retention_s, spans, lambda head, outcome: None
@@ -160,7 +158,7 @@ class JobConsumer:
             self._lease.note_outage()
         if needs_keeper and self._lease.can_have_keeper:
             self.tasks.spawn(self._lease.run_keeper())
-        ownership = PeriodicTask("ownership", self._takeover.recover_own)
+        ownership = PeriodicTask("ownership", Takeover(self._claimer).recover_own)
         for task in (
             self._lease.renewal,
             self._polling,
@@ -312,7 +310,7 @@ class JobConsumer:
             if self._fleet.reads.is_outdated(lease_ranges, lease_rows, self.connection.now()):
                 return 0.0
             delay_s = await self._do_upkeep(upkeep_rows)
-            if await self._take_over(lease_rows, snapshot.now, written_until):
+            if await self._fleet_watch.take_over(lease_rows, snapshot.now, written_until):
                 delay_s = 0.0
         has_left_jobs = not room or await self._claim_among(queues, queue_rows, limit)
         self._has_backlog |= has_left_jobs
@@ -404,30 +402,12 @@ class JobConsumer:
             delay_s = min(delay_s, max(due_in_s, _BATCH_S))
         return delay_s
 
-    async def _take_over(
-        self, rows_by_range: Sequence[Sequence[Row]], now: float, written_until: float
-    ) -> bool:
-        """Act on the rows of `FleetWatch.ranges`. Returns whether to poll again at once."""
-        _, leases, *orphans = rows_by_range
-        has_more = False
-        if self._fleet.reads.has_read_all:
-            has_more = await self._fleet_watch.observe(leases, now, written_until)
-        if any(orphans):
-            self._fleet.orphans.expect()
-            has_more |= await self._takeover.recover(list(chain(*orphans)))
-        return has_more
-
     async def _delete_expired(self) -> float:
         delay = await delete_expired(self.connection, self._claimer.unreadable, self._fleet)
         return math.inf if isinstance(delay, Idle) else delay
 
     def _staged_range(self) -> Range:
-        calls = self._jobs.staged.next_range()
-        newer_count = self._fleet.peers.newer_than(self.id)
-        if not newer_count:
-            return calls
-        until = self.connection.now() - newer_count * _STAGED_S
-        return calls._replace(end=calls.start + keys.time(until))
+        return self._jobs.staged.next_range(self._fleet.peers.newer_than(self.id))
 
     async def _apply_staged_calls(self) -> float:
         (calls,) = (await self.connection.read([self._staged_range()])).rows

@@ -51,6 +51,7 @@ _MARK_S = 3_600.0
 # The calls in one read.
 _PAGE = 500
 # The longest pause after a conflict with another process that applies the same calls.
+_LEFT_S = 0.1  # A call is left to each newer engine for this long.
 _BACKOFF_S = 0.02
 
 _log = logging.getLogger("holon_actors.durable")
@@ -162,9 +163,13 @@ class StagedCalls:
             while await self.apply((await self._connection.read([calls])).rows[0]):
                 calls = self.next_range()._replace(end=calls.end)
 
-    def next_range(self) -> Range:
-        """Return the range of the next calls."""
-        return keys.under(staged_rows.CALLS, _PAGE + len(self._unreadable))
+    def next_range(self, newer_engines: int = 0) -> Range:
+        """Return the range of the next calls, without those that are left to newer engines."""
+        calls = keys.under(staged_rows.CALLS, _PAGE + len(self._unreadable))
+        if not newer_engines:
+            return calls
+        until = self._connection.now() - newer_engines * _LEFT_S
+        return calls._replace(end=calls.start + keys.time(until))
 
     async def apply(self, rows: Sequence[Row]) -> bool:
         """Apply the rows of a read of `next_range`, up to the first conflict. Returns False if
