@@ -44,21 +44,15 @@ def holding_messages_of(task_id: str) -> Iterator[list[TaskMessage]]:
     them. Both end with an exception, which would roll a submit in an `atomic()` block back.
     """
     messages: list[TaskMessage] = []
-    token = _held.set((task_id, messages))
-    try:
+    with _held.set((task_id, messages)):
         yield messages
-    finally:
-        _held.reset(token)
 
 
 @contextmanager
 def publishing_callback_of(chord_id: str, *, is_repeated: bool) -> Iterator[None]:
     """Mark messages as the callback of a chord, and leave out those that it has published."""
-    token = _callback.set((chord_id, is_repeated))
-    try:
+    with _callback.set((chord_id, is_repeated)):
         yield
-    finally:
-        _callback.reset(token)
 
 
 def publish(app: Any, queue: str, envelope: dict[str, Any]) -> None:

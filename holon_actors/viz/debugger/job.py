@@ -26,11 +26,8 @@ _engine_settings: ContextVar[Mapping[str, Any]] = ContextVar("holon_debug_engine
 @contextmanager
 def engine_settings(**settings: Any) -> Iterator[None]:
     """Pass arguments of `DurableEngine` to the engines of the jobs that the block debugs."""
-    token = _engine_settings.set(settings)
-    try:
+    with _engine_settings.set(settings):
         yield
-    finally:
-        _engine_settings.reset(token)
 
 
 @flow(name="wait_for_event")
