@@ -16,9 +16,6 @@ from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import JobEnd, Stored, keys
 from holon_actors.util.values.secret_types import MASK
 
-# The prefix of the rows that name the flows which take secrets; see `keys`.
-SECRET_FLOWS = b"vs"
-
 
 class Plain(NamedTuple):
     """A value as JSON data. `type` is the name of its class, or None for a plain value."""
@@ -60,7 +57,7 @@ def plain_message(stored: Stored) -> Plain:
 
 async def read_secret_flows(connection: StoreConnection) -> frozenset[str]:
     """Return the names of the flows that take secrets or hidden fields."""
-    (rows,) = (await connection.read([keys.under(SECRET_FLOWS)])).rows
+    (rows,) = (await connection.read([keys.under(keys.SECRET_FLOWS)])).rows
     return frozenset(row.value.decode() for row in rows)
 
 

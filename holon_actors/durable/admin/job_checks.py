@@ -136,7 +136,7 @@ async def _list_jobs(jobs: JobStore, statuses: Sequence[JobStatus]) -> AsyncGene
     connection = jobs.connection
     async with connection.time_limit():
         await connection.catch_up(None)
-        lists = await jobs.lists(statuses)
+        lists = await jobs.listed.in_use(statuses)
     starts = [keys.listed(status) for status in statuses]
     names: set[bytes] = set()
     for start in starts:

@@ -27,8 +27,6 @@ from holon_actors.storage.store import Range
 LISTED_MAX = 2_000
 # If the lists are longer, a search by id tests this many jobs for one page.
 TESTED_MAX = 400
-# A row key shortens a long id, but always keeps this many bytes of its start.
-_SHORT = 64
 
 _PAGE = 1_000
 # A search that the lists cannot answer, such as for an error, tests this many of their pages.
@@ -139,11 +137,8 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
     """Return a page in the order of ids. Only the first row of each job, its `Head`, is read,
     because the others may be many and large.
     """
-    # Encode the prefix as `keys.text` encodes the start of an id.
-    raw = search.prefix.encode("utf-8", "surrogatepass")[:_SHORT]
-    escaped = raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01")
     every_job = keys.job("")[:-1]
-    start, end, *_ = keys.under(every_job + escaped)
+    start, end, *_ = keys.under(every_job + keys.start_of_text(search.prefix))
     heads = list[Head]()
     last = search.after
     for _ in range(TESTED_MAX):

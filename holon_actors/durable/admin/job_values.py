@@ -8,7 +8,7 @@ from holon_actors.flows.signatures.schema import takes_private_input, takes_secr
 from holon_actors.persistence.codec import load_error, values
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.errors import JobPaused
-from holon_actors.persistence.plain_values import SECRET_FLOWS, plain_of
+from holon_actors.persistence.plain_values import plain_of
 from holon_actors.persistence.rows import keys
 from holon_actors.storage.store import ABSENT, Write
 
@@ -46,7 +46,7 @@ async def record_secret_flows(connection: StoreConnection, registry: Registry) -
         if not takes_private_input(flow):
             continue
         # An exported history has hidden fields, and looks only for the key without the suffix.
-        key = SECRET_FLOWS + keys.text(name) + (b"" if takes_secrets(flow) else b"hidden")
+        key = keys.SECRET_FLOWS + keys.text(name) + (b"" if takes_secrets(flow) else b"hidden")
         version = connection.new_row_version()
         async with connection.time_limit():
             await connection.write_now(Write(key, ABSENT, version, name.encode()))

@@ -282,7 +282,7 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
     since = snapshot.now - RECENT_S
     recent = {head.flow: head for head in reversed(failed) if (head.stopped_at or 0) > since}
     peers = Peers.of(snapshot.rows[0], snapshot.now)
-    queued = await _firsts(jobs, await jobs.lists(["queued"]))
+    queued = await jobs.listed.oldest(["queued"])
     suspended = await jobs.suspended()
     unclaimed = []
     for head in queued:
@@ -304,16 +304,8 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
 async def flows(jobs: JobStore) -> dict[str, Any]:
     """Return the names of the flows that have jobs."""
     await jobs.connection.catch_up(None)
-    heads = await _firsts(jobs, await jobs.lists())
+    heads = await jobs.listed.oldest()
     return {"flows": sorted({head.flow for head in heads})}
-
-
-async def _firsts(jobs: JobStore, lists: Sequence[bytes]) -> list[Head]:
-    """Return the oldest job of each list."""
-    firsts = (await jobs.connection.read([keys.under(prefix, 1) for prefix in lists])).rows
-    job_ids = [unpack(rows[0].value)[0] for rows in firsts if rows]
-    head_rows = await jobs.connection.get([keys.head(job_id) for job_id in job_ids])
-    return [Head.of(row.value) for row in head_rows if row is not None]
 
 
 # --- one job ---

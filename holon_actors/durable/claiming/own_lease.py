@@ -137,8 +137,8 @@ class OwnLease:
 
     async def check_peers(self) -> None:
         """Raise `ConfigError` if the release of a live engine is too old to run beside this one."""
-        snapshot = await self._connection.foreground.read([keys.under(keys.LEASES)])
-        Peers.of(snapshot.rows[0], snapshot.now).check_releases()
+        peers = await self._connection.foreground.read_peers()
+        peers.check_releases()
 
     def state_hosted(
         self, versions: Mapping[str, int], incarnation: int, *, has_entities: bool
@@ -155,8 +155,8 @@ class OwnLease:
 
     async def check_no_old_host(self, names: Collection[str]) -> None:
         """See `Peers.check_no_old_host`. After a renewal, of two engines one sees the other."""
-        snapshot = await self._connection.foreground.read([keys.under(keys.LEASES)])
-        Peers.of(snapshot.rows[0], snapshot.now).check_no_old_host(names)
+        peers = await self._connection.foreground.read_peers()
+        peers.check_no_old_host(names)
 
     async def run_keeper(self) -> None:
         """Have a child process extend the lease whenever `renew` is late, until cancelled."""

@@ -273,6 +273,14 @@ class JobLists:
         flows = await self._flows(keys.LISTS, statuses)
         return [prefix for prefixes in flows.values() for prefix in prefixes]
 
+    async def oldest(self, statuses: Sequence[str] = STATUSES) -> list[Head]:
+        """Return the oldest job of each status and flow."""
+        ranges = [keys.under(prefix, 1) for prefix in await self.in_use(statuses)]
+        firsts = (await self._connection.read(ranges)).rows
+        job_ids = [unpack(rows[0].value)[0] for rows in firsts if rows]
+        head_rows = await self._connection.get([keys.head(job_id) for job_id in job_ids])
+        return [Head.of(row.value) for row in head_rows if row is not None]
+
     async def _prefixes_in(self, root: bytes, selected: JobFilter) -> list[bytes]:
         statuses = selected.possible_statuses
         if selected.flow is None:

@@ -27,7 +27,6 @@ from holon_actors.persistence.rows import (
     JobRecord,
     JobRef,
     JobRows,
-    Peers,
     Resumption,
     child_nonce,
     keys,
@@ -67,12 +66,6 @@ async def children_of(
     }
 
 
-async def read_peers(connection: StoreConnection) -> Peers:
-    """Return the running engines."""
-    snapshot = await connection.read([keys.under(keys.LEASES)])
-    return Peers.of(snapshot.rows[0], snapshot.now)
-
-
 # --- cancelling ---
 
 
@@ -96,7 +89,7 @@ async def cancel_job(
             return head, await connection.write(request_to(head, request, row_version))
         records = None
         if head.status == "paused":
-            records = await records_to_stop(connection, head, await read_peers(connection))
+            records = await records_to_stop(connection, head, await connection.read_peers())
         job.wake(connection.now(), retention_s, cancel=True, records=records)
         if await connection.write(job.write(row_version)):
             return head, True

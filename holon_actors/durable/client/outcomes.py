@@ -21,7 +21,7 @@ from itertools import count
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.persistence.connection import POLL_S, Sleeper, StoreConnection, Waiters
-from holon_actors.persistence.rows import Head, Outcome, Peers, keys, topics, unpack
+from holon_actors.persistence.rows import Head, Outcome, keys, topics, unpack
 from holon_actors.storage.store import Row
 
 _PAGE = 100
@@ -200,8 +200,8 @@ class Outcomes:
             return
         self._checked.add(head.flow)
         with suppress(ConfigError):
-            snapshot = await self._connection.read([keys.under(keys.LEASES)])
-            why = Peers.of(snapshot.rows[0], snapshot.now).why_queued(head)
+            peers = await self._connection.read_peers()
+            why = peers.why_queued(head)
             if why:
                 _log.warning("job %r is waiting for a worker: %s", head.id, why)
 

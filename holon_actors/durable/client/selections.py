@@ -18,7 +18,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from holon_actors.durable.client.job_lists import JobFilter, JobLists
-from holon_actors.durable.client.job_trees import cancel_job, plan_resume, read_peers, write_resumes
+from holon_actors.durable.client.job_trees import cancel_job, plan_resume, write_resumes
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, STATUSES
@@ -100,7 +100,7 @@ class Selections:
             group = [job for job in targets if job.is_in_progress == is_in_progress]
             async for jobs in self._batches(group, _BATCH):
                 async with self._connection.time_limit():
-                    peers = await read_peers(self._connection)
+                    peers = await self._connection.read_peers()
                     retentions_s = (
                         peers.retention_s(job.head.flow, self._retention_s) for job in jobs
                     )

@@ -86,8 +86,7 @@ async def _alive(connection: StoreConnection, fleet: Fleet, now: float) -> Peers
     """Return the running engines. The last poll's list is used unless a lease may have expired."""
     if fleet.engine_id in fleet.holders and fleet.next_expiry > now:
         return fleet.peers
-    snapshot = await connection.read([keys.under(keys.LEASES)])
-    return Peers.of(snapshot.rows[0], snapshot.now)
+    return await connection.read_peers()
 
 
 # --- stored schedules ---

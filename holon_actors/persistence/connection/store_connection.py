@@ -29,7 +29,7 @@ from holon_actors.errors import ConfigError, RowRefused
 from holon_actors.persistence.connection.idling import Cancellable
 from holon_actors.persistence.connection.outage_log import OutageLog
 from holon_actors.persistence.errors import StoreUnavailable
-from holon_actors.persistence.rows import keys, topics
+from holon_actors.persistence.rows import Peers, keys, topics
 from holon_actors.storage.notifications import can_notify
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import (
@@ -391,6 +391,11 @@ class StoreConnection:
         if rows[0] is None and await self.catch_up(job_id):
             return await self.get(row_keys)
         return rows
+
+    async def read_peers(self) -> Peers:
+        """Return the running engines."""
+        snapshot = await self.read([keys.under(keys.LEASES)])
+        return Peers.of(snapshot.rows[0], snapshot.now)
 
     async def shared_table(self) -> SharedTable:
         """Return the table of a store in PostgreSQL."""
