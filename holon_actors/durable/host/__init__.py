@@ -14,6 +14,5 @@
 from holon_actors.durable.host.checking import check_job
 from holon_actors.durable.host.job_runner import JobRunner, StagedWatcher
 from holon_actors.durable.host.preparation import prepare_steps
-from holon_actors.durable.host.services import Report
 
-__all__ = ["JobRunner", "Report", "StagedWatcher", "check_job", "prepare_steps"]
+__all__ = ["JobRunner", "StagedWatcher", "check_job", "prepare_steps"]
