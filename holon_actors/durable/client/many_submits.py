@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, groupby
 
-from holon_actors.persistence.batches import split_by_size
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import Head, keys, schedule_of
 from holon_actors.persistence.submits.keyed_jobs import KeyedSubmits
@@ -141,8 +140,14 @@ def distinct_jobs(jobs: Sequence[NewJob]) -> list[NewJob]:
 
 
 def _batches(jobs: Sequence[NewJob], jobs_max: int = _COMMIT_JOBS) -> Iterator[list[NewJob]]:
-    return split_by_size(jobs, _size_of, _COMMIT_BYTES, jobs_max)
-
-
-def _size_of(job: NewJob) -> int:
-    return len(job.given.value) + len(job.given.context or b"")
+    batch: list[NewJob] = []
+    size = 0
+    for job in jobs:
+        batch.append(job)
+        size += len(job.given.value) + len(job.given.context or b"")
+        if len(batch) == jobs_max or size >= _COMMIT_BYTES:
+            yield batch
+            batch = []
+            size = 0
+    if batch:
+        yield batch
