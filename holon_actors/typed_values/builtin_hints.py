@@ -4,7 +4,7 @@ pydantic's generator of schemas takes longer to import than a small program take
 hints need only its validator, `pydantic_core`. Each schema equals the one that pydantic makes.
 """
 
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Any, Union, get_args, get_origin
 
 _SCALARS = (bool, bytes, float, int, str)
@@ -23,7 +23,7 @@ def find_builtin_schema(hint: Any) -> dict[str, Any] | None:
     if cls is list or cls is dict:
         keys = _PARTS[cls]
         return _build_from_parts(cls.__name__, keys, arguments or (Any,) * len(keys))
-    if (cls is Union or cls is UnionType) and NoneType in arguments:
+    if cls is Union and NoneType in arguments:
         others = tuple(argument for argument in arguments if argument is not NoneType)
         return _build_from_parts("nullable", ("schema",), others)
     return None

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from inspect import Parameter, Signature, isfunction, ismethod, isroutine
-from types import GenericAlias, SimpleNamespace, UnionType
+from types import GenericAlias, SimpleNamespace
 from typing import (
     Annotated,
     Any,
@@ -233,7 +233,7 @@ def without_aliases(hint: Any, within: tuple[Any, ...] = ()) -> Any:
         return hint
     if origin is Annotated:
         return Annotated[plain[0], *hint.__metadata__]
-    if origin is Union or origin is UnionType:
+    if origin is Union:
         return Union[plain]  # noqa: UP007  # `|` cannot take a variable number of members.
     return GenericAlias(origin, plain) if type(hint) is GenericAlias else hint.copy_with(plain)
 

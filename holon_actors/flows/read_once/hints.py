@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import is_dataclass
 from enum import Enum
 from functools import lru_cache
-from types import UnionType
 from typing import Annotated, Any, Literal, NotRequired, Required, Union, get_args, get_origin
 
 from holon_actors.flows.calling.function_body import FunctionBody
@@ -26,7 +25,7 @@ _MODULES_OF_VALUES = ("datetime", "decimal", "fractions", "ipaddress", "pathlib"
 _CONCRETE = (list, tuple, set, frozenset, dict, deque, defaultdict, OrderedDict)
 _ABSTRACT = (abc.Sequence, abc.MutableSequence, abc.Mapping, abc.MutableMapping, abc.Set)
 # A hint with one of these origins is plain if its arguments are, as in `list[int]`.
-_AS_PLAIN_AS_ARGUMENTS = (*_CONCRETE, *_ABSTRACT, Union, UnionType, Required, NotRequired)
+_AS_PLAIN_AS_ARGUMENTS = (*_CONCRETE, *_ABSTRACT, Union, Required, NotRequired)
 
 
 @lru_cache(1024)

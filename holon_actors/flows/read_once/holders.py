@@ -105,7 +105,7 @@ def is_endless(items: Any) -> bool:
     if items.__name__ == "<genexpr>" and items.gi_frame is not None:
         # The variable ".0" has what the loop of a generator expression iterates over.
         return is_endless(items.gi_frame.f_locals.get(".0"))
-    return not _has_instruction(items.gi_code, "RETURN_VALUE", "RETURN_CONST")
+    return not _has_instruction(items.gi_code, "RETURN_VALUE")
 
 
 def _methods_of(cls: type) -> list[tuple[str, Any]]:
@@ -128,5 +128,5 @@ def _with_nested(code: CodeType) -> Iterator[CodeType]:
 
 
 @lru_cache(1024)
-def _has_instruction(code: CodeType, *names: str) -> bool:
-    return any(instruction.opname in names for instruction in get_instructions(code))
+def _has_instruction(code: CodeType, name: str) -> bool:
+    return any(instruction.opname == name for instruction in get_instructions(code))
