@@ -11,6 +11,7 @@ only beside `NAME.key`, so deleting that file still locks the system out.
 import errno
 import os
 import re
+from base64 import z85decode
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,9 +22,7 @@ from holon_transports.errors import KeyFileError
 
 __all__ = ["KeyFolder", "KeyPair", "KeyPairFiles", "read_key_pair", "write_key_pair"]
 
-# A key is 32 bytes in Z85 (ZeroMQ RFC 32): five of these characters encode four bytes.
-_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
-_VALUES = {digit: value for value, digit in enumerate(_DIGITS.encode())}
+# A key is 32 bytes in Z85 (ZeroMQ RFC 32): five characters encode four bytes.
 _KEY_DIGITS = 40
 _NEXT_SUFFIX = ".key_next"
 _FILE_BYTES_MAX = 16 * 1024
@@ -252,14 +251,8 @@ def _read(path: Path) -> tuple[dict[str, bytes], int]:
 
 def _is_key(key: bytes) -> bool:
     """Return whether a text is valid Z85 for 32 bytes."""
-    if len(key) != _KEY_DIGITS or not set(key).issubset(_VALUES):
+    try:
+        z85decode(key)
+    except ValueError:
         return False
-    groups = [key[start : start + 5] for start in range(0, _KEY_DIGITS, 5)]
-    return all(_value_of(group) < 2**32 for group in groups)
-
-
-def _value_of(digits: bytes) -> int:
-    value = 0
-    for digit in digits:
-        value = value * 85 + _VALUES[digit]
-    return value
+    return len(key) == _KEY_DIGITS
