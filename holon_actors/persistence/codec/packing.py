@@ -11,8 +11,7 @@ from hashlib import blake2b
 from itertools import chain
 from typing import Any
 
-from holon_transports.codec.limits import new_packer
-from msgpack import ExtType
+from msgpack import ExtType, Packer
 
 from holon_actors.persistence.codec.histories import Piece
 
@@ -91,7 +90,7 @@ def _parts(content: Any) -> Iterator[bytes | memoryview]:
 
 
 def _packer() -> Any:
-    return new_packer(default=_packable, unicode_errors="surrogatepass", buf_size=1024)
+    return Packer(default=_packable, unicode_errors="surrogatepass", buf_size=1024)
 
 
 def _packable(value: int | PackedList) -> Any:

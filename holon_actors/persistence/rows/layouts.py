@@ -22,7 +22,6 @@ from operator import attrgetter
 from typing import Any, ClassVar, Literal, NamedTuple, Self
 
 import msgpack
-from holon_transports.codec.limits import new_packer
 
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import JobStatus
@@ -53,7 +52,7 @@ def _packed(items: tuple[Any, ...]) -> bytes:
     try:
         packer = _idle_packers.pop()
     except IndexError:
-        packer = new_packer(unicode_errors="surrogatepass", buf_size=_PACKER_BYTES)
+        packer = msgpack.Packer(unicode_errors="surrogatepass", buf_size=_PACKER_BYTES)
     packed: bytes = packer.pack(items)
     if len(packed) <= _PACKER_BYTES:  # A packer whose buffer has grown is not kept.
         _idle_packers.append(packer)

@@ -1,12 +1,6 @@
-"""The limits on size and depth of encoded values. Both ends of a link should use the same.
-
-`new_packer` limits the size of the buffer with which a packer of msgpack starts.
-"""
+"""The limits on size and depth of encoded values. Both ends of a link should use the same."""
 
 from dataclasses import dataclass, fields
-from typing import Any
-
-import msgpack
 
 from holon_actors.errors import ConfigError
 
@@ -61,11 +55,3 @@ class Limits:
     def definitions_size_max(self) -> int:
         """The most characters that all names defined in a session may have."""
         return self.definitions_max * self.name_max
-
-
-def _packer_of_default_size(*, buf_size: int, **options: Any) -> Any:
-    return msgpack.Packer(**options)
-
-
-# Before 1.1, a packer takes no `buf_size`. That option only saves memory, and changes no bytes.
-new_packer: Any = msgpack.Packer if msgpack.version >= (1, 1) else _packer_of_default_size

@@ -7,11 +7,13 @@ for the whole list.
 
 from typing import Any
 
+import msgpack
+
 from holon_actors.util.huge_pages import copy_buffer
 from holon_transports.codec._packing.marks import CLASSLESS
 from holon_transports.codec.classes.shapes import Role
 from holon_transports.codec.encoder import Encoder
-from holon_transports.codec.limits import Limits, new_packer
+from holon_transports.codec.limits import Limits
 
 _LIST_OF_ONE = CLASSLESS + b"\x91"  # what precedes the element of a list that has only one
 
@@ -48,5 +50,5 @@ class ListEncoder:
 
     def join(self, elements: list[bytes]) -> bytes:
         """Return the bytes of a list of encoded elements. They refer to `buffers`."""
-        header = new_packer(buf_size=16).pack_array_header(len(elements))
+        header = msgpack.Packer(buf_size=16).pack_array_header(len(elements))
         return b"".join([self._definitions, CLASSLESS, header, *elements])

@@ -156,11 +156,7 @@ def _strings(array: Any, storage: str, has_na: bool) -> Any:
         raise CodecError(f"expected a column of strings, got one of {array.type}")
     if has_na or storage == "pyarrow_numpy":
         return pd.StringDtype(storage).__from_arrow__(array)
-    try:
-        dtype = pd.StringDtype(storage, na_value=np.nan)
-    except TypeError:  # before pandas 2.3, where this is the dtype of such strings
-        return array.to_pandas().fillna(np.nan).to_numpy(object)
-    return dtype.__from_arrow__(array)
+    return pd.StringDtype(storage, na_value=np.nan).__from_arrow__(array)
 
 
 def _intervals(array: Any, layout: list[Any], closed: str) -> Any:

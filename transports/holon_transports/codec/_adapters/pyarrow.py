@@ -36,10 +36,7 @@ def _compacted(table: Any) -> Any:
     fields = [
         field.with_type(_WITH_OFFSETS.get(field.type.id, field.type)) for field in table.schema
     ]
-    try:
-        return table.cast(pa.schema(fields)).cast(table.schema)
-    except pa.ArrowNotImplementedError:  # before pyarrow 18
-        return table
+    return table.cast(pa.schema(fields)).cast(table.schema)
 
 
 def _write(table: Any, sink: Any) -> None:
