@@ -126,8 +126,5 @@ def current_clock() -> FlowClock:
 @contextmanager
 def using_clock(clock: FlowClock) -> Iterator[FlowClock]:
     """Use `clock` within the block, also in threads and tasks that copy its context."""
-    token = ambient_clock.set(clock)
-    try:
+    with ambient_clock.set(clock):
         yield clock
-    finally:
-        ambient_clock.reset(token)

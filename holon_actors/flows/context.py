@@ -72,11 +72,8 @@ class Context(Mapping[str, Any]):
         replaces them.
         """
         merged = Context({**context_variable.get()._values, **self._values})
-        token = context_variable.set(merged)
-        try:
+        with context_variable.set(merged):
             yield merged
-        finally:
-            context_variable.reset(token)
 
 
 context_variable: ContextVar[Context] = ContextVar("holon_context", default=Context({}))  # noqa: B039

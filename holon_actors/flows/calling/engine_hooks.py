@@ -124,8 +124,5 @@ def inline_executor() -> Iterator[None]:
 
     Use it only for quick, pure code: that blocks the engine, and runs again in every replay.
     """
-    token = is_executor_inline.set(True)
-    try:
+    with is_executor_inline.set(True):
         yield
-    finally:
-        is_executor_inline.reset(token)

@@ -191,9 +191,8 @@ async def first_success(
 
     is_over = False
     # The tasks inherit this stop, so that the losers start no further part once the race is over.
-    token = stops.set((*stops.get(), Stop(lambda: is_over)))
-    tasks = [create_task(HoldingExits(branch, current_task())) for branch in branches]
-    stops.reset(token)
+    with stops.set((*stops.get(), Stop(lambda: is_over))):
+        tasks = [create_task(HoldingExits(branch, current_task())) for branch in branches]
     running = set(tasks)
     try:
         while running:

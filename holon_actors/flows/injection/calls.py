@@ -13,7 +13,14 @@ resource. A call is *stopped* once it was cancelled or has timed out (see `calli
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator, Mapping
-from contextlib import AsyncExitStack, ExitStack, aclosing, asynccontextmanager, contextmanager
+from contextlib import (
+    AsyncExitStack,
+    ExitStack,
+    aclosing,
+    asynccontextmanager,
+    closing,
+    contextmanager,
+)
 from inspect import isasyncgen, isgenerator
 from typing import TYPE_CHECKING, Any
 
@@ -237,13 +244,8 @@ def _opened_by_engine() -> Mapping[Resource[Any], Any]:
 
 @contextmanager
 def _own_resources() -> Iterator[ResourceSet]:
-    resources = ResourceSet()
-    token = outside_engines.set(resources)
-    try:
+    with closing(ResourceSet()) as resources, outside_engines.set(resources):
         yield resources
-    finally:
-        outside_engines.reset(token)
-        resources.close()
 
 
 @asynccontextmanager
@@ -251,11 +253,10 @@ async def _own_resources_async() -> AsyncIterator[ResourceSet]:
     from asyncio import get_running_loop  # noqa: PLC0415
 
     resources = ResourceSet(get_running_loop())
-    token = outside_engines.set(resources)
     try:
-        yield resources
+        with outside_engines.set(resources):
+            yield resources
     finally:
-        outside_engines.reset(token)
         await resources.close_async()
 
 

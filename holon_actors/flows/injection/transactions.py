@@ -178,11 +178,8 @@ def _own_commit(label: str) -> Iterator[StepCommit]:
         with as_cleanup() if is_called_by_function else nullcontext():
             yield StepCommit()
         return
-    token = current_step.set(step._replace(commit=None))
-    try:
+    with current_step.set(step._replace(commit=None)):
         yield step.commit
-    finally:
-        current_step.reset(token)
 
 
 def _report_part_of_step(label: str) -> None:

@@ -46,11 +46,8 @@ _step_loop: ContextVar[_StepLoop] = ContextVar("holon_step_loop")
 @contextmanager
 def tracking_step_loop() -> Iterator[None]:
     """Enter it around a run, so that the run's steps have a place to note their loop."""
-    token = _step_loop.set(_StepLoop())
-    try:
+    with _step_loop.set(_StepLoop()):
         yield
-    finally:
-        _step_loop.reset(token)
 
 
 def note_step_loop() -> None:

@@ -29,12 +29,12 @@ _context_before_run: ContextVar[Context] = ContextVar("holon_context_before_run"
 def without_threads() -> Iterator[None]:
     """Run the sync instruction functions and validators of an agent in place."""
     # A run within another one keeps the outer context, which does not have the placeholder yet.
-    token = _context_before_run.set(_context_before_run.get(copy_context()))
-    try:
-        with flows.inline_executor(), Agent.using_thread_executor(_PLACEHOLDER):
-            yield
-    finally:
-        _context_before_run.reset(token)
+    with (
+        _context_before_run.set(_context_before_run.get(copy_context())),
+        flows.inline_executor(),
+        Agent.using_thread_executor(_PLACEHOLDER),
+    ):
+        yield
 
 
 def restore_threads() -> None:
