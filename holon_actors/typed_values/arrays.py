@@ -16,7 +16,7 @@ from itertools import chain, cycle
 from typing import Any, get_args, get_origin
 
 from holon_actors.errors import ResultNotJson
-from holon_actors.util.values.core_schemas import schemas_in, with_parts
+from holon_actors.util.values.core_schemas import schemas_in, with_function, with_parts
 
 
 def with_arrays(schema: Any, hint: Any) -> Any:
@@ -40,8 +40,7 @@ def _with_readers(schema: Any, dtypes: Iterator[Any]) -> Any:
     read = reader_of(cls, dtype)
     if read is None:
         return with_parts(schema, partial(_with_readers, dtypes=dtypes))
-    function = {"type": "no-info", "function": read}
-    return {"type": "function-before", "function": function, "schema": schema}
+    return with_function("function-before", read, schema)
 
 
 def reader_of(cls: Any, dtype: Any = None) -> Callable[[Any], Any] | None:

@@ -26,7 +26,7 @@ from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
 from holon_actors.typed_values.served_values import is_model, json_key
 from holon_actors.typed_values.to_json import in_order, plain
-from holon_actors.util.values.core_schemas import with_parts
+from holon_actors.util.values.core_schemas import alias_paths, named_fields, with_parts
 from holon_actors.util.values.lazy_items import has_lazy_fields, with_lists
 
 _CLASSES = ("model", "dataclass")
@@ -364,8 +364,7 @@ def _layout_of(cls: type) -> _Layout:
             return _Layout({}, check=adapter.validate_python, serializer=adapter.serializer)
         if is_root:
             schema = {"type": "model-fields", "fields": {"root": {"schema": schema}}}
-    listed = schema.get("fields", {})
-    named = listed if isinstance(listed, dict) else {field["name"]: field for field in listed}
+    named = named_fields(schema)
     return _Layout(
         fields={name: _field_of(name, field, definitions, config) for name, field in named.items()},
         tags=frozenset(name for name, field in named.items() if _is_tag(field["schema"])),
@@ -379,10 +378,7 @@ def _path_of(name: str, field: Mapping[str, Any], config: Mapping[str, Any]) -> 
     alias = field.get("validation_alias")
     if alias is None or config.get("validate_by_alias") is False:
         return (name,)
-    if isinstance(alias, str):
-        return (alias,)
-    paths = alias if isinstance(alias[0], list) else [alias]
-    return tuple(min(paths, key=len))
+    return tuple(min(alias_paths(alias), key=len))
 
 
 def _is_tag(schema: Mapping[str, Any]) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.util.values.core_schemas import is_required
+from holon_actors.util.values.core_schemas import alias_paths, is_required
 
 ANY = {"type": "any"}
 STRUCTS = frozenset({"typed-dict", "model-fields", "dataclass-args", "named-tuple", "call"})
@@ -92,8 +92,4 @@ def _keys_of(field: Mapping[str, Any], by_name: bool) -> Iterator[str]:
     alias = field.get("validation_alias") or field.get("alias")
     if alias is None or by_name:
         yield field["name"]
-    if isinstance(alias, str):
-        yield alias
-    elif alias is not None:
-        paths = alias if isinstance(alias[0], list) else [alias]
-        yield from (path[0] for path in paths if isinstance(path[0], str))
+    yield from (path[0] for path in alias_paths(alias) if isinstance(path[0], str))

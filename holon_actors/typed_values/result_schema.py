@@ -5,7 +5,7 @@ one purpose: `ResultSchema` for `flow.output_schema()`, `NumberedSchema` for gRP
 for the JSON of `ResultEncoder`. This module imports pydantic, so others import it late.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from pydantic import ByteSize
@@ -13,6 +13,7 @@ from pydantic.errors import PydanticUserError
 from pydantic.json_schema import GenerateJsonSchema
 
 from holon_actors.typed_values.result_rules import BASE64, is_users
+from holon_actors.util.values.core_schemas import named_fields
 
 COMPUTED = "x-computed"  # This key marks a computed field.
 RESERVED = "x-reserved"  # This key marks a property that is never sent.
@@ -69,29 +70,23 @@ class NumberedSchema(ResultSchema):
     def model_fields_schema(self, schema: Any) -> dict[str, Any]:
         """Describe the fields of a model."""
         described = GenerateJsonSchema.model_fields_schema(self, schema)
-        return self._as_sent(described, schema["fields"].items(), schema)
+        return self._as_sent(described, schema)
 
     def typed_dict_schema(self, schema: Any) -> dict[str, Any]:
         """Describe the keys of a typed dict."""
-        return self._as_sent(super().typed_dict_schema(schema), schema["fields"].items(), schema)
+        return self._as_sent(super().typed_dict_schema(schema), schema)
 
     def dataclass_args_schema(self, schema: Any) -> dict[str, Any]:
         """Describe the fields of a dataclass."""
-        fields = [(field["name"], field) for field in schema["fields"]]
-        return self._as_sent(super().dataclass_args_schema(schema), fields, schema)
+        return self._as_sent(super().dataclass_args_schema(schema), schema)
 
-    def _as_sent(
-        self,
-        described: dict[str, Any],
-        fields: Iterable[tuple[str, Any]],
-        struct: Mapping[str, Any],
-    ) -> dict[str, Any]:
+    def _as_sent(self, described: dict[str, Any], struct: Mapping[str, Any]) -> dict[str, Any]:
         """Return a struct's schema with the names that are sent. A field that is never sent keeps
         its place, so that the later fields keep their numbers.
         """
         properties = {}
         by_input_name = described.get("properties", {})
-        for name, field in fields:
+        for name, field in named_fields(struct).items():
             read_as = next((key for key in _input_names(name, field) if key in by_input_name), None)
             if read_as is None:
                 continue

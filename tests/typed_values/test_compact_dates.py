@@ -131,6 +131,11 @@ def test_an_unclear_duration_is_refused() -> None:
             check_of(timedelta)(text)
 
 
+def test_an_alias_of_a_date_may_be_used_twice() -> None:
+    type Day = date
+    assert check_of(tuple[Day, Day])(["20240301", "2024-03-01"]) == (MARCH, MARCH)
+
+
 def test_a_schema_without_dates_is_left_alone() -> None:
     schema = {"type": "list", "items_schema": {"type": "int"}}
     assert with_compact_dates(schema) is schema

@@ -47,6 +47,21 @@ def choices_of(union: Schema) -> list[Schema]:
     return [choice[0] if isinstance(choice, tuple) else choice for choice in listed]
 
 
+def named_fields(schema: Schema) -> dict[str, Any]:
+    """Return the fields of a schema by their names. That of a dataclass has them as a list."""
+    fields = schema.get("fields", {})
+    return fields if isinstance(fields, dict) else {field["name"]: field for field in fields}
+
+
+def alias_paths(alias: Any) -> list[list[Any]]:
+    """Return the paths that the alias of a field stands for: it is a key, a path or several."""
+    if alias is None:
+        return []
+    if isinstance(alias, str):
+        return [[alias]]
+    return list(alias) if isinstance(alias[0], list) else [alias]
+
+
 def is_required(field: Schema, total: bool = True) -> bool:
     """Return whether a field has no default and may not be left out."""
     return bool(field.get("required", total)) and field["schema"]["type"] != "default"
@@ -65,6 +80,16 @@ def item_schemas(schema: Schema, count: int) -> list[Schema]:
         *[items[variadic]] * (count - len(items) + 1),
         *items[variadic + 1 :],
     ]
+
+
+def with_function(kind: str, function: Callable[..., Any], schema: Schema) -> dict[str, Any]:
+    """Return a schema of the type `kind`, such as "function-before", that calls a function around
+    `schema`. It takes over the name by which others refer to `schema`.
+    """
+    inner = dict(schema)
+    ref = {"ref": inner.pop("ref")} if "ref" in inner else {}
+    call = {"type": "no-info", "function": function}
+    return {"type": kind, "function": call, "schema": inner, **ref}
 
 
 def with_parts(schema: dict[str, Any], change: Change) -> Any:

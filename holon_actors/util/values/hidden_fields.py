@@ -21,7 +21,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple, Optional
 
-from holon_actors.util.values.core_schemas import schemas_in
+from holon_actors.util.values.core_schemas import named_fields, schemas_in
 from holon_actors.util.values.deprecated_fields import get_field
 from holon_actors.util.values.secret_types import MASK, SecretType, secret_type
 
@@ -217,11 +217,7 @@ def _struct_classes_in_value(value: Any, visited_ids: set[int], *, is_deep: bool
 
 def _field_schemas(contents: Any) -> dict[str, Any]:
     """Return the schema of each field, by name, from the inner schema of a struct."""
-    fields: Any = next((part["fields"] for part in schemas_in(contents) if "fields" in part), {})
-    # A model's schema has a dict of fields, and a dataclass's has a list.
-    if isinstance(fields, dict):
-        return fields
-    return {field["name"]: field for field in fields}
+    return next((named_fields(part) for part in schemas_in(contents) if "fields" in part), {})
 
 
 def _struct_classes_in_schema(schema: Any, definitions: dict[str, Any]) -> tuple[type, ...]:

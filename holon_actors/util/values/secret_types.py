@@ -7,7 +7,7 @@ that are known to be something else are kept: a misspelled key may hold the secr
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from holon_actors.util.values.core_schemas import choices_of, schemas_in
+from holon_actors.util.values.core_schemas import alias_paths, choices_of, named_fields, schemas_in
 
 MASK = "**********"
 
@@ -141,17 +141,10 @@ def _is_secret(schema: Schema) -> bool:
 
 def _fields_of(struct: Schema) -> Iterator[tuple[str, Schema]]:
     """Yield each field with each key by which an input may have it."""
-    fields = struct["fields"]
-    named = fields.items() if isinstance(fields, dict) else ((f["name"], f) for f in fields)
-    for name, field in named:
+    for name, field in named_fields(struct).items():
         yield name, field
-        alias = field.get("validation_alias")
-        if isinstance(alias, str):
-            yield alias, field
-        elif alias:
-            paths = alias if isinstance(alias[0], list) else [alias]
-            for path in paths:
-                yield path[0], field
+        for path in alias_paths(field.get("validation_alias")):
+            yield path[0], field
 
 
 def masked_paths(masked: Any) -> list[Path]:
