@@ -115,7 +115,7 @@ def _frame(cls: type, value: Any) -> Any:
         raise ValueError(f"not a {cls.__name__}: {error}") from None
 
 
-def labelled(value: Any, path: str) -> Any:
+def labelled(value: Any) -> Any:
     """Return a table as a list of rows and a series as a dict, so that no label is lost. Returns
     None for any other value, and raises `ResultNotJson` if labels cannot be keys.
     """
@@ -138,14 +138,14 @@ def labelled(value: Any, path: str) -> Any:
             reason = (
                 "a DataFrame's index has the name of a column: return df.reset_index(drop=True)"
             )
-            raise ResultNotJson(path, reason) from None
+            raise ResultNotJson("$", reason) from None
     keys = value.axes[-1]
     if not keys.is_unique or keys.nlevels > 1:
         reason = (
             f"the labels of a {type(value).__name__} are repeated or have several levels:"
             " return reset_index() of it, with distinct strings as its columns"
         )
-        raise ResultNotJson(path, reason)
+        raise ResultNotJson("$", reason)
     value = value.astype(object).where(value.notna(), None)
     if value.ndim == 2:
         return value.to_dict("records")

@@ -5,7 +5,7 @@ value back. So secrets and excluded fields are sent, and unset fields are not. E
 under the key by which validation reads it. A serializer is used only where validation needs what it
 writes, as for `Base64Bytes`.
 
-`_Writer` walks the input. For each model or dataclass, a `_Layout` says how pydantic reads it.
+`_walk` converts the input. For each model or dataclass, a `_Layout` says how pydantic reads it.
 """
 
 import logging
@@ -87,10 +87,10 @@ def with_unset_where(is_needed: Callable[[Any, Any], bool], request: Any) -> Any
     return request
 
 
-def request_value(value: Any, *, keep_nan: bool = False) -> Any:
+def request_value(value: Any) -> Any:
     """Return an input as JSON values and bytes. Raises `ResultNotJson` that names the place."""
     try:
-        return _writer(keep_nan).walk(value)
+        return _walk(value)
     except RecursionError:
         raise ResultNotJson("$", "nested too deeply, or contains itself") from None
     except NoJsonForm as error:
@@ -101,7 +101,7 @@ def json_input(value: Any) -> Any:
     """Return `request_value(value)` for JSON text. NaN, a missing number, is None there. An
     infinity raises `ResultNotJson`.
     """
-    return _finite(request_value(value, keep_nan=True))
+    return _finite(request_value(value))
 
 
 def _finite(request: Any) -> Any:
@@ -119,85 +119,75 @@ def _finite(request: Any) -> Any:
     return request
 
 
-class _Writer:
-    """Converts inputs, with one choice of the options of `request_value`."""
-
-    def __init__(self, keep_nan: bool) -> None:
-        walker = partial(
-            json_walker, convert_key=_key, keep_nan=keep_nan, keep_bytes=True, distinct_keys=True
-        )
-        self.walk = walker(convert_other=partial(self._other, False))
-        self._walk_in_model = walker(convert_other=partial(self._other, True))
-
-    def _other(self, is_in_model: bool, value: Any) -> Any:
-        """Convert a value of a class that `json_walker` does not know."""
-        walk = self._walk_in_model if is_in_model else self.walk
-        if hasattr(type(value), "get_secret_value"):
-            return walk(value.get_secret_value())
-        if isinstance(value, Enum):
-            return walk(value.value)
-        if is_model(value):
-            return self._object(value, self._walk_in_model)
-        if is_dataclass(value) and not isinstance(value, type):
-            return self._object(value, walk)
-        if is_in_model and isinstance(value, timedelta):
-            # A strict model reads a duration only from text, and not from seconds.
-            return to_jsonable_python(value)
-        return _parts_or_scalar(value)
-
-    def _object(self, value: Any, walk: Check) -> Any:
-        """Convert a model or a dataclass: field by field, or by its own serializer if it needs
-        that.
-        """
-        cls: type = type(value)
-        layout = _layout_of(cls)
-        if has_lazy_fields(cls):
-            with_lists(value)
-        as_fields = partial(self._fields, value, layout, walk)
-        as_dumped = partial(layout.dump, value)
-        return _read_as(value, layout.check, as_fields, as_dumped)
-
-    def _fields(self, value: Any, layout: _Layout, walk: Check) -> Any:
-        """Convert the fields of an object. Those that need not be sent are noted in `unset`."""
-        is_root = getattr(value, "__pydantic_root_model__", False)
-
-        def add(name: str, field_value: Any, written: ObjectFields) -> None:
-            field = layout.fields.get(name) or _Field((name,))
-            dumped_name = None if is_root else name
-            dumped = partial(layout.dump, value, dumped_name)
-            try:
-                sent = _read_as(field_value, field.check, partial(walk, field_value), dumped)
-            except NoJsonForm as error:
-                raise NoJsonForm(error.reason, f".{name}{error.path}") from None
-            if field.encode is not None:
-                sent = field.encode(sent)
-            _put(written, field.path, sent)
-
-        written = ObjectFields()
-        for name, field_value, is_sent in self._items(value, layout, is_root):
-            if is_sent:
-                add(name, field_value, written)
-            else:
-                written.unset.append(partial(add, name, field_value))
-        return written["root"] if is_root else written
-
-    def _items(self, value: Any, layout: _Layout, is_root: bool) -> Iterator[tuple[str, Any, bool]]:
-        """Yield the name and the value of each field, and whether the field has to be sent."""
-        if not is_model(value):
-            yield from ((field.name, getattr(value, field.name), True) for field in fields(value))
-            return
-        declared = type(value).__pydantic_fields__
-        for name, field_value in vars(value).items():
-            if name not in declared:
-                continue  # A cached property keeps its value in `vars` too.
-            is_set = is_root or name in value.__pydantic_fields_set__
-            is_sent = is_set or name in layout.tags or not _is_default(field_value, declared[name])
-            yield name, field_value, is_sent
-        for name, field_value in (value.__pydantic_extra__ or {}).items():
-            yield name, field_value, True
+def _other(is_in_model: bool, value: Any) -> Any:
+    """Convert a value of a class that `json_walker` does not know."""
+    walk = _walk_in_model if is_in_model else _walk
+    if hasattr(type(value), "get_secret_value"):
+        return walk(value.get_secret_value())
+    if isinstance(value, Enum):
+        return walk(value.value)
+    if is_model(value):
+        return _object(value, _walk_in_model)
+    if is_dataclass(value) and not isinstance(value, type):
+        return _object(value, walk)
+    if is_in_model and isinstance(value, timedelta):
+        # A strict model reads a duration only from text, and not from seconds.
+        return to_jsonable_python(value)
+    return _parts_or_scalar(value)
 
 
-_writer = cache(_Writer)
+def _object(value: Any, walk: Check) -> Any:
+    """Convert a model or a dataclass: field by field, or by its own serializer if it needs
+    that.
+    """
+    cls: type = type(value)
+    layout = _layout_of(cls)
+    if has_lazy_fields(cls):
+        with_lists(value)
+    as_fields = partial(_fields, value, layout, walk)
+    as_dumped = partial(layout.dump, value)
+    return _read_as(value, layout.check, as_fields, as_dumped)
+
+
+def _fields(value: Any, layout: _Layout, walk: Check) -> Any:
+    """Convert the fields of an object. Those that need not be sent are noted in `unset`."""
+    is_root = getattr(value, "__pydantic_root_model__", False)
+
+    def add(name: str, field_value: Any, written: ObjectFields) -> None:
+        field = layout.fields.get(name) or _Field((name,))
+        dumped_name = None if is_root else name
+        dumped = partial(layout.dump, value, dumped_name)
+        try:
+            sent = _read_as(field_value, field.check, partial(walk, field_value), dumped)
+        except NoJsonForm as error:
+            raise NoJsonForm(error.reason, f".{name}{error.path}") from None
+        if field.encode is not None:
+            sent = field.encode(sent)
+        _put(written, field.path, sent)
+
+    written = ObjectFields()
+    for name, field_value, is_sent in _items(value, layout, is_root):
+        if is_sent:
+            add(name, field_value, written)
+        else:
+            written.unset.append(partial(add, name, field_value))
+    return written["root"] if is_root else written
+
+
+def _items(value: Any, layout: _Layout, is_root: bool) -> Iterator[tuple[str, Any, bool]]:
+    """Yield the name and the value of each field, and whether the field has to be sent."""
+    if not is_model(value):
+        yield from ((field.name, getattr(value, field.name), True) for field in fields(value))
+        return
+    declared = type(value).__pydantic_fields__
+    for name, field_value in vars(value).items():
+        if name not in declared:
+            continue  # A cached property keeps its value in `vars` too.
+        is_set = is_root or name in value.__pydantic_fields_set__
+        is_sent = is_set or name in layout.tags or not _is_default(field_value, declared[name])
+        yield name, field_value, is_sent
+    for name, field_value in (value.__pydantic_extra__ or {}).items():
+        yield name, field_value, True
 
 
 class _BytesKey(str):  # noqa: SLOT000  # Its objects are short-lived.
@@ -220,6 +210,11 @@ def _key(key: Any) -> Any:
         raise NoJsonForm("bytes as a key must be UTF-8") from None
     except ResultNotJson as error:
         raise NoJsonForm(error.reason) from None
+
+
+_walker = partial(json_walker, convert_key=_key, keep_nan=True, keep_bytes=True, distinct_keys=True)
+_walk = _walker(convert_other=partial(_other, False))
+_walk_in_model = _walker(convert_other=partial(_other, True))
 
 
 def _parts_or_scalar(value: Any) -> Any:
@@ -280,7 +275,7 @@ def _read_as(
 def _gives(check: Check, sent: Any, value: Any) -> bool:
     """Return whether validating `sent` gives `value`."""
     try:
-        duplicate = request_value(sent, keep_nan=True)  # A validator may change its argument.
+        duplicate = request_value(sent)  # A validator may change its argument.
         return bool(check(duplicate) == value)
     except Exception:  # noqa: BLE001  # The user's validator may raise anything.
         return False

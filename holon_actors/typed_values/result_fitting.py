@@ -140,7 +140,7 @@ class ResultFitting:
         """Fit a value to the schema of a list, a set or a tuple. A table counts as its rows."""
         if is_query(value) and self._may_fetch(schema, value):
             value = fetched(value)
-        rows = None if type(value) is list else labelled(value, "$")
+        rows = None if type(value) is list else labelled(value)
         if rows is not None:
             value = rows
         if not _has_items(value):

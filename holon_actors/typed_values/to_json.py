@@ -157,6 +157,6 @@ def _by_method(value: Any) -> Any:
 
 def _table(value: Any) -> Any:
     try:
-        return labelled(value, "$")
+        return labelled(value)
     except ResultNotJson as error:
         raise NoJsonForm(error.reason) from None
