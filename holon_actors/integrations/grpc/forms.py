@@ -378,13 +378,6 @@ def _key_of(field: FieldDescriptor) -> str:
     return str(field.name if field.json_name == json_name(field.name) else field.json_name)
 
 
-def is_repeated(field: FieldDescriptor) -> bool:
-    """Return whether a field is a list or a map."""
-    if hasattr(field, "is_repeated"):
-        return bool(field.is_repeated)
-    return bool(field.label == field.LABEL_REPEATED)  # protobuf before 6.31
-
-
 def _field(
     field: FieldDescriptor,
     nullable: Container[str] | None,
@@ -393,7 +386,7 @@ def _field(
 ) -> _Field:
     """Return how to read and write a field."""
     name = field.name
-    many = "list" if is_repeated(field) else ""
+    many = "list" if field.is_repeated else ""
     inner = field
     is_nullable = nullable is None or field.full_name in nullable
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
