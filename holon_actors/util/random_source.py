@@ -4,9 +4,7 @@ Decisions are given their randomness, so that a test or a simulation can repeat 
 """
 
 from collections.abc import MutableSequence, Sequence
-from typing import Any, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Protocol
 
 
 class UniformSource(Protocol):
@@ -24,8 +22,8 @@ class RandomSource(UniformSource, Protocol):
 
     def getrandbits(self, k: int, /) -> int: ...
 
-    def choice(self, seq: Sequence[T]) -> T: ...
+    def choice[T](self, seq: Sequence[T]) -> T: ...
 
-    def sample(self, population: Sequence[T], k: int) -> list[T]: ...
+    def sample[T](self, population: Sequence[T], k: int) -> list[T]: ...
 
     def shuffle(self, x: MutableSequence[Any]) -> None: ...

@@ -28,7 +28,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_actors.flows.clock import unix_time
 from holon_actors.flows.runs import context_with
@@ -69,7 +69,6 @@ REJECTED_S = 10.0  # For this long after a rejection, a session does not count a
 FLUSH_S = 5.0  # The last acknowledgements get this long, even after the deadline of a stop.
 UNSETTLED_MAX = 2_000  # Reading pauses while this many finished messages wait to be settled.
 
-T = TypeVar("T")
 _DISPOSED = object()  # in place of an input: the flow cannot run, and the message was dealt with
 _ABSENT = object()  # a default for lookups in `Session._running`, where None is a valid value
 # A consumer stops if a thread that has timed out holds up a later message for this many timeouts.
@@ -284,7 +283,7 @@ class Session:
 
     # --- reading ---
 
-    async def _with_retries(
+    async def _with_retries[T](
         self,
         attempt: Callable[[], Awaitable[T]],
         subject: Hashable,

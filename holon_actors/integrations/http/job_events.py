@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Coroutine
 from contextlib import ExitStack
 from math import inf
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 from urllib.parse import parse_qsl
 
 from holon_actors.integrations.content import UNTYPED, ContentError
@@ -26,8 +26,6 @@ from holon_actors.serving.jobs import Jobs, StreamUpdate, Viewer
 from holon_actors.serving.lifecycle import observing_signals
 from holon_actors.serving.server import DRAIN_RETRY_S, OpenStreams
 from holon_actors.typed_values.event_frames import ALIVE_S, COMMENT
-
-T = TypeVar("T")
 
 _ID = re.compile(r"[0-9]{1,18}")
 # An interrupted stream waits this long for a client that does not read, and then drops it.
@@ -127,7 +125,7 @@ class _Stream:
         self._next_update = answer.value
         return answer
 
-    def _read(self, reading: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def _read[T](self, reading: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = self._reading = asyncio.get_running_loop().create_task(reading)
         return task
 

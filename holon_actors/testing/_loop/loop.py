@@ -22,7 +22,7 @@ import threading
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from itertools import count, islice
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_actors.testing import errors
 from holon_actors.testing._loop.ending import finish, is_dead
@@ -43,8 +43,6 @@ from holon_actors.util.loops.asyncio_private import (
 if TYPE_CHECKING:
     from holon_actors.testing._run.idlers import Idlers
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 _NS = 1_000_000_000
 _ENDED_KEPT = 64  # the list of tasks is not cleaned up below this length
@@ -120,7 +118,7 @@ class SimLoop(VirtualTimeLoop):
 
     # Steps
 
-    def call_soon(
+    def call_soon[*Ts](
         self,
         callback: Callable[[*Ts], object],
         *args: *Ts,
@@ -263,7 +261,7 @@ class SimLoop(VirtualTimeLoop):
 
     # Tasks and their errors
 
-    def create_task(
+    def create_task[T](
         self,
         coro: Coroutine[Any, Any, T],
         *,
@@ -305,7 +303,7 @@ class SimLoop(VirtualTimeLoop):
         if self.get_exception_handler() is not None:
             super().call_exception_handler(context)
 
-    def call_soon_threadsafe(
+    def call_soon_threadsafe[*Ts](
         self,
         callback: Callable[[*Ts], object],
         *args: *Ts,
@@ -332,7 +330,7 @@ class SimLoop(VirtualTimeLoop):
 
     # A whole run
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run `main`, then `finish`. Returns the result of `main`.
 
         Raises the error of `main`, with other errors of the run as notes; `SimulationDeadlock`,

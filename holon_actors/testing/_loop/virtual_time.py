@@ -14,13 +14,11 @@ import heapq
 import math
 from collections import deque
 from collections.abc import Callable
-from typing import Any, TypeVarTuple
+from typing import Any
 
 from holon_actors.testing._loop.fences import FencedLoop
 from holon_actors.testing._loop.life import NODE, Life
 from holon_actors.util.private_names import missing_private_name
-
-Ts = TypeVarTuple("Ts")
 
 _NS = 1_000_000_000
 _CANCELLED_KEPT = 64  # with fewer cancelled timers the heap is not cleaned up
@@ -82,7 +80,7 @@ class VirtualTimeLoop(FencedLoop):
         """The virtual nanoseconds since the start. Skewed clocks of nodes do not matter."""
         return self._now_ns
 
-    def call_later(
+    def call_later[*Ts](
         self,
         delay: float,
         callback: Callable[[*Ts], object],
@@ -103,7 +101,7 @@ class VirtualTimeLoop(FencedLoop):
         due_ns = now_ns + wait_ns
         return self._set_timer(due_ns, due_ns / _NS, callback, args, context)
 
-    def call_at(
+    def call_at[*Ts](
         self,
         when: float,
         callback: Callable[[*Ts], object],
@@ -121,7 +119,7 @@ class VirtualTimeLoop(FencedLoop):
             return self._set_timer(life.clock.true(int(due_ns)), when, callback, args, context)
         return self._set_timer(due_ns, due_ns / _NS, callback, args, context)
 
-    def call_at_ns(
+    def call_at_ns[*Ts](
         self,
         due_ns: int,
         callback: Callable[[*Ts], object],

@@ -16,7 +16,7 @@ import sys
 import threading
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holon_actors.actors.system import ActorSystem
 from holon_actors.storage.memory_store import MemoryStore
@@ -42,8 +42,6 @@ from holon_actors.testing.store import SimStore
 if TYPE_CHECKING:
     from holon_actors.testing._run.idlers import Idlers
 
-
-T = TypeVar("T")
 
 # The virtual seconds that each actor system has to shut down at the end of a run.
 _SHUTDOWN_S = 10.0
@@ -105,7 +103,7 @@ class SimulationRun:
             self._nemesis = Nemesis(faults, choices, self.loop, self.network, self.cluster)
         self._guard = Guard(self._clock_ns, random.Random(f"{seed}/machine"))  # noqa: S311
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to its end, together with all other work of the cluster."""
         with self._guarded():
             if self._nemesis is not None and not self._started:

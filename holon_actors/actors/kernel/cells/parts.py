@@ -19,7 +19,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.cells.calls import NO_CALLS, Calls
@@ -43,8 +43,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.mailbox import Envelope
     from holon_actors.actors.kernel.remote_children.gate import Gate
     from holon_actors.actors.kernel.supervision import Strategy
-
-Part = TypeVar("Part")
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -151,7 +149,7 @@ class CellParts(TreeNode):
                     rare = self._rare = Rare()
         return rare
 
-    def _add_part(self, name: str, part: Part) -> Part:
+    def _add_part[Part](self, name: str, part: Part) -> Part:
         """Keep a new part and return it, unless the actor's thread has just added its own."""
         with self._dispatcher.lock:
             earlier: Part | None = getattr(self._rare, name)

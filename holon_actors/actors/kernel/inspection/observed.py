@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import types
 from collections.abc import Awaitable, Generator
-from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
+from typing import TYPE_CHECKING, Any, TypeGuard
 
 from holon_actors.actors.kernel.cells.flags import BATCH
 from holon_actors.actors.kernel.cells.handling import NOT_BEGUN
@@ -23,8 +23,6 @@ from holon_actors.telemetry.tracer import Tracer
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
 
-
-T = TypeVar("T")
 
 # `_TracingDispatcher` calls this in every turn, where a look-up through `super()` would be a
 # noticeable cost.
@@ -62,7 +60,7 @@ class _TracingDispatcher(Dispatcher):
             super().run_now(cell, envelope)
 
     @types.coroutine
-    def watched(
+    def watched[T](
         self, cell: Cell, awaitable: Awaitable[T], awaited: Any = NOT_BEGUN
     ) -> Generator[Any, Any, T]:
         """Await on behalf of `cell`, in a trace if one starts with the message."""

@@ -20,12 +20,10 @@ from collections.abc import Callable
 from copy import deepcopy
 from hashlib import blake2b
 from itertools import repeat
-from typing import Any, TypeVar
+from typing import Any
 
 from holon_actors.util.values.deprecated_fields import get_field
 from holon_transports.codec._objects.attributes import DATA_DEPTH_MAX, attributes_of, is_data
-
-T = TypeVar("T")
 
 _ABSENT = object()
 
@@ -142,7 +140,7 @@ class Trials:
     def _fields_of(self, value: Any) -> dict[str, Any]:
         return {name: get_field(value, name) for name in self._fields}
 
-    def _remembered(
+    def _remembered[T](
         self, trial: Callable[[Any, dict[str, Any]], T], value: Any, attributes: dict[str, Any]
     ) -> T:
         """Return `trial(value, attributes)`, which runs only for contents that it has not seen."""
