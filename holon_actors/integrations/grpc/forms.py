@@ -28,7 +28,7 @@ from pydantic_core import SchemaValidator
 from holon_actors.integrations.grpc.field_types import json_name
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.typed_values.client_input import ObjectFields
-from holon_actors.typed_values.served_values import served_plain, with_bytes
+from holon_actors.typed_values.served_values import json_key, served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 
 _EXACT = 2**53  # A float holds every integer up to this one exactly.
@@ -453,7 +453,7 @@ def _add_entries(field: _Field, target: Any, value: Any) -> None:
         raise Misfit(f"expected an object, got {type(value).__name__}")
     for key, item in entries.items():
         # A key that is no string gets the text that it would have as a key in JSON.
-        name = key if isinstance(key, str) else next(iter(plain({key: None})))
+        name = key if isinstance(key, str) else json_key(key)
         try:
             if field.fill is None:
                 target[name] = field.convert(item)

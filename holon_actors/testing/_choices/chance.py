@@ -26,11 +26,9 @@ def chance(stream: Stream, label: str, rate: float) -> bool:
     return stream.draw(label, _PARTS) >= _PARTS - max(1, round(rate * _PARTS))
 
 
-def uniform_ns(stream: Stream, label: str, low_s: float, high_s: float) -> int:
-    """Return a random time between two numbers of seconds, in nanoseconds. It is a multiple of
-    microseconds above the lower one.
-    """
-    return round(low_s * S) + US * stream.draw(label, steps_between(low_s, high_s))
+def uniform_ns(stream: Stream, label: str, high_s: float) -> int:
+    """Return a random time of at most `high_s`, in nanoseconds. It is whole microseconds."""
+    return US * stream.draw(label, steps_between(0, high_s))
 
 
 def steps_between(low_s: float, high_s: float) -> int:

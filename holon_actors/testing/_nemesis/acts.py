@@ -282,6 +282,6 @@ class FaultPlanner:
         """Draw a number from `-most` to `most`."""
         if not most:
             return 0.0
-        size_ns = uniform_ns(self._clock, label, 0, most)
+        size_ns = uniform_ns(self._clock, label, most)
         sign = -1 if self._clock.draw(f"{label} back", 2) else 1
         return sign * size_ns / S

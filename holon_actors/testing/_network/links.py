@@ -91,7 +91,7 @@ class SimLink[T]:
             self._push(due_ns + self._late_ns(self._copy_label), item)
 
     def _late_ns(self, label: str) -> int:
-        return uniform_ns(self._stream, label, 0, self.profile.late_s)
+        return uniform_ns(self._stream, label, self.profile.late_s)
 
     def _push(self, due_ns: int, item: T) -> None:
         self._number += 1

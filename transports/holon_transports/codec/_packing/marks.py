@@ -57,6 +57,10 @@ PACKED = {code: ExtType(code, b"") for code in Code}
 PACKED_MESSAGE = PACKED[Code.MESSAGE]  # Looking it up for each struct is a measurable cost.
 _MARKS = {int(code): Mark(code) for code in Code}
 MESSAGE_MARK = _MARKS[Code.MESSAGE]
+# Lifting an object with one of these marks leaves it unchanged, and runs no code of the user's.
+SCALAR_CODES = frozenset(
+    {Code.DATETIME, Code.DATE, Code.TIME, Code.TIMEDELTA, Code.UUID, Code.DECIMAL}
+)
 
 
 def mark_of(code: int, data: bytes) -> Any:

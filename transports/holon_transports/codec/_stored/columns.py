@@ -18,7 +18,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from holon_transports.codec._objects.structs import Struct
-from holon_transports.codec._packing.marks import MESSAGE_MARK, Code, Mark
+from holon_transports.codec._packing.marks import MESSAGE_MARK, SCALAR_CODES, Mark
 from holon_transports.codec.classes.checks import LEAVES
 from holon_transports.errors import CodecError
 
@@ -26,10 +26,6 @@ if TYPE_CHECKING:
     from holon_transports.codec._stored.decoder import StoredDecoder
 
 _ONLY_LIST = frozenset({list})
-# Lifting an object with one of these marks leaves it unchanged, and runs no code of the user's.
-_SCALAR_CODES = frozenset(
-    {Code.DATETIME, Code.DATE, Code.TIME, Code.TIMEDELTA, Code.UUID, Code.DECIMAL}
-)
 
 
 def class_id_of(packed: Any) -> int | None:
@@ -113,7 +109,7 @@ def _is_scalar(decoder: StoredDecoder, cell: Any) -> bool:
     if type(cell) is not list or len(cell) < 2 or type(cell[0]) is not Mark:
         return False
     if cell[0] is not MESSAGE_MARK:
-        return cell[0].code in _SCALAR_CODES
+        return cell[0].code in SCALAR_CODES
     try:
         return decoder.definition(cell[1]).kind == "member"
     except CodecError:
@@ -127,7 +123,7 @@ def _lift_scalars(decoder: StoredDecoder, column: Sequence[Any], depth_left: int
     for cell in column:
         if type(cell) in LEAVES:
             values.append(cell)
-        elif type(cell) is list and cell[0].code in _SCALAR_CODES:
+        elif type(cell) is list and cell[0].code in SCALAR_CODES:
             values.append(decoder.lift(cell, depth_left))
         else:
             # Hashing this raises if the cell has a container, which lifting would change.

@@ -23,16 +23,13 @@ from functools import cached_property
 from hashlib import blake2b
 from typing import Any, NamedTuple
 
-from holon_transports.codec._packing.marks import MESSAGE_MARK, Code, Mark
+from holon_transports.codec._packing.marks import MESSAGE_MARK, SCALAR_CODES, Mark
 from holon_transports.codec.classes.own_fields import OwnFields
 from holon_transports.errors import ClassChanged, CodecError
 
 REMARKS = "remarks/1"  # The kind of their definition. Another form needs another kind.
 ANY_VALUE = "*"  # This stands for the digest of a default, if the class derives the field.
 _HAS_DEFAULTS = "+"  # It comes last, like the notes of a struct: `stored.decode` relies on that.
-_SCALAR_CODES = frozenset(
-    {Code.DATETIME, Code.DATE, Code.TIME, Code.TIMEDELTA, Code.UUID, Code.DECIMAL}
-)
 
 _RENAMED = (
     "the value has {lost} and lacks {gained}, unlike the class here. If a field was renamed, the"
@@ -200,7 +197,7 @@ def _quote(names: list[str]) -> str:
 def _is_scalar(cell: Any) -> bool:
     if type(cell) is not list:
         return type(cell) is not dict
-    return bool(cell) and type(cell[0]) is Mark and cell[0].code in _SCALAR_CODES
+    return bool(cell) and type(cell[0]) is Mark and cell[0].code in SCALAR_CODES
 
 
 def digest_of(cell: Any, name_of: NameOf) -> str:
