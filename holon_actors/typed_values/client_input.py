@@ -373,7 +373,8 @@ def _path_of(name: str, field: Mapping[str, Any], config: Mapping[str, Any]) -> 
     alias = field.get("validation_alias")
     if alias is None or config.get("validate_by_alias") is False:
         return (name,)
-    return tuple(min(alias_paths(alias), key=len))
+    shortest = min(alias_paths(alias), key=len)
+    return tuple(shortest)
 
 
 def _is_tag(schema: Mapping[str, Any]) -> bool:

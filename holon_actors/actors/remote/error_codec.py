@@ -29,7 +29,7 @@ from holon_actors.actors.remote.error_classes import STAND_IN, has_lineage, iden
 from holon_actors.actors.remote.error_details import DETAILS, ErrorDetails, Reader, Writer
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.tracebacks import application_frames
-from holon_actors.util.user_errors import add_note, traceback_entries
+from holon_actors.util.user_errors import add_note, error_text, traceback_entries
 from holon_actors.util.values.secret_errors import without_secrets
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 
@@ -319,8 +319,5 @@ def _clean(text: str) -> str:
     return text.encode("utf-8", "replace").decode()
 
 
-def _text(value: object) -> str:
-    try:
-        return _clean(str(value)[:_TEXT_CHARS])
-    except Exception as broken:  # noqa: BLE001  # A user's `__str__` may raise anything.
-        return f"(str() of the error raised {type(broken).__name__})"
+def _text(value: Any) -> str:
+    return _clean(error_text(value)[:_TEXT_CHARS])

@@ -278,19 +278,14 @@ def _same(one: Any, other: Any) -> bool:
         return False
 
 
-class Slot[S]:
-    """Holds the item that new callers may still join, or nothing."""
+class Slot:
+    """Holds the run that new callers may still join, or nothing."""
 
     __slots__ = ("context", "open")
 
     def __init__(self) -> None:
         self.context = context_variable.get()  # That of the first caller.
-        self.open: S | None = None
-
-    def close(self, item: S) -> None:
-        """Close `item` for new callers. An item that has replaced it stays open."""
-        if self.open is item:
-            self.open = None
+        self.open: SharedRun | None = None
 
 
 class PerLoop[S]:

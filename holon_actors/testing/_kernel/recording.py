@@ -15,12 +15,12 @@ EVENTS_KEPT = 200_000
 
 
 class RunRecorder:
-    """The notes of a run. Only the newest `kept` notes are kept."""
+    """The notes of a run. Only the newest `EVENTS_KEPT` notes are kept."""
 
     __slots__ = ("append", "current", "notes", "now_ns")
 
-    def __init__(self, kept: int = EVENTS_KEPT) -> None:
-        self.notes: deque[Note] = deque(maxlen=kept)
+    def __init__(self) -> None:
+        self.notes: deque[Note] = deque(maxlen=EVENTS_KEPT)
         self.append = self.notes.append
         self.now_ns = 0  # set by the event loop
         self.current: Any = None  # the actor whose handler is running
