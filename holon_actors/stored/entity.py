@@ -21,7 +21,6 @@ from holon_actors.util.current_engine import current_engine
 from holon_actors.util.loops.eager_tasks import steps_in
 
 S = TypeVar("S")
-R = TypeVar("R")
 
 # A handler of an entity may have the name of any other member of `StoredActor`.
 _HOOKS = {"receive", "started", "stopped", "restarting", "restarted", "unhandled", "upgrade"}
@@ -105,22 +104,22 @@ class Entity(StoredActor[S], raises=Exception):
         self._holon_is_deleted = True
 
     @overload  # type: ignore[override]
-    def ask(
+    async def ask[R](
         self,
         ref: EntityRef,
         message: Request[R],
         timeout: Duration | None = ASK_TIMEOUT_S,
         id: str | None = None,
-    ) -> Coroutine[Any, Any, R]: ...
+    ) -> R: ...
     @overload
-    def ask(
+    async def ask(
         self,
         ref: EntityRef,
         message: object,
         timeout: Duration | None = ASK_TIMEOUT_S,
         id: str | None = None,
-    ) -> Coroutine[Any, Any, object]: ...
-    def ask(
+    ) -> object: ...
+    async def ask(
         self,
         ref: EntityRef,
         message: Any,
@@ -134,7 +133,7 @@ class Entity(StoredActor[S], raises=Exception):
         from holon_actors.stored.callers.entity_asks import ask_entity  # noqa: PLC0415
 
         require("ask(ref)", ref, isinstance(ref, EntityRef), "a reference to an entity")
-        return ask_entity(ref, message, timeout, id, [self._holon_stored_name, self.key])
+        return await ask_entity(ref, message, timeout, id, [self._holon_stored_name, self.key])
 
     # --- for the host, whose `Instance` of this object is `_holon_guard` ---
 
@@ -149,7 +148,7 @@ class Entity(StoredActor[S], raises=Exception):
         if sender is not None:
             is_key = isinstance(sender, EntityRef) or sender._is_storable
             sender = _to_entity_ref(sender) if is_key else None
-        elif guard.work_turn is not None and guard.work_turn.work.reminder is not None:
+        elif (turn := guard.work_turn) is not None and turn.work.reminder is not None:
             sender = self.ref(self.key)
         context = copy_context()
         result = context.run(handler, message, sender)

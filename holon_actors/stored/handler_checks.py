@@ -19,7 +19,8 @@ def check_is_message(call: str, message: object, example: str) -> None:
 
 def explain_no_transaction(cls: type, message: object) -> str | None:
     """Return why no one write can hold all that a class does for a message, or None."""
-    route, _ = find_route(routes_of(cls), message)
+    routes = routes_of(cls)
+    route = find_route(routes, message)[0] if routes else None
     if route is None or not (route.concurrent or route.is_stream):
         return None
     return f"{route.name} is concurrent or yields, so it is no transaction"

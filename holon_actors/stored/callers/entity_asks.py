@@ -5,7 +5,7 @@ stores its reply, if the handler has changed anything.
 """
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -36,13 +36,13 @@ _TOKEN_MAX_S = 7 * 86_400.0  # and lasts this long without a timeout.
 _NO_ID = "-"  # An ask with a token has this as its id, which the host ignores.
 
 
-async def ask_entity(
+def ask_entity(
     ref: EntityRef,
     message: Any,
     timeout: Duration | None,
     ask_id: str | None,
     sender: list[str] | None,
-) -> Any:
+) -> Awaitable[Any]:
     """See `EntityRef.ask`. `sender` has the name and the key of the entity that asks."""
     recorder = active_probe.get()
     is_step = isinstance(recorder, Recorder)
@@ -57,9 +57,9 @@ async def ask_entity(
     allow_reply(message.__class__)
     ask = _EntityAsk(ref, message, timeout_s, ask_id, sender)
     if isinstance(recorder, Recorder):
-        return await recorder.step_for_key(f"{ref.type}.ask", ref, message, ask.run_in_step)
+        return recorder.step_for_key(f"{ref.type}.ask", ref, message, ask.run_in_step)
     calls = get_calls(ref._engine)
-    return await calls.run(message, partial(ask.run, calls), is_ask=True)
+    return calls.run(message, partial(ask.run, calls), is_ask=True)
 
 
 async def prepare_transaction(
@@ -133,7 +133,7 @@ class _EntityAsk:
         span = innermost_span()
         trace = None if span is None else span._parts()
         self._encoded = EncodedAsk(values.dump_command(self._message), self._sender, trace)
-        self._target = calls.bind_entity(self._ref._name)
+        self._target = calls.bind_entity(self._ref)
 
     async def run_in_step(self, class_name: str) -> Any:
         calls = get_calls(self._ref._engine)

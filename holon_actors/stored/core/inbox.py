@@ -42,13 +42,13 @@ class Inbox:
     __slots__ = (
         "_ended_keys",
         "_has_notice",
-        "_loose_markers",
         "_markers",
         "_own_markers",
         "_page_size",
         "_range",
         "_read_markers",
         "is_paused",
+        "loose_markers",
         "page",
         "read",
     )
@@ -63,14 +63,14 @@ class Inbox:
         self._has_notice = False
         self._page_size = _FIRST_PAGE
         self._ended_keys: set[bytes] = set()
-        self._loose_markers: set[bytes] = set()
+        self.loose_markers: set[bytes] = set()
         self._read_markers: frozenset[bytes] = _NO_KEYS  # The page has all messages of these.
 
     def note_notice(self, marker: bytes) -> None:
         """Note that the store may have further messages."""
         self._has_notice = True
         if marker.startswith(self._markers) and not marker.startswith(self._own_markers):
-            self._loose_markers.add(marker)
+            self.loose_markers.add(marker)
 
     @property
     def may_have_unread(self) -> bool:
@@ -86,20 +86,18 @@ class Inbox:
 
         While a failure holds the messages up, all of them can go, as its end puts a new one.
         """
-        if not self._loose_markers:
-            return _NO_KEYS
-        served = set(self._loose_markers)
+        served = set(self.loose_markers)
         if not is_held_up:
             served &= _NO_KEYS if self.page else self._read_markers
-        self._loose_markers -= served
+        self.loose_markers -= served
         return served
 
     def take_surplus_markers(self) -> Collection[bytes]:
         """Return the loose markers to replace by a new one, if there are too many."""
-        if len(self._loose_markers) <= _LOOSE_MARKERS_MAX:
+        if len(self.loose_markers) <= _LOOSE_MARKERS_MAX:
             return _NO_KEYS
-        surplus = self._loose_markers
-        self._loose_markers = set()
+        surplus = self.loose_markers
+        self.loose_markers = set()
         return surplus
 
     # --- reads ---
@@ -126,7 +124,7 @@ class Inbox:
         if failed_key:
             ranges.append(keys.only(failed_key))
         self._has_notice = False
-        loose_markers = frozenset(self._loose_markers) if self._loose_markers else _NO_KEYS
+        loose_markers = frozenset(self.loose_markers) if self.loose_markers else _NO_KEYS
         self.read = InboxRead(ranges, failed_key, frozenset(self._ended_keys), loose_markers)
         return self.read
 

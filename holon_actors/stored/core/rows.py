@@ -216,9 +216,10 @@ class KeyRows(KeyBuffer):
     def find_due(self) -> Work | None:
         """Return the first due work that is in memory."""
         inbox = self.inbox
-        if inbox is not None and inbox.page:
-            return self.find_work(inbox.page[0], self._now())
-        return None if self.head.wake_at is None else self.find_work(None, self._now())
+        message = inbox.page[0] if inbox is not None and inbox.page else None
+        if not self.reminders and self.head.failure is None:
+            return message
+        return self.find_work(message, self._now())
 
     def find_runnable(self) -> Work | None:
         """Like `find_due`, but let a reminder wait for a read, which may show earlier messages."""

@@ -98,7 +98,7 @@ class Calls:
         self._lanes: LaneCaller | None = None  # This uses the links of the engine's system.
         self._client: ClusterClient | None = None  # An engine without a system has this instead.
         self._host_checks: dict[str, _HostCheck] = {}
-        self._own_refs: dict[Name, KeyRef] = {}
+        self._own_refs: dict[tuple[str, str], KeyRef] = {}
         self._name_reading: asyncio.Task[set[str] | None] | None = None
 
     # --- finding the host ---
@@ -132,12 +132,13 @@ class Calls:
             lanes = system._from_loop(self._open_lanes, system, self.caller.store)
         return make_bound_ref(lanes.find_router(name), cls, key)
 
-    def bind_entity(self, name: Name) -> KeyRef:
+    def bind_entity(self, entity: EntityRef) -> KeyRef:
         """Like `bind`. It keeps the references to the engine's own host, which saves time."""
+        name = entity.type, entity.key
         ref = self._own_refs.get(name)
         if ref is not None and ref.system is self.caller.find_system() and ref._router.own_host:
             return ref
-        ref = self.bind(encode_name(name.type), name.key)
+        ref = self.bind(encode_name(entity.type), entity.key)
         if len(self._own_refs) >= _OWN_REFS_MAX:
             self._own_refs.clear()
         if ref._router.own_host is not None:

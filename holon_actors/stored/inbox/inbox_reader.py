@@ -74,15 +74,8 @@ class InboxReader:
         inbox = self.inbox
         rows = key.writes.rows
         is_held_up = rows.is_held_up
-        served_markers = inbox.take_served_markers(is_held_up=is_held_up)
-        surplus_markers = inbox.take_surplus_markers()
-        if surplus_markers:
-            rows.put_inbox_marker()
-        if served_markers or surplus_markers:
-            # If a command has left the marker, the store rejects this write, which shows the drop.
-            for marker in (*served_markers, *surplus_markers):
-                rows.put(marker, None)
-            key.write()
+        if inbox.loose_markers:
+            self._delete_markers(is_held_up=is_held_up)
         failed_key = rows.failed_message_key
         if is_held_up or self._is_saving or not inbox.needs_read(failed_key):
             return
@@ -99,6 +92,18 @@ class InboxReader:
         self._reading.add_done_callback(
             partial(self._end_read, read), context=states.system._context
         )
+
+    def _delete_markers(self, *, is_held_up: bool) -> None:
+        rows = self._key.writes.rows
+        served_markers = self.inbox.take_served_markers(is_held_up=is_held_up)
+        surplus_markers = self.inbox.take_surplus_markers()
+        if surplus_markers:
+            rows.put_inbox_marker()
+        if served_markers or surplus_markers:
+            # If a command has left the marker, the store rejects this write, which shows the drop.
+            for marker in (*served_markers, *surplus_markers):
+                rows.put(marker, None)
+            self._key.write()
 
     def _end_save(self, error: BaseException | None) -> None:
         self.inbox.note_saved()

@@ -259,8 +259,14 @@ class Waker:
                 return
 
     async def _start_wake(self, row_key: bytes, key: str) -> None:
+        states = self._states
+        if row_key.startswith(self._markers) and states.host.touch_and_find_open(key) is not None:
+            # The key runs here, so it needs neither a place nor a reply.
+            states.host.take_tell(key, Wake(row_key), None)
+            self._attempts.note_marker_served(row_key, states.clock())
+            return
         self._attempts.note_sent(row_key)  # Another poll skips the row during the wait.
-        host = self._states.host.ownership.find_other_host(key)
+        host = states.host.ownership.find_other_host(key)
         await self._polled_wakes.wait_place(host)
         self._polled_wakes.start(host, self._wake_for_row(row_key, key))
 

@@ -229,7 +229,7 @@ def _bind(ref: StoredRef | EntityRef) -> KeyRef:
     if not isinstance(ref, EntityRef):
         return ref._bind_open()
     calls: Calls = ref._engine._stored_calls
-    return calls.bind_entity(ref._name)
+    return calls.bind_entity(ref)
 
 
 def _digest(message: object) -> bytes:

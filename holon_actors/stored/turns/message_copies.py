@@ -29,8 +29,8 @@ from holon_actors.util.values.item_copies import IMMUTABLE, Copier
 
 # `Copier` passes these to `deepcopy`, which would also copy a queue within them.
 _DEEP_COPIED = (list, dict, deque, ChainMap, SimpleNamespace)
-# These have no object of a user.
-_OWN_CLASSES = frozenset({Wake, AwaitSends, EncodedAsk, Transact, TransactionNews})
+# These have no object of a user, if an `AskWithId` has an `EncodedAsk`.
+_OWN_CLASSES = frozenset({Wake, AskWithId, AwaitSends, Transact, TransactionNews})
 
 
 class MessageCopies:
@@ -46,7 +46,7 @@ class MessageCopies:
 
     def copy(self, message: Any) -> Any:
         """Return what an actor gets of a message."""
-        if type(message) is AskWithId:
+        if type(message) is AskWithId and type(message.message) is not EncodedAsk:
             return AskWithId(message.id, self.copy(message.message), message.job, message.seed)
         names = self._arguments.get(type(message))
         if names is None:

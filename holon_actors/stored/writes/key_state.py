@@ -302,7 +302,10 @@ class StoredKey:
     def take_nudge(self, nudge: Wake) -> None:
         """See `KeyState`."""
         reader = self.note_wake(nudge)
-        is_expected = reader is not None and reader.is_worth_waiting
+        # The next ask of a sender or of a test must not overtake the read. After any other poll,
+        # the actor gets a wake only if the read finds work.
+        keeps_order = nudge.marker == NUDGE_MARKER or self.states.test_clock is not None
+        is_expected = keeps_order and reader is not None and reader.is_worth_waiting
         if self.instance is not None and (is_expected or self.has_due_work):
             self.instance.post_own_wake()
 
