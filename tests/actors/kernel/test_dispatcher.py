@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from types import SimpleNamespace
 from typing import Any
@@ -11,6 +12,8 @@ import pytest
 
 from holon_actors import Actor, ActorSystem, BlockingHandler
 from holon_actors.actors.kernel import dispatcher
+from holon_actors.actors.kernel.cells.flags import SUSPENDED
+from holon_actors.actors.metrics import read_system
 from tests.actors.kit import Echo, Heard, Note, Ping, Scripted, iterate_until, iterations, virtual
 
 
@@ -147,3 +150,34 @@ async def test_nothing_runs_while_nothing_is_to_do(system: ActorSystem) -> None:
     await iterations()
     loop: Any = asyncio.get_running_loop()
     assert len(loop._ready) == 0
+
+
+@pytest.mark.parametrize("is_measured", [False, True])
+async def test_the_gate_checks_an_actor_before_its_turn_also_with_metrics(
+    is_measured: bool,
+) -> None:
+    handled: list[str] = []
+    checked: list[Any] = []
+
+    class Recorder(Actor):
+        def receive(self, message: str, sender: Any) -> None:
+            handled.append(message)
+
+    def suspend(cell: Any) -> None:
+        checked.append(cell)
+        cell.pause(SUSPENDED)
+
+    async with ActorSystem("test") as system:
+        recorder: Any = system.spawn(Recorder)
+        if is_measured:
+            read_system(system)
+        system._dispatcher.gate = SimpleNamespace(check=suspend)
+        system._dispatcher.gate_checks_from = -math.inf  # The lease of a store has lapsed.
+
+        recorder.tell("deposit")
+        await iterate_until(lambda: checked or handled)
+        assert not handled
+
+        system._dispatcher.gate_checks_from = math.inf
+        recorder.unpause(SUSPENDED)
+        await iterate_until(lambda: handled)
