@@ -84,19 +84,17 @@ class Child:
         elif not _has_own_limit(cls, dispatcher):
             shutdown = _SHUTDOWN_S
             object.__setattr__(self, "_has_default_shutdown", True)
-        values = {
-            "cls": cls,
-            "args": args,
-            "kwargs": kwargs,
-            "name": name,
-            "restart": restart,
-            "shutdown": shutdown,
-            "dispatcher": dispatcher,
-            "mailbox": mailbox,
-            "supervision": supervision,
-        }
-        for key, value in values.items():
-            object.__setattr__(self, key, value)
+        vars(self).update(
+            cls=cls,
+            args=args,
+            kwargs=kwargs,
+            name=name,
+            restart=restart,
+            shutdown=shutdown,
+            dispatcher=dispatcher,
+            mailbox=mailbox,
+            supervision=supervision,
+        )
 
 
 def _has_own_limit(cls: type[Actor], dispatcher: str | Remote) -> bool:

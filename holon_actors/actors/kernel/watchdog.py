@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -32,16 +31,10 @@ class LoopWatchdog:
 
     _log: KernelLog
     period_s: float = 0.5  # A shorter period reports sooner, but wakes the thread more often.
-    _loop_thread: int = field(init=False)
-    _dispatcher: Dispatcher | None = None
-    _condition: threading.Condition = field(init=False)
+    _condition: threading.Condition = field(default_factory=threading.Condition)
     _thread: threading.Thread | None = None
     _stopped: bool = False
     parked: bool = True  # The dispatcher checks this each time it wakes.
-
-    def __post_init__(self) -> None:
-        self._loop_thread = threading.get_ident()
-        self._condition = threading.Condition()
 
     def unpark(self, dispatcher: Dispatcher) -> None:
         """Resume the periodic checks, as actors run again. The first call starts the thread."""
@@ -50,9 +43,8 @@ class LoopWatchdog:
                 return
             self.parked = False
             if self._thread is None:
-                self._dispatcher = dispatcher
                 self._thread = threading.Thread(
-                    target=self._watch, name="holon-watchdog", daemon=True
+                    target=self._watch, args=(dispatcher,), name="holon-watchdog", daemon=True
                 )
                 start_without_context(self._thread.start)
             else:
@@ -67,10 +59,8 @@ class LoopWatchdog:
         if self._thread is not None:
             self._thread.join()
 
-    def _watch(self) -> None:
+    def _watch(self, dispatcher: Dispatcher) -> None:
         """Run the thread: report a handler that stays in the same step for a whole period."""
-        dispatcher = self._dispatcher
-        assert dispatcher is not None
         last_item: Any = None
         last_step_at = 0.0  # When the handler of `last_item` started its current step.
         last_callbacks = -1
@@ -92,17 +82,17 @@ class LoopWatchdog:
                 blocked_periods += 1
                 if item is not reported_item:
                     reported_item = item
-                    self._report(cell, item, dispatcher.listener, blocked_periods * self.period_s)
+                    self._report(dispatcher, cell, item, blocked_periods * self.period_s)
 
-    def _report(
-        self, cell: Cell, item: Any, listener: Callable[[Any], object] | None, seconds: float
-    ) -> None:
+    def _report(self, dispatcher: Dispatcher, cell: Cell, item: Any, seconds: float) -> None:
         """Log the event listener that is blocking the loop, or else the handler of `item`."""
+        listener = dispatcher.listener
+        where = _describe_place(dispatcher._thread)
         if listener is None:
             message = opened(item)[0]
-            self._log.stuck(cell.path, type(message).__name__, seconds, self._where())
+            self._log.stuck(cell.path, type(message).__name__, seconds, where)
         else:
-            self._log.stuck_listener(listener, seconds, self._where())
+            self._log.stuck_listener(listener, seconds, where)
 
     def _pause(self) -> bool:
         """Wait for one period, or until unparked. Returns False when the thread is to end."""
@@ -115,13 +105,14 @@ class LoopWatchdog:
         with self._condition:
             self.parked = True
 
-    def _where(self) -> str:
-        """Return file, line and function that the event loop's thread is executing."""
-        frame = sys._current_frames().get(self._loop_thread)
-        if frame is None:
-            return "an unknown place"
-        code = frame.f_code
-        return f"{code.co_filename}:{frame.f_lineno} in {code.co_name}"
+
+def _describe_place(thread_id: int) -> str:
+    """Return file, line and function that a thread is executing."""
+    frame = sys._current_frames().get(thread_id)
+    if frame is None:
+        return "an unknown place"
+    code = frame.f_code
+    return f"{code.co_filename}:{frame.f_lineno} in {code.co_name}"
 
 
 class _NoWatchdog:

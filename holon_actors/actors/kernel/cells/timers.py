@@ -7,7 +7,6 @@ does not get the messages of the old one.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.mailbox import OwnSource
@@ -86,11 +85,6 @@ def start_timer(cell: Cell, delay_s: float, message: Any, every_s: float | None)
     timer = Timer(cell, message, every_s)
     cell.dispatcher.call_on_loop(timer._start, delay_s)
     return timer
-
-
-def select_single(timers: Iterable[Timer]) -> list[Timer]:
-    """Return those timers that fire only once."""
-    return [timer for timer in timers if timer._every_s is None]
 
 
 class ReceiveTimer:

@@ -6,7 +6,7 @@ A *cell* is the kernel's object for one actor. A *call* is a run of a concurrent
 from collections.abc import Iterable
 
 from holon_actors.actors.kernel.cells.cell import Cell
-from holon_actors.actors.kernel.cells.timers import Timer, select_single
+from holon_actors.actors.kernel.cells.timers import Timer
 from holon_actors.actors.kernel.inspection.backlog import walk
 from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.reasons import STOPPED
@@ -23,7 +23,8 @@ def has_open_work(root: Cell) -> bool:
 
 def list_single_timers(cell: Cell) -> list[Timer]:
     """Return the timers of an actor that are to fire once, and have yet to."""
-    return select_single(cell.side_work.timers) if cell.has_side_work else []
+    timers = cell.side_work.timers if cell.has_side_work else ()
+    return [timer for timer in timers if timer._every_s is None]
 
 
 def stop_promptly(cell: Cell) -> None:

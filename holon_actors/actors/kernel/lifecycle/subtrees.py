@@ -112,11 +112,5 @@ def abandon(root: Cell) -> None:
 
 def crash(root: Cell, is_outside: Callable[[Any], bool]) -> None:
     """In a simulation, end an actor and all below it as the death of their process would."""
-    parents_first = []
-    pending = [root]  # A chain of actors may be deeper than Python's recursion limit.
-    while pending:
-        cell = pending.pop()
-        parents_first.append(cell)
-        pending.extend(cell.child_cells)
-    for cell in reversed(parents_first):
+    for cell in list_children_first(root):
         cell.crash(is_outside)

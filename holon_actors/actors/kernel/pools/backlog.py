@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.asks.thread_asks import AskFuture, gathered
 from holon_actors.actors.kernel.cells.cell import Cell
@@ -48,7 +48,6 @@ from holon_actors.actors.kernel.signals import Drained
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.pools.pool_cell import PoolCell
-    from holon_actors.actors.kernel.remote_children.forwarding_cell import ForwardingCell
 
 
 def _arrival(item: Any) -> int:
@@ -188,7 +187,7 @@ def has_backlog(pool: PoolCell, staffing: Staffing) -> bool:
 
 def _has_pooled(cell: Cell) -> bool:
     """Return whether a worker has any of the pool's messages, in flight or in its mailbox."""
-    if any(map(is_pooled, cast("ForwardingCell", cell).in_flight)):
+    if any(map(is_pooled, cell._list_items_in_flight())):
         return True
     return any(map(is_pooled, in_any_order(cell.ensure_queue())))
 

@@ -14,7 +14,7 @@ signal of the kernel that waits in the mailbox behind the earlier messages.
 """
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -53,11 +53,6 @@ class ForwardingCell(ProxyCell):
     @property
     def free_slots(self) -> int:
         """The number of messages that may be passed on now."""
-        raise NotImplementedError
-
-    @property
-    def in_flight(self) -> Iterable[Any]:
-        """The items that were passed on, and are neither handled nor stashed."""
         raise NotImplementedError
 
     def _pass_on(self, items: Iterator[Any]) -> None:

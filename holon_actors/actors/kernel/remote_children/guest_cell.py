@@ -360,14 +360,10 @@ class GuestCell(Cell):
 
     def _take_unread(self, is_wanted: Callable[[Any], bool]) -> list[Any]:
         """Remove and return the wanted items of the stash and the inbox. The rest become unread."""
-        inbox = self.inbox
         stash = self._uncommon().stash
-        items = list(stash)
-        # `GuestInbox.popleft` would note each message as handled.
-        items += [_popleft(inbox) for _ in range(len(inbox))]
+        self.inbox.extendleft(reversed(stash))
         stash.clear()
-        inbox.extendleft(item for item in reversed(items) if not is_wanted(item))
-        return list(filter(is_wanted, items))
+        return self.inbox.extract(is_wanted)
 
     @property
     def local_depth(self) -> int:
@@ -477,11 +473,6 @@ class GuestCell(Cell):
 
     def _shutdown_of_class(self) -> float | None:
         return math.inf if self.is_ending else self.home.shutdown_s
-
-    @property
-    def has_abandoned_code(self) -> bool:
-        """True if a handler or hook of the instance may still be running without the cell."""
-        return self._life.has_abandoned_code
 
     def _pass_failure(self, error: BaseException, message: Any) -> bool:
         is_late = self.is_ending
