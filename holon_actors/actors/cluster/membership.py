@@ -25,7 +25,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from holon_actors.actors.cluster.effects import Announcement, MembershipEffects, Split, SplitReason
 from holon_actors.actors.cluster.errors import InvalidGossip, UnknownMember
@@ -37,9 +37,8 @@ from holon_actors.actors.cluster.join_history import JoinHistory
 from holon_actors.actors.cluster.member_state import MemberState
 from holon_actors.actors.cluster.messages import Gossip, Invite, Join, Message, Ping, Welcome
 from holon_actors.actors.cluster.non_voters import wire as roster_wire
-from holon_actors.actors.cluster.non_voters.shell import KeeperShell, NonVoterShell
+from holon_actors.actors.cluster.non_voters.shell import KeeperShell, NonVoterShell, to_peer
 from holon_actors.actors.cluster.quorum import voters
-from holon_actors.actors.cluster.seeds import SeedIdentity
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
@@ -50,14 +49,11 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, endpoint_url
 from holon_actors.actors.remote.sessions.packets import Greeting
 from holon_actors.errors import ConfigError
-from holon_actors.util.loops.asyncio_private import quiet_shield
 from holon_actors.version import __version__
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-
-T = TypeVar("T")
 
 # The longest wait of a joining node for its vote, in heartbeats after it has become a member.
 _VOTE_WAIT_BEATS = 3
@@ -105,10 +101,10 @@ class Membership:
         self._leaves = 0  # how often `leave` was called
         # The joins in progress, by number. A future is resolved when its seed has replied.
         self._joins: dict[int, asyncio.Future[None]] = {}
-        # Resolved when this node has become a voter. `join` waits for it.
-        self._vote_given: asyncio.Future[None] | None = None
-        # Resolved when enough members have acknowledged that this node has left.
-        self._leave_noticed: asyncio.Future[None] | None = None
+        # Set when this node has become a voter. `join` waits for it.
+        self._vote_given = asyncio.Event()
+        # Set when enough members have acknowledged that this node has left.
+        self._leave_noticed = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
         self.is_closed = False
@@ -206,7 +202,7 @@ class Membership:
 
     # --- joining and leaving ---
 
-    def _choose_role(self, core: Swim, *, voter: bool) -> None:
+    def _choose_role(self, *, voter: bool) -> None:
         """Give this node its role at its first join. Raises `ConfigError` if it has the other."""
         if voter != self.is_voter:
             if self._has_called_join:
@@ -214,32 +210,31 @@ class Membership:
                     f"cluster.join(voter={voter}): {self._system.name} has called join with"
                     f" voter={not voter} before, and only a restart changes the role of a node"
                 )
-            if self._roster_shell is not None or len(core.members) > 1:
+            if self._roster_shell is not None or len(self._core.members) > 1:
                 raise ConfigError(
                     f"cluster.join(voter=False): {self._system.name} is a voter already, because"
                     " other nodes use it as a seed. Take it out of their seeds, and restart it"
                 )
-            self._roster_shell = NonVoterShell(self, core)
+            self._roster_shell = NonVoterShell(self, self._core)
         self._has_called_join = True
 
     async def join(self, urls: list[str], timeout: float, *, voter: bool) -> None:
         """See `Cluster.join`."""
-        core = self._core
         if not urls:
             raise ConfigError("cluster.join: the list of seeds is empty")
         # A call with an invalid endpoint must raise here, before it fixes the role.
         seeds = [endpoint_text(url) for url in urls]
-        has_other_seeds = set(seeds) != {core.me.address}
+        has_other_seeds = set(seeds) != {self._core.me.address}
         keyed = self._system._keyed
         try:
             if keyed is not None and has_other_seeds and not self._has_company():
                 # The same keys may have actors in the other cluster.
                 await keyed.give_up_all_keys(timeout, is_leaving=False)
-            self._choose_role(core, voter=voter)
+            self._choose_role(voter=voter)
             self.history.note_attempt(
                 seeds, has_other_seeds=has_other_seeds, has_left=not self.me.present
             )
-            await self._contact_seeds(core, urls, timeout)
+            await self._contact_seeds(urls, timeout)
             self.history.note_success(self._system.clock())
         finally:
             self._note_company()
@@ -270,10 +265,11 @@ class Membership:
             self.apply(self._core.add_seeds({address: address}, self._system.clock()))
             history.note_success(self._system.clock())
 
-    async def _contact_seeds(self, core: Swim, urls: list[str], timeout: float) -> None:
+    async def _contact_seeds(self, urls: list[str], timeout: float) -> None:
         if isinstance(self._roster_shell, NonVoterShell):
             await self._roster_shell.join(urls, timeout)
             return
+        core = self._core
         attempt = JoinAttempt(urls, core.me.address, self._connect, self._ask_to_join)
         leaves_before = self._leaves
         is_welcomed = await attempt.run(timeout, self.settings.gossip_interval_s)
@@ -303,13 +299,8 @@ class Membership:
         Until then the node raises the majority without being able to vote, so the cluster could
         not lose a voter without losing its majority.
         """
-        if self._core.me.voter:
-            return
-        if self._vote_given is None:
-            self._vote_given = self._system.loop.create_future()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_VOTE_WAIT_BEATS * self._system.heartbeat):
-                await quiet_shield(self._vote_given)
+        if not self._core.me.voter:
+            await _wait_for_next(self._vote_given, _VOTE_WAIT_BEATS * self._system.heartbeat)
 
     async def _connect(self, endpoint: str, key_name: str) -> str:
         """Connect to the system at a seed. Returns the address that the system gives itself."""
@@ -319,7 +310,7 @@ class Membership:
         self.history.note_address(endpoint, greeting.endpoint)
         return greeting.endpoint
 
-    def _remember(self, values: dict[str, T], endpoint: str, value: T) -> None:
+    def _remember[T](self, values: dict[str, T], endpoint: str, value: T) -> None:
         """Store a value for an endpoint. The oldest values are dropped."""
         values.pop(endpoint, None)
         values[endpoint] = value
@@ -352,15 +343,9 @@ class Membership:
             return
         self._leaves += 1
         self.apply(core.leave(self._system.clock()))
-        if core.leave_acknowledged:
-            return
-        if self._leave_noticed is None:
-            self._leave_noticed = self._system.loop.create_future()
-        try:
-            async with asyncio.timeout(timeout):
-                await quiet_shield(self._leave_noticed)
-        except TimeoutError:
-            return  # The failure detectors of the members will notice that the node is gone.
+        if not core.leave_acknowledged:
+            # After a timeout, the members' failure detectors will notice that the node is gone.
+            await _wait_for_next(self._leave_noticed, timeout)
 
     async def depart(self, timeout: float) -> None:
         """Leave the cluster and stop, as the system shuts down."""
@@ -380,7 +365,7 @@ class Membership:
         if self.is_closed or source is None:
             return
         if isinstance(packed, roster_wire.RosterMessage):
-            self._take_rows(self._core, source, packed)
+            self._take_rows(source, packed)
             return
         if not isinstance(packed, ClusterMessage):
             self.groups._receive(packed, sender)
@@ -416,7 +401,7 @@ class Membership:
                 if self._system._keyed is not None:
                     self._system._keyed.step_soon()
 
-    def _take_rows(self, core: Swim, source: str, packed: roster_wire.RosterMessage) -> None:
+    def _take_rows(self, source: str, packed: roster_wire.RosterMessage) -> None:
         try:
             rows = roster_wire.unpack(source, packed)
         except InvalidGossip as error:
@@ -425,7 +410,7 @@ class Membership:
         if not self._system.incarnation <= packed.to <= self.me.incarnation:
             return  # The message is for another process that has had this address.
         if self._roster_shell is None:
-            self._roster_shell = KeeperShell(self, core)
+            self._roster_shell = KeeperShell(self, self._core)
         self._roster_shell.receive(source, packed, rows)
 
     def _tick(self) -> None:
@@ -483,12 +468,7 @@ class Membership:
         self._remember(self._names, greeting.endpoint, greeting.name)
         self.history.note_address(endpoint, greeting.endpoint)
         self._note_company()
-        responder = SeedIdentity(
-            address=greeting.endpoint,
-            name=greeting.name,
-            incarnation=greeting.incarnation,
-        )
-        self.apply(self._core.seed_responded(endpoint, responder, self._system.clock()))
+        self.apply(self._core.seed_responded(endpoint, to_peer(greeting), self._system.clock()))
 
     def _log_split(self, split: Split) -> None:
         _logger.warning(
@@ -518,12 +498,10 @@ class Membership:
         """Resume the calls of `leave` and `join` that have got what they wait for."""
         core = self._core
         # A leave also stops waiting if the node has joined again meanwhile.
-        if self._leave_noticed is not None and (core.leave_acknowledged or core.me.present):
-            self._leave_noticed.set_result(None)
-            self._leave_noticed = None
-        if self._vote_given is not None and core.me.voter:
-            self._vote_given.set_result(None)
-            self._vote_given = None
+        if core.me.present or core.leave_acknowledged:
+            self._leave_noticed.set()
+        if core.me.voter:
+            self._vote_given.set()
 
     def _set_timer(self) -> None:
         wake = self._core.next_wake
@@ -572,6 +550,13 @@ class Membership:
         if is_later_process and self._roster_shell is not None:
             return  # Non-voters can bring the news of a death long after the restart.
         self._system._remote.hang_up(member.address, "its node is down")
+
+
+async def _wait_for_next(event: asyncio.Event, timeout_s: float) -> None:
+    """Wait until an event is set again, or the timeout is over."""
+    event.clear()
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(event.wait(), timeout_s)
 
 
 @message(name="holon.cluster")

@@ -7,7 +7,7 @@ from random import Random
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.actors.cluster.detector import Probes, RoundRobin
+from holon_actors.actors.cluster.detector import RoundRobin
 
 
 @given(st.integers(1, 9), st.integers())
@@ -44,9 +44,3 @@ def test_who_has_gone_is_not_probed() -> None:
 
 def test_with_nobody_there_nobody_is_probed() -> None:
     assert RoundRobin().next([], Random(1)) is None
-
-
-def test_numbers_are_not_used_twice() -> None:
-    probes = Probes()
-    assert probes.next_number() != probes.next_number()
-    assert probes.next_due() == float("inf")

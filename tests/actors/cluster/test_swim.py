@@ -71,7 +71,7 @@ def test_an_accusation_of_oneself_is_refuted_with_a_higher_number() -> None:
     accused = swim.me.accused(Vote("b", 1_001, 3))
     swim.receive("b", Gossip((MemberState("b", "B", 1_000), accused)), 0.0)
     assert (swim.me.state, swim.me.refutation) == ("alive", 1)
-    assert swim.health == 1
+    assert swim._detector.health.score == 1
 
 
 def test_an_old_accusation_is_not_refuted_again() -> None:
@@ -156,7 +156,7 @@ def test_a_paused_node_asks_for_news_and_accuses_nobody_at_first() -> None:
     cluster.form(3)
     cluster.run(5)
     cluster.network.cut |= {("a", "b"), ("c", "b")}  # it will not hear anything
-    pending = cluster.nodes["b"].core._detector._pending.probes
+    pending = cluster.nodes["b"].core._detector._probes
     assert cluster.run_until(lambda: bool(pending), 3)
     cluster.pause("b")
     cluster.run(3)  # not long enough to be downed
