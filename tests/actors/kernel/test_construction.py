@@ -141,6 +141,18 @@ async def test_a_constructor_may_ask_and_spawn(system: ActorSystem) -> None:
         assert await other.ask(Ping()) == "pong"
 
 
+@pytest.mark.parametrize("routing", ["round-robin", "first-free"])
+async def test_a_constructor_may_ask_a_pool_from_a_loop_of_its_own(
+    system: ActorSystem, routing: Any
+) -> None:
+    class Elsewhere(Asks):
+        def __init__(self, other: Any) -> None:
+            self.first = asyncio.run(other.ask(Ping()))
+
+    pool = system.spawn_pool(Echo, routing=routing)
+    assert await system.spawn(Elsewhere, pool, dispatcher="thread").ask(Ping()) == "pong"
+
+
 async def test_the_supervisor_gets_the_error_if_spawn_cannot_wait(system: ActorSystem) -> None:
     failures = Heard(system, ActorFailed)
     echo = system.spawn(Echo)

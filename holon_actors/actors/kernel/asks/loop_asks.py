@@ -48,6 +48,7 @@ async def await_from_other_loop[T](
     """Await the reply to an ask of `ref`. Raises `AskTimeout` if the system's loop runs neither at
     the start of the ask nor after its timeout.
     """
+    release_loop()
     system_loop = ref.system._loop
     limit_s: Any = ref.system.ask_timeout if timeout is None else timeout
     if system_loop is None or system_loop.is_running() or limit_s == math.inf:
