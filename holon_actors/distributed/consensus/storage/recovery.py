@@ -19,7 +19,7 @@ from typing import NamedTuple
 from holon_actors.distributed.consensus.storage.errors import LogCorrupted
 from holon_actors.distributed.consensus.storage.gc_pause import collector_paused
 from holon_actors.distributed.consensus.storage.record_format import HEADER
-from holon_actors.distributed.consensus.storage.record_payloads import NONSENSE
+from holon_actors.distributed.consensus.storage.record_payloads import NONSENSE, Opening
 from holon_actors.distributed.consensus.storage.record_reader import (
     Damage,
     RecordReader,
@@ -27,7 +27,6 @@ from holon_actors.distributed.consensus.storage.record_reader import (
 )
 from holon_actors.distributed.consensus.storage.replay import Replay
 from holon_actors.distributed.consensus.storage.segments import (
-    Peek,
     peek,
     read_segment,
     segment_name,
@@ -91,7 +90,7 @@ class Reading:
     """Reads the log from the position given by the newest segment up to `last`."""
 
     def __init__(
-        self, disk: Disk, segments: list[int], peeks: dict[int, Peek | None], last: int
+        self, disk: Disk, segments: list[int], peeks: dict[int, Opening | None], last: int
     ) -> None:
         self.last = last  # after `run`: the newest valid segment
         self._disk = disk
@@ -102,8 +101,8 @@ class Reading:
         peeked = None if newest is None else peeks[newest]
         self._head = segments[0] if segments else 0
         if peeked is not None:
-            self._head = peeked.opening.head
-            self._found.number = peeked.opening.head_number
+            self._head = peeked.head
+            self._found.number = peeked.head_number
 
     async def run(self) -> Found:
         """Return the log. Raises the errors of `recover`."""

@@ -6,7 +6,6 @@ and to find where the log starts.
 
 import re
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from holon_actors.distributed.consensus.storage import record_payloads
 from holon_actors.distributed.consensus.storage.errors import (
@@ -27,13 +26,6 @@ from holon_actors.storage import Disk, File
 
 _BLOCK = 256 << 10
 _NAME = re.compile(r"log-(?P<number>\d{10})")
-
-
-class Peek(NamedTuple):
-    """The first record of a segment and its number."""
-
-    number: int
-    opening: record_payloads.Opening
 
 
 def segment_name(segment: int) -> str:
@@ -81,7 +73,7 @@ def read_records(file: File, segment: int) -> Iterator[tuple[RecordHeader, bytes
         offset += header.size
 
 
-def peek(disk: Disk, segment: int, owner: str) -> Peek | None:
+def peek(disk: Disk, segment: int, owner: str) -> record_payloads.Opening | None:
     """Return the first record of a segment, or None if it is damaged. Raises `FolderMismatch`."""
     file = disk.open(segment_name(segment))
     try:
@@ -91,15 +83,14 @@ def peek(disk: Disk, segment: int, owner: str) -> Peek | None:
         data = b"" if header is None else head + file.read(2 * HEADER, header.size - HEADER)
     finally:
         file.close()
-    records = RecordReader(data, segment)
-    for _, payload in records:
+    for _, payload in RecordReader(data, segment):
         try:
             opening = record_payloads.decode_opening(payload)
         except record_payloads.NONSENSE:
             return None
         if opening.owner != owner:
             raise FolderMismatch(segment_name(segment), "member", opening.owner, owner)
-        return Peek(records.number - 1, opening)
+        return opening
     return None
 
 

@@ -7,7 +7,6 @@ through the file in order.
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
 
 from xxhash import xxh3_64
 
@@ -144,26 +143,13 @@ class SnapshotReader:
         """Like `read`, but outside of the event loop."""
         return self._file.fetch(offset, size)
 
-    async def read_all(self) -> bytes:
-        """Return the whole snapshot after checking it. Raises `SnapshotCorrupted` and
-        `StorageError`.
-        """
-        pieces: list[bytes] = []
-        await self._read_checked(pieces.append)
-        return b"".join(pieces)
-
     async def check(self) -> None:
         """Check the snapshot. Raises `SnapshotCorrupted` if it does not match its metadata, and
         `StorageError`.
         """
-        await self._read_checked(lambda _: None)
-
-    async def _read_checked(self, take: Callable[[bytes], None]) -> None:
         checksum = Checksum()
         for offset in range(0, self.meta.size, PIECE):
-            piece = self._file.read(offset, PIECE)
-            checksum.add(piece)
-            take(piece)
+            checksum.add(self._file.read(offset, PIECE))
             await asyncio.sleep(0)
         if checksum.value != self.meta.checksum:
             raise SnapshotCorrupted(self._file.name, "it does not match its checksum")

@@ -82,14 +82,6 @@ class Snapshots:
         reader.wanted = True
         return reader
 
-    async def load(self, meta: SnapshotMeta) -> bytes:
-        """Return a whole snapshot after checking it. Raises the errors of `open`."""
-        reader = SnapshotReader(self._disk.open(self.name(meta)), meta)
-        try:
-            return await reader.read_all()
-        finally:
-            reader.close()
-
     async def check(self, meta: SnapshotMeta, check_content: ContentCheck | None = None) -> None:
         """Check that a snapshot exists and is undamaged. Raises `SnapshotCorrupted` and the errors
         of `check_content`.

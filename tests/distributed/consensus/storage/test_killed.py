@@ -45,7 +45,8 @@ async def found(folder: Path) -> Recovered | None:
     store = await LogStore.open(disk, "a")
     recovered = store.log("orders").recovered
     if recovered is not None and recovered.snapshot.size:
-        state = await store.log("orders").snapshots.load(recovered.snapshot)
+        reader = store.log("orders").snapshots.open(recovered.snapshot)
+        state = reader.read(0, recovered.snapshot.size)
         assert state == b"%d" % recovered.snapshot.index
     await store.close()
     disk.close()

@@ -43,7 +43,7 @@ def test_nothing_goes_before_what_takes_its_place_is_durable(settings, verb, see
         assert log.recovered is not None
         snapshot = log.recovered.snapshot
         assert isinstance(snapshot, SnapshotMeta)
-        assert await log.snapshots.load(snapshot) in {b"the first", b"the second"}
+        assert log.snapshots.open(snapshot).read(0, 100) in {b"the first", b"the second"}
         assert {1, 2, 3, 4, 5, 6} - set(range(1, log.recovered.compacted_index + 1)) <= {
             entry.index for entry in log.recovered.entries
         }

@@ -38,7 +38,7 @@ def test_files_with_other_names_are_no_segments(disk):
 def test_a_beginning_is_read_without_the_rest(disk):
     found = peek(disk, 1, "a")
     assert found is not None
-    assert (found.number, found.opening.owner, found.opening.head) == (1, "a", 1)
+    assert (found.owner, found.head) == ("a", 1)
 
 
 def test_a_beginning_is_for_its_owner(disk):

@@ -110,7 +110,7 @@ async def test_a_whole_one_is_read_and_checked(disk):
     await whole(disk)
     reader = SnapshotReader(disk.open("whole"), META)
     await reader.check()
-    assert await reader.read_all() == DATA
+    assert reader.read(0, META.size) == DATA
     assert await reader.fetch(100, 50) == DATA[100:150]
     reader.close()
 

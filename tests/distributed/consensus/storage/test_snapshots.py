@@ -43,7 +43,8 @@ def pieces(size: int = 1000):
 async def test_what_is_saved_is_read(snapshots):
     meta = await snapshots.save(7, 2, CONFIGURATION, pieces())
     assert meta == META
-    assert await snapshots.load(meta) == DATA
+    await snapshots.check(meta)
+    assert snapshots.open(meta).read(0, meta.size) == DATA
     reader = snapshots.open(meta)
     assert reader.read(500, 100) == DATA[500:600]
     assert reader.read(len(DATA) - 5, 100) == DATA[-5:]
@@ -54,14 +55,16 @@ async def test_what_is_saved_is_read(snapshots):
 async def test_a_piece_may_be_large(snapshots):
     data = DATA * 1000
     meta = await snapshots.save(7, 2, CONFIGURATION, [data])
-    assert await snapshots.load(meta) == data
+    await snapshots.check(meta)
+    assert snapshots.open(meta).read(0, meta.size) == data
 
 
 async def test_pieces_of_all_sizes_stay_in_their_order(snapshots):
     rng = random.Random(0)
     pieces = [rng.randbytes(size) for size in (1, 70_000, 5, 65_531, 3, 2_000_000, 9, 65_536)]
     meta = await snapshots.save(7, 2, CONFIGURATION, pieces)
-    assert await snapshots.load(meta) == b"".join(pieces)
+    await snapshots.check(meta)
+    assert snapshots.open(meta).read(0, meta.size) == b"".join(pieces)
 
 
 async def test_a_snapshot_without_a_byte_is_our_mistake(snapshots):
@@ -84,7 +87,8 @@ async def test_chunks_become_a_snapshot(snapshots):
     assert not snapshots.holds(META)
     await snapshots.accept(META)
     assert snapshots.holds(META)
-    assert await snapshots.load(META) == DATA
+    await snapshots.check(META)
+    assert snapshots.open(META).read(0, META.size) == DATA
 
 
 async def test_chunks_that_do_not_follow_are_not_taken(snapshots):
@@ -132,15 +136,15 @@ async def test_the_next_may_begin_while_one_is_accepted(snapshots):
     snapshots.receive(other, 0, b"new")
     await accepting
     await snapshots.accept(other)
-    assert await snapshots.load(META) == DATA
-    assert await snapshots.load(other) == b"new"
+    await snapshots.check(META)
+    assert snapshots.open(META).read(0, META.size) == DATA
+    await snapshots.check(other)
+    assert snapshots.open(other).read(0, other.size) == b"new"
 
 
 async def test_one_that_is_not_there_is_missing(snapshots):
     with pytest.raises(FileMissing):
         snapshots.open(META)
-    with pytest.raises(FileMissing):
-        await snapshots.load(META)
 
 
 async def test_a_newer_one_takes_the_place_of_the_older(snapshots, disk):
@@ -201,7 +205,8 @@ def test_a_snapshot_survives_a_crash_with_its_record():
         log = (await LogStore.open(disk, "a")).log("orders")
         assert log.recovered is not None
         assert log.recovered.snapshot == meta
-        assert await log.snapshots.load(meta) == DATA
+        await log.snapshots.check(meta)
+        assert log.snapshots.open(meta).read(0, meta.size) == DATA
 
     run(main)
 
@@ -338,7 +343,7 @@ def test_one_of_the_same_index_that_a_later_record_refers_to_stays():
         await asyncio.sleep(0)
         log.append(record(3, snapshot=two, reset=True))
         await syncing
-        assert await log.snapshots.load(two) == b"two"
+        assert disk.open(log.snapshots.name(two)).read(0, 100) == b"two"
         await log.sync()
         assert [n for n in disk.names() if is_snapshot(n)] == [log.snapshots.name(two)]
 
