@@ -8,6 +8,8 @@ The *shell* is the code around this pure core that has the clock, the disk and t
 is the core's unit of time.
 """
 
+import math
+
 from holon_actors.distributed.consensus.core._outbox import Outbox
 from holon_actors.distributed.consensus.core.effects import RequestRejected
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP
@@ -67,24 +69,15 @@ class Forwarded:
         self._proposals = {number: (tick, size) for number, (_, size) in self._proposals.items()}
         self._reads = dict.fromkeys(self._reads, tick)
 
-    def expire(self, before: int, outbox: Outbox) -> None:
+    def expire(self, before: float, outbox: Outbox) -> None:
         """Reject requests forwarded before the tick `before`, as the replies must be lost."""
         for request in [number for number, (tick, _) in self._proposals.items() if tick < before]:
-            self._lose_proposal(request, outbox)
+            self.end_proposal(request)
+            outbox.reply(RequestRejected(request, LOST_LEADERSHIP, unknown=True))
         for request in [number for number, tick in self._reads.items() if tick < before]:
-            self._lose_read(request, outbox)
+            self.end_read(request)
+            outbox.reply(RequestRejected(request, LOST_LEADERSHIP))
 
     def lose(self, outbox: Outbox) -> None:
         """Reject all requests, as the leader has changed or is not known any more."""
-        for request in list(self._proposals):
-            self._lose_proposal(request, outbox)
-        for request in list(self._reads):
-            self._lose_read(request, outbox)
-
-    def _lose_proposal(self, request: int, outbox: Outbox) -> None:
-        self.end_proposal(request)
-        outbox.reply(RequestRejected(request, LOST_LEADERSHIP, unknown=True))
-
-    def _lose_read(self, request: int, outbox: Outbox) -> None:
-        self.end_read(request)
-        outbox.reply(RequestRejected(request, LOST_LEADERSHIP))
+        self.expire(math.inf, outbox)

@@ -69,9 +69,9 @@ class ReadIndexes:
         state = self._state
         read = PendingRead(message.request, message.sender)
         if state.leader_state is None or message.term < state.term:
-            self._reject(read, NOT_LEADER)
+            state.reject_read(read, NOT_LEADER)
         elif message.sender not in state.leader_state.progress:
-            self._reject(read, NOT_A_MEMBER)
+            state.reject_read(read, NOT_A_MEMBER)
         else:
             self._add(state.leader_state, read, False)
 
@@ -98,13 +98,13 @@ class ReadIndexes:
         if is_confirmed:
             self._reply(read, self._state.log.commit)
         elif leader_state.reads >= self._state.settings.reads_max:
-            self._reject(read, BUSY)
+            self._state.reject_read(read, BUSY)
         else:
             leader_state.waiting.append(read)
             leader_state.reads += 1
-            self._start_waiting(leader_state)
+            self.start_waiting(leader_state)
 
-    def _start_waiting(self, leader_state: LeaderState) -> None:
+    def start_waiting(self, leader_state: LeaderState) -> None:
         """Start a round for the waiting reads, unless a round with reads is in progress."""
         if leader_state.waiting and not leader_state.is_asking and self.is_ready(leader_state):
             self.start_round(leader_state)
@@ -140,10 +140,6 @@ class ReadIndexes:
         leader_state.waiting = []
         return reads
 
-    def on_commit(self, leader_state: LeaderState) -> None:
-        """Start a round for reads that waited for the first commit of the term."""
-        self._start_waiting(leader_state)
-
     def confirm(self, leader_state: LeaderState) -> None:
         """Reply to the reads of all rounds that have replies from a quorum."""
         leader_state.confirmed = self._confirmed(leader_state)
@@ -153,7 +149,7 @@ class ReadIndexes:
             leader_state.reads -= len(round_.reads)
             for read in round_.reads:
                 self._reply(read, round_.index)
-        self._start_waiting(leader_state)
+        self.start_waiting(leader_state)
 
     def _confirmed(self, leader_state: LeaderState) -> int:
         """Return the number of the last round to which a quorum has replied."""
@@ -189,12 +185,3 @@ class ReadIndexes:
             state.outbox.reply(ReadAt(read.request, index))
         else:
             state.outbox.send(ReadReply(state.node, read.origin, state.term, read.request, index))
-
-    def _reject(self, read: PendingRead, reason: str) -> None:
-        state = self._state
-        if read.origin is None:
-            state.outbox.reply(RequestRejected(read.request, reason))
-        else:
-            state.outbox.send(
-                ReadReply(state.node, read.origin, state.term, read.request, None, reason)
-            )

@@ -14,7 +14,11 @@ from itertools import chain
 
 from holon_actors.distributed.consensus.core._forwarded import Forwarded
 from holon_actors.distributed.consensus.core._journal import RecordBuilder
-from holon_actors.distributed.consensus.core._leader_state import LeadershipTransfer, LeaderState
+from holon_actors.distributed.consensus.core._leader_state import (
+    LeadershipTransfer,
+    LeaderState,
+    PendingRead,
+)
 from holon_actors.distributed.consensus.core._log import Log
 from holon_actors.distributed.consensus.core._outbox import Outbox
 from holon_actors.distributed.consensus.core.effects import Recovered, RequestDone, RequestRejected
@@ -233,7 +237,7 @@ class CoreState:
         self.leader_state = None
         reads_in_rounds = chain.from_iterable(round_.reads for round_ in leader_state.rounds)
         for read in (*reads_in_rounds, *leader_state.waiting):
-            self._lose_read(read.request, read.origin)
+            self.reject_read(read, LOST_LEADERSHIP)
         if leader_state.change is not None:
             self.outbox.reply(
                 RequestRejected(
@@ -246,13 +250,13 @@ class CoreState:
             self.transfer = leader_state.transfer
             self.transfer.ends_at = self.ticks + 2 * self.settings.election_ticks
 
-    def _lose_read(self, request: int, origin: str | None) -> None:
-        if origin is None:
-            self.outbox.reply(RequestRejected(request, LOST_LEADERSHIP))
+    def reject_read(self, read: PendingRead, reason: str) -> None:
+        """Reject a read of this member, or one that a follower has forwarded."""
+        if read.origin is None:
+            self.outbox.reply(RequestRejected(read.request, reason))
         else:
-            self.outbox.send(
-                ReadReply(self.node, origin, self.term, request, None, LOST_LEADERSHIP)
-            )
+            reply = ReadReply(self.node, read.origin, self.term, read.request, None, reason)
+            self.outbox.send(reply)
 
     def _end_transfer(self, transfer: LeadershipTransfer, leader: str | None) -> None:
         self.transfer = None

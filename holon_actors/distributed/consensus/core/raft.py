@@ -412,7 +412,7 @@ class Raft:
 
     def _on_commit(self, leader_state: LeaderState) -> None:
         self._state.moved_at = self._state.ticks
-        self._reads.on_commit(leader_state)
+        self._reads.start_waiting(leader_state)  # reads wait for the first commit of the term
         self._membership.advance(leader_state)
 
     # --- effects ---
