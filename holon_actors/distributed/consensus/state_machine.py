@@ -6,10 +6,12 @@ set, a file or the network. Commands, requests, results and snapshots are codec 
 values, containers and `@message` classes, which must be imported in the process of every member.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from holon_actors.errors import ConfigError
+
+_PART_BYTES = 1 << 20  # the size after which a part of a snapshot ends
 
 
 class StateMachine:
@@ -145,3 +147,20 @@ def check_machine(machine: StateMachine) -> None:
             raise ConfigError(
                 f"{kind.__name__} must implement {' or '.join(names)}: see StateMachine"
             )
+
+
+def split_into_parts[T](
+    values: Iterable[T], size_of: Callable[[T], int], count_max: int | None = None
+) -> Iterator[list[T]]:
+    """Split the values of a snapshot into parts that can be packed in a short time."""
+    part: list[T] = []
+    size = 0
+    for value in values:
+        part.append(value)
+        size += size_of(value)
+        if len(part) == count_max or size >= _PART_BYTES:
+            yield part
+            part = []
+            size = 0
+    if part:
+        yield part

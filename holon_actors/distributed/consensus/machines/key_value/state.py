@@ -6,7 +6,7 @@ repeats only the reads concerned (see `StateMachine.wait_topic`).
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from holon_actors.distributed.consensus.errors import NewerFormat
@@ -19,13 +19,13 @@ from holon_actors.distributed.consensus.machines.key_value.items import (
 )
 from holon_actors.distributed.consensus.machines.key_value.leases import KeyLease, Leases
 from holon_actors.distributed.consensus.machines.key_value.locks import Locks
+from holon_actors.distributed.consensus.state_machine import split_into_parts
 
 _NAME = "holon.kv"
 _VERSION = 1  # `format_numbers.py` says how to number the next format.
 _FORMAT = f"{_NAME}/{_VERSION}"
-# The most items or events in a part of a snapshot, and the bytes of values after which it ends.
+# The most items or events in a part of a snapshot.
 _PART_MAX = 500
-_PART_BYTES = 1 << 20
 _TOPICS_MAX = 20_000  # with more changes at once, all waiting reads are repeated
 # After a disaster recovery, numbers continue from a floor that comes from the clock. If that floor
 # is not above the numbers in use, this many numbers are skipped instead.
@@ -162,27 +162,12 @@ def _snapshot_parts(
     head: dict[str, Any], items: Iterator[tuple[str, StoredValue]], events: list[Past]
 ) -> Iterator[Any]:
     yield head
-    for items_part in _split_into_parts(items, _value_size):
+    for items_part in split_into_parts(items, _value_size, _PART_MAX):
         yield {"items": [[key, *stored] for key, stored in items_part], "events": []}
-    for events_part in _split_into_parts(events, lambda past: len(past.value or b"")):
+    for events_part in split_into_parts(events, lambda past: len(past.value or b""), _PART_MAX):
         yield {"items": [], "events": [list(past) for past in events_part]}
 
 
 def _value_size(pair: tuple[str, StoredValue]) -> int:
     _, stored = pair
     return len(stored.value)
-
-
-def _split_into_parts[T](values: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
-    """Split items into parts that can be packed in a short time."""
-    part: list[T] = []
-    size = 0
-    for value in values:
-        part.append(value)
-        size += size_of(value)
-        if len(part) == _PART_MAX or size >= _PART_BYTES:
-            yield part
-            part = []
-            size = 0
-    if part:
-        yield part
