@@ -25,12 +25,12 @@ def checked_members(members: Any) -> dict[str, str]:
 class Targets:
     """The members that a client knows. `home` is asked first while no leader is known."""
 
-    __slots__ = ("_home", "_leader", "_missed", "_next", "addresses")
+    __slots__ = ("_home", "_missed", "_next", "addresses", "leader")
 
     def __init__(self, addresses: Mapping[str, str], home: str | None = None) -> None:
         self.addresses = dict(addresses)
         self._home = home
-        self._leader = ""
+        self.leader = ""  # the name of the leader, as far as known
         # The position in `addresses` of the member to ask while no leader is known.
         self._next = 0
         self._missed = 0  # failed attempts in a row
@@ -40,17 +40,12 @@ class Targets:
         if members:
             self.addresses = dict(members)
         if leader in self.addresses:
-            self._leader = leader
-
-    @property
-    def leader(self) -> str:
-        """The name of the leader, as far as known, or ""."""
-        return self._leader
+            self.leader = leader
 
     def pick(self) -> str:
         """Return the name of the member to ask next."""
-        if self._leader in self.addresses:
-            return self._leader
+        if self.leader in self.addresses:
+            return self.leader
         if self._home is not None and self._missed == 0:
             return self._home
         names = list(self.addresses)
@@ -64,8 +59,8 @@ class Targets:
         """Record that a member could not be reached or could not help, and go on to the next.
         Returns True if all members have been tried, so that it is time for a pause.
         """
-        if name == self._leader:
-            self._leader = ""
+        if name == self.leader:
+            self.leader = ""
         names = list(self.addresses)
         # Continue after the failed member: it may be dead, and asking it again would cost a whole
         # attempt.

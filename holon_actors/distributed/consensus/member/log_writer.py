@@ -10,19 +10,10 @@ A *record* is the changes of one step of the Raft algorithm, which are stored on
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Protocol
 
 from holon_actors.distributed.consensus.core.effects import Record
+from holon_actors.distributed.consensus.storage import GroupLog
 from holon_actors.distributed.consensus.wire.peer_messages import Blobs
-from holon_actors.storage import Told
-
-
-class RecordLog(Protocol):
-    """The part of a group's log that the writer uses."""
-
-    def append(self, record: Record, packed: bytes | None = None) -> None: ...
-
-    def sync_then(self, callback: Told) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +38,7 @@ class LogWriter:
     Invariant: at most one sync is running, and one is running unless all records are durable.
     """
 
-    _log: RecordLog
+    _log: GroupLog
     _blobs: Blobs
     _tell: Callable[[Synced | NotSynced], None] | None
     syncing: bool = False

@@ -98,10 +98,6 @@ class PendingCalls[C]:
     def take_all(self) -> list[C]:
         """Remove and return all calls."""
         calls = list(self._requests.values())
-        for placed in self._placed.values():
-            calls += [call for _, call in placed]
-        calls += [call for _, _, call in self._reads]
         self._requests.clear()
-        self._placed.clear()
-        self._reads.clear()
+        calls += [call for call, _ in self.take_waiting()]
         return calls

@@ -185,10 +185,8 @@ def objection_to(request: Any) -> str | None:
             if not _is_number(number):
                 return "a number expected"
             return None if _is_seconds(wait_s) and _is_bytes(body) else "seconds and bytes expected"
-        case CloseSession(number) | Withdraw(number):
+        case CloseSession(number) | Withdraw(number) | ReadLog(number):
             return None if _is_number(number) else "a number expected"
-        case ReadLog(last):
-            return None if _is_number(last) else "a number expected"
         case ChangeMembers(add, learn, promote, demote, remove, force):
             objection = (
                 _objection_to_members(add)

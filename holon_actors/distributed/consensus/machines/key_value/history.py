@@ -154,7 +154,7 @@ class ChangeHistory:
 
     def after(self, revision: int) -> Iterator[Past]:
         """Iterate over the kept changes with a higher revision."""
-        place = bisect_right(self._events, revision, self._first, key=_revision)
+        place = bisect_right(self._events, revision, self._first, key=attrgetter("revision"))
         for number in range(place, len(self._events)):
             yield self._events[number]
 
@@ -178,7 +178,3 @@ class ChangeHistory:
         """Add changes from a snapshot, the oldest first."""
         for past in events:
             self.append(Past(*past))
-
-
-def _revision(past: Past) -> int:
-    return past.revision

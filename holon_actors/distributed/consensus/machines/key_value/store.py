@@ -19,11 +19,7 @@ from holon_actors.distributed.consensus.machines.key_value.commands import (
     Transaction,
 )
 from holon_actors.distributed.consensus.machines.key_value.errors import Compacted, of_failure
-from holon_actors.distributed.consensus.machines.key_value.held_lease import (
-    HeldLease,
-    HeldLock,
-    Store,
-)
+from holon_actors.distributed.consensus.machines.key_value.held_lease import HeldLease, HeldLock
 from holon_actors.distributed.consensus.machines.key_value.queries import (
     Event,
     EventPage,
@@ -34,25 +30,6 @@ from holon_actors.distributed.consensus.machines.key_value.queries import (
     Page,
     Range,
 )
-
-
-async def watch(store: Store, prefix: str, after: int | None) -> AsyncIterator[Event]:
-    """Iterate over the changes after a revision (None: the current one). Raises `Compacted`."""
-    revision: int
-    if after is None:
-        revision = await store.read(GetRevision())
-    else:
-        revision = after
-    while True:
-        try:
-            page: EventPage = await store.read(GetEvents(prefix, revision, wait=True))
-        except NotYet:
-            continue
-        if revision < page.forgotten:
-            raise Compacted(revision, page.forgotten)
-        for event in page.events:
-            yield event
-        revision = page.revision
 
 
 class Group(Protocol):
@@ -199,7 +176,7 @@ class KeyValueStore:
         """
         return HeldLock(self, name, ttl, timeout)
 
-    def watch(self, prefix: str = "", *, after: int | None = None) -> AsyncIterator[Event]:
+    async def watch(self, prefix: str = "", *, after: int | None = None) -> AsyncIterator[Event]:
         """Watch the keys that start with `prefix`: `async for event in kv.watch("prefix"):`. The
         changes come in order and without gaps, starting after the revision `after`, or by default
         when the loop starts.
@@ -207,7 +184,21 @@ class KeyValueStore:
         Raises `Compacted` if changes were deleted from the history before they were read. After any
         other error, continue with the revision of the last event.
         """
-        return watch(self, prefix, after)
+        revision: int
+        if after is None:
+            revision = await self.read(GetRevision())
+        else:
+            revision = after
+        while True:
+            try:
+                page: EventPage = await self.read(GetEvents(prefix, revision, wait=True))
+            except NotYet:
+                continue
+            if revision < page.forgotten:
+                raise Compacted(revision, page.forgotten)
+            for event in page.events:
+                yield event
+            revision = page.revision
 
 
 def _original_error(failed: CommandFailed | QueryFailed) -> Exception:
