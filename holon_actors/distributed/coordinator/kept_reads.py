@@ -8,7 +8,7 @@ input, which only a further read may need. The oldest spare inputs are dropped b
 
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import JobForgotten, ResultsLost
@@ -25,7 +25,7 @@ SendReply = Callable[[Packed | NotLeading | None], None]
 class _Read:
     job: str
     worker: str
-    replies: list[SendReply] = field(default_factory=list)
+    replies: list[SendReply]
 
 
 class KeptReads:
@@ -65,14 +65,12 @@ class KeptReads:
             reply(None)  # An earlier read has found that the result is lost.
             return
         read = self._reads.get(part.kept)
-        if read is None:
-            read = _Read(request.job, part.worker)
-            self._reads[part.kept] = read
-            if not self._workers.send(part.worker, SendKept(part.kept)):
-                read.replies.append(reply)
-                self.on_sent(KeptSent(part.kept, None))
-                return
-        read.replies.append(reply)
+        if read is not None:
+            read.replies.append(reply)
+            return
+        self._reads[part.kept] = _Read(request.job, part.worker, [reply])
+        if not self._workers.send(part.worker, SendKept(part.kept)):
+            self.on_sent(KeptSent(part.kept, None))
 
     def on_sent(self, sent: KeptSent) -> None:
         """Pass on a result, or run its tasks again."""

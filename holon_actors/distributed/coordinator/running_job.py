@@ -15,7 +15,6 @@ from typing import Any
 
 from holon_actors.actors import ActorRef
 from holon_actors.distributed import messages
-from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 from holon_actors.distributed.scheduling import Assignment, JobPlan, JobTasks, Needs, Spans
 
@@ -36,14 +35,12 @@ class JobInput:
     """Input that is kept until its tasks are done."""
 
     _pieces: list[messages.AddInput] = field(default_factory=list)
-    size: int = 0  # in bytes
     total: int | None = None  # the number of tasks, once it is known
 
     def add(self, piece: messages.AddInput) -> None:
         """Keep a piece. Pieces do not overlap."""
         if piece.value is not None:
             insort(self._pieces, piece, key=_start)
-            self.size += size_of(piece.value)
         if piece.complete:
             self.total = piece.stop
 
@@ -68,8 +65,6 @@ class JobInput:
             if done.missing(piece.start, piece.stop):
                 index += 1
             else:
-                assert piece.value is not None
-                self.size -= size_of(piece.value)
                 del self._pieces[index]
 
     def __iter__(self) -> Iterator[messages.AddInput]:
