@@ -10,6 +10,7 @@ import os
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from threading import Lock, RLock
 
@@ -37,9 +38,9 @@ class TaskLog:
         self._changed = changed
         self._buffer: _Buffer | None = None  # most batches log nothing
 
-    def active(self) -> _Active:
+    def active(self) -> AbstractContextManager[object]:
         """Return a context manager. The log gets the lines of whatever starts in its block."""
-        return _Active(self)
+        return current_output.set(self)
 
     def take(self, *, live: bool = False) -> list[LogLine] | None:
         """Remove and return the lines, or None if there are none. If some were dropped, the first
@@ -85,19 +86,6 @@ class TaskLog:
             is_first = buffer.has_news and not had_news
         if is_first and self._changed is not None:
             self._changed()
-
-
-class _Active:
-    __slots__ = ("_log", "_token")
-
-    def __init__(self, log: TaskLog) -> None:
-        self._log = log
-
-    def __enter__(self) -> None:
-        self._token = current_output.set(self._log)
-
-    def __exit__(self, kind: object, error: object, trace: object) -> None:
-        current_output.reset(self._token)
 
 
 @dataclass(slots=True)

@@ -58,8 +58,7 @@ def surrounded(
             context = pickle.loads(request.context)  # noqa: S301  # see processes.py
             stack.enter_context(context.active())
         if request.remaining_s is not None:
-            token = inherited_deadline.set(now + request.remaining_s)
-            stack.callback(inherited_deadline.reset, token)
+            stack.enter_context(inherited_deadline.set(now + request.remaining_s))
         if not request.traced:
             yield flow.apply
             return
