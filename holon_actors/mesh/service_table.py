@@ -97,7 +97,6 @@ class Service:
     retries: RetryLedger
     # The offers of each instance with their parameters, the newest version last.
     offers: dict[str, list[tuple[Offer, Parameters | None]]] = field(default_factory=dict)
-    is_offered: bool = False  # True while `offers` is not empty
     # True once a stream was complete. Items alone then no longer show that a node works, as they do
     # for a subscription.
     has_finite_streams: bool = False
@@ -134,7 +133,6 @@ class Service:
         """Add or replace the versions that an instance offers."""
         self.discard(instance)
         self.offers[instance] = [(offer, parameters_of(offer)) for offer in offers]
-        self.is_offered = True
         for offer, parameters in self.offers[instance]:
             self.inputs[parameters] += 1
             self.at_most_once_offers += offer.at_most_once
@@ -148,7 +146,6 @@ class Service:
             self.inputs[parameters] -= 1
             if not self.inputs[parameters]:
                 del self.inputs[parameters]
-        self.is_offered = bool(self.offers)
 
     def check_input(self, data: Any) -> None:
         """Raise `FlowInputError` if no version has the parameters for an input."""
@@ -313,7 +310,7 @@ class ServiceTable:
         service = self._services.get(key)
         if service is None:
             service = self._create_service(name, version, now)
-        if service is None or not service.is_offered:
+        if service is None or not service.offers:
             return None
         return service
 

@@ -6,7 +6,7 @@ malformed.
 """
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import quote, urlsplit
 
 from holon_actors.actors.errors import InvalidAddress
@@ -47,16 +47,9 @@ def with_peer(url: str, name: str) -> str:
     return f"{url.partition('?')[0]}?peer={quote(name, safe='')}"
 
 
-class TcpParts(NamedTuple):
-    """Where a node listens."""
-
-    host: str
-    port: int
-
-
-def tcp_parts(url: str, discovery: str) -> TcpParts:
+def tcp_parts(url: str, discovery: str) -> tuple[str, int]:
     """Return host and port of a node. Raises `ConfigError` if others cannot reach it by TCP."""
     parts = urlsplit(url)
     if parts.scheme != "tcp" or not parts.hostname or not parts.port:
         raise ConfigError(f"{discovery}: {url} has no TCP port that others could reach")
-    return TcpParts(parts.hostname, parts.port)
+    return parts.hostname, parts.port
