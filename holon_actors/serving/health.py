@@ -25,8 +25,6 @@ _METRICS = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class _Server(ThreadingHTTPServer):
-    daemon_threads = True
-
     def server_bind(self) -> None:
         """Listen. The base class would ask the DNS for the name of this host."""
         TCPServer.server_bind(self)

@@ -96,7 +96,7 @@ class KernelFlusher:
         self._running: dict[int, tuple[AbstractOperation, Ended]] = {}
         self._last_id = 0
         self._finished: deque[tuple[Ended, int]] = deque()  # callbacks to call, with the errno
-        self._threads: ThreadFlusher | None = None  # made when the kernel first rejects a flush
+        self._threads = ThreadFlusher(loop)  # starts no thread until the kernel rejects a flush
         self._closed = False
         loop.add_reader(context.fileno, self._wake)
 
@@ -117,19 +117,13 @@ class KernelFlusher:
             taken = 0
         if not taken:
             del self._running[self._last_id]
-            self._start_in_thread(fd, names, ended)
+            self._threads.begin(fd, names, ended)
 
     def close(self) -> None:
         """Accept no more flushes, and release the kernel's queue once the last one has ended."""
         self._closed = True
-        if self._threads is not None:
-            self._threads.close()
+        self._threads.close()
         self._release()
-
-    def _start_in_thread(self, fd: int, names: bool, ended: Ended) -> None:
-        if self._threads is None:
-            self._threads = ThreadFlusher(self.loop)
-        self._threads.begin(fd, names, ended)
 
     def _wake(self) -> None:
         """Collect the flushes that the kernel has finished, and call their callbacks."""
