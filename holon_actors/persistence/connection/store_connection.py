@@ -284,8 +284,8 @@ class StoreConnection:
         self.failure: str | None = None
         self.had_outage = False  # True once an operation has failed twice in a row.
         self.failed_commits = 0  # A commit that has failed may still be applied.
-        # Called with the duration of each successful commit.
-        self.on_commit: Callable[[float], None] = lambda seconds: None
+        # Called with the duration of each successful commit, and with its number of writes.
+        self.on_commit: Callable[[float, int], None] = lambda seconds, write_count: None
         self.catch_up = catch_up or _never
         self._failures: dict[str, str] = {}  # by operation
         self._watched: dict[str, Cancellable] = {}  # see `watch`
@@ -540,7 +540,7 @@ class StoreConnection:
                 self.note_success(_NO_COMMIT)
                 self._last_commit_started = started
                 self._last_commit_finished = self.local_time()
-                self.on_commit(self._last_commit_finished - started)
+                self.on_commit(self._last_commit_finished - started, len(batch))
 
     def _delay(self, queued: QueuedWrite, error: Exception, took_s: float) -> None:
         """Leave a write that keeps failing out of the batches for as long as its failure has taken,
