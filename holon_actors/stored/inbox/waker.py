@@ -38,6 +38,9 @@ if TYPE_CHECKING:
     from holon_actors.stored.hosting.key_states import StoredStates
 
 _POLL_S = 1.0
+# While sends keep coming, each poll is followed by a rest of this many times its duration.
+_REST_FACTOR = 3
+_REST_MAX_S = 0.05
 _POLLING_SHARD = 1  # The mask of shard 0.
 _CLOCK_BEATS = 10  # The other hosts read once in so many heartbeats.
 _LATE_S = 5.0  # They wake only keys that are this late.
@@ -176,6 +179,10 @@ class Waker:
                 await self._states.store.apply_staged_calls()
                 await self._poll_all_shards()
                 self._states.cleanup.start_if_due()
+                if is_due.is_set():
+                    # After a rest, one notice stands for several messages of a key.
+                    took_s = system.clock() - began_at
+                    await asyncio.sleep(min(_REST_FACTOR * took_s, _REST_MAX_S))
                 is_at_rest = not (ownership.hosts or self._states.host.slots)
                 max_idle_s = math.inf if is_at_rest else _CLOCK_BEATS * system.heartbeat
                 idle = Idle(_POLL_S, max_idle_s, timers)
