@@ -11,8 +11,8 @@ from holon_actors.actors.keyed.core.ownership import Ownership
 from holon_actors.actors.keyed.core.store_lease import StoreLease
 from holon_actors.actors.keyed.lanes.server import LaneServer
 from holon_actors.durable import CodecError
-from holon_actors.persistence.rows import KeyBuffer, key_buffer
 from holon_actors.stored.callers import sending
+from holon_actors.stored.core import rows as key_rows
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.transactions import Transactions
 from holon_actors.stored.core.writes import KeyWrites
@@ -33,7 +33,7 @@ scenario = partial(promises_hold, workload=Books, faults=["crash"])
 
 OPTIONS = {"steps_max": 10**7, "check_determinism": False}
 
-remove_events = KeyBuffer.remove_events
+remove_events = KeyRows.remove_events
 stop = hosting.Hosting.stop
 write_send = sending._Send._write
 
@@ -94,7 +94,7 @@ BUGS = {
         f"{TWICE}|but received|but applied|the work does not end",
     ),
     "event numbers restart after a delete": (
-        (KeyBuffer, "remove_events", restarts_numbers),
+        (KeyRows, "remove_events", restarts_numbers),
         during("erase"),
         "the same number",
     ),
@@ -176,7 +176,7 @@ BUGS = {
         "the dead letters are",
     ),
     "a poison reminder repeats": (
-        (key_buffer, "replace", keeps_the_interval),
+        (key_rows, "replace", keeps_the_interval),
         partial(book_hosts.poison_message, kinds=["periodic"]),
         "it has crashed",
     ),

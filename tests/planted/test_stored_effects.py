@@ -6,7 +6,6 @@ from functools import partial
 import pytest
 
 from holon_actors.durable import StateUnreadable
-from holon_actors.persistence.rows import KeyBuffer
 from holon_actors.stored.core import commands
 from holon_actors.stored.core.ids import KnownIds
 from holon_actors.stored.core.inbox import Inbox
@@ -121,7 +120,7 @@ BUGS = {
     "an id is not looked up": (KnownIds, "is_known", takes_each_id_for_new, CALM, "twice"),
     # A follower sees what the store has.
     "a tail has wrong events": (Tail, "find_events", skips_an_event, CALM, "other events"),
-    "old events stay": (KeyBuffer, "remove_events", does_nothing, CALM, "differs from its state"),
+    "old events stay": (KeyRows, "remove_events", does_nothing, CALM, "differs from its state"),
     # A command costs no change, and repeats none.
     "a dropped message counts": (
         commands,

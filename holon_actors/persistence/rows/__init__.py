@@ -48,6 +48,7 @@ if TYPE_CHECKING:
         Stored,
         Submitted,
         UsedId,
+        Work,
         id_rows,
     )
     from holon_actors.persistence.rows.job_rows import (
@@ -62,12 +63,6 @@ if TYPE_CHECKING:
         request_to,
     )
     from holon_actors.persistence.rows.job_spans import JobSpan
-    from holon_actors.persistence.rows.key_buffer import (
-        FULL_WRITE_BYTES,
-        RETRY_DELAYS_S,
-        KeyBuffer,
-        Work,
-    )
     from holon_actors.persistence.rows.key_queues import (
         KeyLimits,
         KeyQueue,
@@ -129,11 +124,9 @@ __all__ = [
     "CLOCKS_DIFFER_S",
     "DEAD_LETTERS",
     "EMPTY_HEADS",
-    "FULL_WRITE_BYTES",
     "HEADS",
     "HOLON_VERSION",
     "INBOX_MARKERS",
-    "RETRY_DELAYS_S",
     "SCHEDULING",
     "SECOND",
     "SEED_BYTES",
@@ -152,7 +145,6 @@ __all__ = [
     "JobRef",
     "JobRows",
     "JobSpan",
-    "KeyBuffer",
     "KeyLimits",
     "KeyQueue",
     "Kind",

@@ -31,7 +31,7 @@ A *wire name* is the name by which other processes and stored data know a class.
 """
 
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from holon_actors.jobs import JobStatus
 from holon_actors.persistence.rows import keys
@@ -324,6 +324,19 @@ class Reminder(Layout):
     every_s: float | None  # The interval of a reminder that repeats.
     trace: list[str] | None = None  # The trace of the turn that set the reminder.
     seed: bytes = b""  # See `seeds`. A reminder that Holon 0.14.0 has written has none.
+
+
+class Work(NamedTuple):
+    """A stored message or a reminder, with the key of its row."""
+
+    key: bytes
+    stored: Stored
+    reminder: Reminder | None = None
+
+    @property
+    def kind(self) -> Literal["message", "reminder"]:
+        """The word for it in logs, spans and dead letters."""
+        return "message" if self.reminder is None else "reminder"
 
 
 @dataclass(slots=True)

@@ -1,36 +1,50 @@
-"""The rows of one stored actor, which are those of an entity without an owner.
+"""The rows of one stored actor, and the changes for their next write.
 
-The key's own row is its *head*. Unlike an entity's, it is never removed: a late copy of the write
-that has created it would create it again. The head of a deleted key is empty, and is listed in an
-index row, so that commands can leave it out of their counts and prune it.
+The key's own row is its *head*. Each write is conditional on the head's row version, so it fails if
+another host has written since. An *index row* follows from the head, such as a timer row at the
+time when the key next has work.
 
-*Work* is a stored message or a reminder. Work whose handler kills the process is found as for
-entities. The first late work after a load counts a crash in advance, which is taken back once
-nothing is due. After repeated crashes the key is a *suspect*: all its work runs alone, and is
-*blamed* in advance too.
+A host never removes a head: a late copy of the write that has created it would create it again. The
+head of a deleted key is empty, and is listed in an index row, so that commands can leave it out of
+their counts and prune it.
+
+*Work* is a stored message or a reminder. `head.failure` is the work that waits for a retry, and
+holds up all other work, except that messages pass a periodic reminder. A *marker* is a row that
+announces a message in the key's inbox, and hosts poll for markers. The *outbox* has the jobs that
+are submitted, and are still to be created.
+
+To find work whose handler kills the process, the first late work after a load counts a crash in
+advance, which is taken back once nothing is due. After repeated crashes the key is a *suspect*: all
+its work runs alone, and is *blamed* in advance too.
+
+The module does no I/O.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from heapq import heapify, heappop, heappush
+from math import floor
 from typing import TYPE_CHECKING
 
 from holon_actors.persistence.rows import (
-    FULL_WRITE_BYTES,
-    RETRY_DELAYS_S,
+    DeadLetter,
     EntityHead,
     FailedWork,
-    KeyBuffer,
     Name,
     Reminder,
+    Seeds,
+    SendId,
     Stored,
     Submitted,
+    UsedId,
     Work,
+    entity_layouts,
     keys,
     pack,
 )
-from holon_actors.storage.store import TableRow, Write
+from holon_actors.storage.store import ABSENT, TableRow, Write
 from holon_actors.stored.core.inbox import Inbox
 from holon_actors.stored.core.tails import PAGE_EVENTS
 
@@ -38,6 +52,15 @@ if TYPE_CHECKING:
     from holon_actors.flows.retrying import RetryWait
     from holon_actors.stored.writes.new_effects import Effects
 
+# The delays between the five attempts of a stored message or a reminder: five minutes in all.
+RETRY_DELAYS_S = (5.0, 25.0, 90.0, 180.0)
+# A state with more bytes gets a row of its own, so that callers who look up the owner in the head
+# need not read it.
+_INLINE_MAX = 1_024
+_DEFAULT_RETENTION_S = 7 * 86_400
+# A key whose next write has so many bytes takes no message. A statement of PostgreSQL has up to
+# 1 GB, which leaves room for the effects of one more handler.
+FULL_WRITE_BYTES = 256 << 20
 # Work that is this late may have been begun by a host that has crashed since.
 _SUSPICIOUS_DELAY_S = 5.0
 
@@ -68,10 +91,11 @@ class WriteNotes:
             self.newest_event = later.newest_event
 
 
-class KeyRows(KeyBuffer):
-    """A key's rows after all checkpoints so far. `now` returns the time of the store's clock."""
+class KeyRows:
+    """A key's rows after all checkpoints so far.
 
-    keeps_empty_head = True
+    `new_row_version` returns random numbers, and `now` the time of the store's clock.
+    """
 
     # Most keys never have any of these, so they take no memory.
     inbox: Inbox | None = None
@@ -89,29 +113,93 @@ class KeyRows(KeyBuffer):
         last_deleted_event: int = 0,
     ) -> None:
         self._now = now
-        super().__init__(head, row_version, reminders, new_row_version, last_deleted_event)
+        self.head = head
+        self.name = Name(head.type, head.key)
+        # The version of the head after the last write.
+        self.row_version = row_version
+        self.reminders = {reminder.name: reminder for reminder in reminders}
+        # A heap of (time, sequence number, reminder). The entries of replaced or cancelled
+        # reminders stay until they reach the top.
+        self._times: list[tuple[float, int, Reminder]] = []
+        self._time_count = 0  # the next sequence number
+        self._index_times()
+        self.is_changed = False  # whether there is anything for the next write
+        self.unwritten_bytes = 0  # The rows for the next write have at most this size.
+        # A `delete` waits for `stored.writes.erasure`, which has to come before the next write.
+        self.must_erase = False
+        self._key = self.name.head
+        self._new_row_version = new_row_version
+        # The rows for the next write, by key. None deletes a row.
+        self._rows: dict[bytes, bytes | None] = {}
+        # The number of the last event that has been removed, or 0.
+        self._last_deleted_event = last_deleted_event
+        # The index row that the store has after the last write.
+        self._indexed = {} if row_version == ABSENT else self._plan_index()
         # Whether this object has had, read or written any other row than those of the state.
         self.has_other_rows = head.wake_at is not None
         # The rows of the write in flight without its index rows, and the index rows before it.
         self.sent: tuple[dict[bytes, bytes | None], dict[bytes, bytes]] | None = None
-        if head.failure is not None and not self._has_failed_work():
+        if head.failure is not None and not (self.failed_message_key or self._failed_reminder):
             self.forget_failure()
         if self.has_other_rows:
             self._plan_wake()
 
+    def put(self, key: bytes, value: bytes | None) -> None:
+        """Put a row, or delete it if `value` is None."""
+        self._rows[key] = value
+        self.unwritten_bytes += len(value or b"")
+        self.is_changed = True
+
+    def set_state(self, data: bytes, version: int) -> None:
+        """Replace the state. Version 0 stands for none."""
+        head = self.head
+        is_large = len(data) > _INLINE_MAX
+        was_large = head.version and not head.state
+        if is_large:
+            self.put(self.name.large_state, data)
+        elif was_large:
+            self.put(self.name.large_state, None)
+        head.state = b"" if is_large else data
+        head.version = version
+        self.is_changed = True
+
+    def _plan_index(self) -> dict[bytes, bytes]:
+        """Return the index row that the store should have for the current head, if any."""
+        head = self.head
+        if head.wake_at is not None:
+            # A little later, so that the rounding of the key cannot make it early.
+            due = keys.time(max(head.wake_at, 0) + keys.TICK_S)
+            return {entity_layouts.timers(head.type) + due + keys.text(head.key): pack(head.key)}
+        if head.version or not head.is_empty:
+            return {}
+        if head.owner is None:
+            return {self.name.deleted_key: pack(head.key, self._now())}
+        # This row lets an entity of Holon 0.15.0 without state be deleted if its owner dies.
+        key = self.name.under(entity_layouts.EMPTY_HEADS + keys.text(head.owner))
+        return {key: pack(*self.name)}
+
     def write(self, permit: bytes = b"", row: TableRow | None = None) -> Write:
         """Return the write for all changes so far, and assume that it will be applied."""
         head = self.head
-        head.owner = head.wanted = None
-        self.sent = (self._rows, self._indexed)
+        rows, before = self.sent = (self._rows, self._indexed)
         if self.notes is not None:
             self.sent_notes = self.notes
             self.notes = None
-        if not head.version and head.is_empty:
-            # The index row gets the version of the head, and the time of its latest write.
-            self._indexed = dict(self._indexed)
-            self._indexed.pop(self.name.deleted_key, None)
-        return super().write(permit, row)
+        self._rows = {}
+        self.unwritten_bytes = 0
+        self.is_changed = False
+        self._indexed = self._plan_index()
+        # The index row of a deleted key gets the version and the time of each write of its head.
+        is_deleted = not head.version and head.owner is None and head.is_empty
+        if is_deleted or before != self._indexed:
+            rows = rows | dict.fromkeys(before) | self._indexed
+        expected = self.row_version
+        self.row_version = self._new_row_version()
+        puts = [(key, value) for key, value in rows.items() if value is not None]
+        deletes = [key for key, value in rows.items() if value is None]
+        return Write(
+            self._key, expected, self.row_version, head.packed(), puts, deletes, (), (), permit, row
+        )
 
     def take_sent_notes(self) -> WriteNotes | None:
         """Return the notes of the write in flight, once."""
@@ -144,12 +232,20 @@ class KeyRows(KeyBuffer):
         """Have the head written, although it has not changed."""
         self.is_changed = True
 
+    def erase(self, erase_row: Callable[[bytes, bytes], bytes | None]) -> None:
+        """Note a `delete`. `erase_row` returns the new value of a row, or None to keep it."""
+        self.must_erase = True
+        prefixes = (self.name.ids, entity_layouts.DEAD_LETTERS)
+        for key, value in self._rows.items():
+            if value is not None and key.startswith(prefixes):
+                self._rows[key] = erase_row(key, value) or value
+
     def end_erasure(self) -> None:
         """Note that the store has nothing left to erase."""
         self.must_erase = False
 
-    def _index_ownerless_head(self) -> dict[bytes, bytes]:
-        return {self.name.deleted_key: pack(self.head.key, self._now())}
+    def _unique(self) -> bytes:
+        return keys.number(self._new_row_version())
 
     def _open_notes(self) -> WriteNotes:
         self.has_other_rows = True
@@ -171,15 +267,24 @@ class KeyRows(KeyBuffer):
         """
         notes = self._open_notes()
         now = self._now()
+        head = self.head
         for to, data, version, trace, seed in effects.messages:
-            message = Stored(data, now, [*self.name], version=version, trace=trace, seed=seed)
+            # Each message comes behind the earlier ones of this key.
+            head.sent_at = max(now, head.sent_at + keys.TICK_S)
+            message = Stored(
+                data, head.sent_at, [*self.name], version=version, trace=trace, seed=seed
+            )
             message.is_from_stored_actor = not effects.is_of_entity
-            self.send(to, message, now)
+            for key, value in entity_layouts.delivery(to, message, self._unique()):
+                self.put(key, value)
             notes.recipients[to] = None
         notes.message_count += len(effects.messages)
         for job in effects.jobs:
-            submitted = Submitted(job.head.packed(), job.given.packed(), [*self.name])
-            notes.jobs.append((self.submit(submitted, now), submitted.packed()))
+            head.sent_at = max(now, head.sent_at + keys.TICK_S)
+            key = entity_layouts.OUTBOX + keys.time(head.sent_at) + self._unique()
+            value = Submitted(job.head.packed(), job.given.packed(), [*self.name]).packed()
+            self.put(key, value)
+            notes.jobs.append((key, value))
         if effects.events or erased_count is not None:
             self._change_history(notes, effects.events, erased_count, keep)
 
@@ -191,9 +296,12 @@ class KeyRows(KeyBuffer):
     def _change_history(
         self, notes: WriteNotes, events: list[bytes], erased_count: int | None, keep: int | None
     ) -> None:
+        newest = self.head.events or self._last_deleted_event
         for data in events:
-            self.add_event(data)
-        newest = notes.newest_event = self.head.events or self._last_deleted_event
+            newest += 1
+            self.head.events = newest
+            self.put(self.name.history + keys.number(newest), data)
+        notes.newest_event = newest
         notes.events += events
         if erased_count is not None:
             self.remove_events(newest - len(events) + erased_count)
@@ -204,7 +312,65 @@ class KeyRows(KeyBuffer):
         if erased_count is not None or keep is not None:
             notes.leaves_garbage |= self.name.deleted_history in self._rows
 
+    def remove_events(self, last: int) -> None:
+        """Remove the events up to a number. Later events continue the numbers, or a reader who
+        follows the history would miss some.
+        """
+        name = self.name
+        numbers = range(self._last_deleted_event + 1, last + 1)
+        if not numbers:
+            return
+        prefix = name.history
+        if len(numbers) > entity_layouts.CLEARED_EVENTS_MAX:
+            # So many rows are only marked. `hosting.cleanup` deletes them in the background.
+            end = prefix + keys.number(last + 1)
+            self._rows = {
+                key: value
+                for key, value in self._rows.items()
+                if value is None or not prefix <= key < end
+            }
+            self.put(name.deleted_history, pack(*name, last))
+        else:
+            for number in numbers:
+                key = prefix + keys.number(number)
+                is_unwritten = self._rows.pop(key, None) is not None
+                if not is_unwritten:
+                    self.put(key, None)
+        self.put(name.last_deleted_event, pack(last))
+        self._last_deleted_event = last
+        if last == self.head.events:
+            self.head.events = 0
+
+    # --- the ids of stored messages ---
+
+    def cancel_sender_expiry(self, send_id: SendId) -> None:
+        """Remove the expiry that a message's sender has given to its id."""
+        if send_id.expires_at is not None:
+            id_key = self.name.id_key(send_id.id)
+            self.put(entity_layouts.id_expiry(id_key, send_id.expires_at), None)
+
+    def take_over_id(self, message: Stored, *, is_applied: bool) -> tuple[bytes, UsedId, float]:
+        """Take the id of a message that has ended over from its sender.
+
+        Return the key and the value of the id's row, and the time until which the sender wants it
+        kept. The caller puts that row.
+        """
+        assert message.id is not None
+        send_id = SendId(*message.id)
+        self.cancel_sender_expiry(send_id)
+        used = UsedId(send_id.digest, None, send_id.job, is_applied, message.wire_digest)
+        used.request_digest = message.request_digest
+        until = send_id.expires_at or 0.0
+        # A sender that has the default retention leaves the choice to the host.
+        is_default = round(until - message.sent_at) == _DEFAULT_RETENTION_S
+        return self.name.id_key(send_id.id), used, 0.0 if is_default else until
+
     # --- work ---
+
+    def put_inbox_marker(self) -> None:
+        """Have a host look into the key's inbox."""
+        key = entity_layouts.inbox_markers(self.name.type) + self._unique()
+        self.put(key, pack(self.name.key))
 
     def open_inbox(self) -> Inbox:
         """Return the key's inbox."""
@@ -214,12 +380,28 @@ class KeyRows(KeyBuffer):
         return self.inbox
 
     def find_due(self) -> Work | None:
-        """Return the first due work that is in memory."""
+        """Return the first due work that is in memory.
+
+        Work runs in the order of its times, except that work which has failed comes first.
+        Messages do not wait for a periodic reminder, which may fail again in each interval.
+        """
         inbox = self.inbox
         message = inbox.page[0] if inbox is not None and inbox.page else None
         if not self.reminders and self.head.failure is None:
             return message
-        return self.find_work(message, self._now())
+        now = self._now()
+        if self.head.failure is None:
+            reminder = self._earliest()
+            if message and reminder and message.stored.sent_at <= reminder.due:
+                return message
+        elif FailedWork.of(self.head.failure).retry_at > now:
+            return None if self.holds_up_messages else message
+        else:
+            reminder = self._failed_reminder
+        if reminder is None or reminder.due > now:
+            return message
+        stored = Stored(reminder.data, reminder.due, [*self.name])
+        return Work(self.key_of(reminder.name), stored, reminder)
 
     def find_runnable(self) -> Work | None:
         """Like `find_due`, but let a reminder wait for a read, which may show earlier messages."""
@@ -244,6 +426,33 @@ class KeyRows(KeyBuffer):
             return self.reminders.get(work.reminder.name) is work.reminder
         return self.inbox is not None and bool(self.inbox.page) and self.inbox.page[0] is work
 
+    def open_seeds(self, work: Work) -> Seeds | None:
+        """Return what the handler of some work derives its jobs from."""
+        reminder = work.reminder
+        if reminder is None:
+            origin = work.stored.seed or work.key
+        elif reminder.seed:
+            origin = reminder.seed + keys.time(reminder.due)
+        else:
+            return None
+        positions = self.head.positions
+        return Seeds(origin, positions.get(work.key, 0) if positions else 0)
+
+    def set_position(self, key: bytes, position: int) -> None:
+        """Have the next run of some work continue behind the values that are stored, or 0."""
+        positions = {**(self.head.positions or {}), key: position}
+        self.head.positions = {key: count for key, count in positions.items() if count} or None
+
+    def has_saved_changes(self, key: bytes) -> bool:
+        """Return whether the handler of a message has saved changes, and has not ended."""
+        return key in (self.head.saved_messages or ())
+
+    def mark_saved_changes(self, key: bytes, *, has_saved: bool) -> None:
+        """Set what `has_saved_changes` returns."""
+        other_keys = [other for other in self.head.saved_messages or () if other != key]
+        self.head.saved_messages = [*other_keys, key] if has_saved else other_keys or None
+        self.is_changed = True
+
     def end_work(self, work: Work) -> None:
         """Remove a stored message or a reminder. A periodic one goes on with its next interval."""
         if not self.is_current(work):
@@ -256,6 +465,48 @@ class KeyRows(KeyBuffer):
         self.consume(work.key, work.reminder, self._now())
         self._forget_crashes_if_idle(has_ended_message=work.reminder is None)
 
+    def consume(self, key: bytes, reminder: Reminder | None, now: float) -> None:
+        """Remove a stored message or a reminder, or set a periodic one to its next time."""
+        had_failed = self.head.failure is not None and FailedWork.of(self.head.failure).key == key
+        if had_failed:
+            self.head.failure = None
+        if reminder is None:
+            if self.head.positions:
+                self.set_position(key, 0)
+            if self.head.saved_messages:
+                self.mark_saved_changes(key, has_saved=False)
+            self.put(key, None)
+            self.put(entity_layouts.marker_of(self.name, key), None)
+        elif reminder.every_s is None:
+            self._set_reminder(reminder.name, None)
+        else:
+            # A smaller step would not change a time, or would overflow the count.
+            step_s = max(reminder.every_s, 1e-6)
+            intervals = floor((now - reminder.due) / step_s) + 1
+            due = reminder.due + max(intervals, 1) * step_s
+            self._set_reminder(reminder.name, replace(reminder, due=due))
+        # The markers of the messages that waited behind the failed one were deleted. This
+        # activation may not get to handle all of these messages, so they need a new marker.
+        if had_failed:
+            self.put_inbox_marker()
+        if had_failed or reminder is not None:
+            self._plan_wake()
+
+    def _plan_wake(self) -> None:
+        """Set the time at which the key next has work: a retry, or else a reminder."""
+        head = self.head
+        first = self._earliest()
+        if head.failure is not None:
+            head.wake_at = FailedWork.of(head.failure).retry_at
+        else:
+            head.wake_at = None if first is None else first.due
+
+    # --- reminders ---
+
+    def key_of(self, reminder_name: str) -> bytes:
+        """Return the key of a reminder's row."""
+        return self.name.reminders + keys.text(reminder_name)
+
     def change_reminders(self, changes: Mapping[str, Reminder | None]) -> None:
         """Set some reminders, or cancel them by None."""
         self.has_other_rows = True
@@ -263,6 +514,45 @@ class KeyRows(KeyBuffer):
             self._set_reminder(name, reminder)
         self._plan_wake()
         self._forget_crashes_if_idle()
+
+    def _set_reminder(self, name: str, reminder: Reminder | None) -> None:
+        """Add or replace a reminder, or cancel it if `reminder` is None."""
+        key = self.key_of(name)
+        if reminder is not None:
+            if len(self._times) > 2 * len(self.reminders) + 16:
+                self._index_times()
+            self.reminders[name] = reminder
+            heappush(self._times, (reminder.due, self._time_count, reminder))
+            self._time_count += 1
+        elif self.reminders.pop(name, None) is None:
+            return
+        self.put(key, None if reminder is None else reminder.packed())
+        if self.head.positions:
+            self.set_position(key, 0)
+        if self.head.failure is not None and FailedWork.of(self.head.failure).key == key:
+            self.head.failure = None
+            # The messages that have waited behind the failed reminder need a marker again.
+            self.put_inbox_marker()
+
+    def _earliest(self) -> Reminder | None:
+        """Return the reminder that is due first, and drop outdated entries from the top of the
+        heap.
+        """
+        while self._times:
+            _, _, reminder = self._times[0]
+            if self.reminders.get(reminder.name) is reminder:
+                return reminder
+            heappop(self._times)
+        return None
+
+    def _index_times(self) -> None:
+        """Build the heap anew, without the entries of replaced or cancelled reminders."""
+        self._times = [
+            (reminder.due, number, reminder)
+            for number, reminder in enumerate(self.reminders.values())
+        ]
+        self._time_count = len(self._times)
+        heapify(self._times)
 
     # --- failures ---
 
@@ -275,6 +565,23 @@ class KeyRows(KeyBuffer):
         return key if key.startswith(self.name.inbox) else b""
 
     @property
+    def _failed_reminder(self) -> Reminder | None:
+        if self.head.failure is None or self.failed_message_key:
+            return None
+        key = FailedWork.of(self.head.failure).key
+        return next(
+            (self.reminders[name] for name in self.reminders if self.key_of(name) == key), None
+        )
+
+    @property
+    def holds_up_messages(self) -> bool:
+        """True while stored messages have to wait for work that has failed."""
+        if self.head.failure is None:
+            return False
+        reminder = self._failed_reminder
+        return reminder is None or reminder.every_s is None
+
+    @property
     def is_held_up(self) -> bool:
         """True while no stored message may run, because of a failure."""
         if self.head.failure is None or not self.holds_up_messages:
@@ -282,10 +589,10 @@ class KeyRows(KeyBuffer):
         is_retry_due = FailedWork.of(self.head.failure).retry_at <= self._now()
         return not (is_retry_due and self.failed_message_key)
 
-    def _has_failed_work(self) -> bool:
-        assert self.head.failure is not None
-        failed_key = FailedWork.of(self.head.failure).key
-        return bool(self.failed_message_key) or failed_key in map(self.key_of, self.reminders)
+    def count_failures(self, key: bytes) -> int:
+        """Return how many attempts of a message or a reminder have failed."""
+        failed = None if self.head.failure is None else FailedWork.of(self.head.failure)
+        return failed.attempts if failed is not None and failed.key == key else 0
 
     def forget_failure(self) -> None:
         """Let the other work go on, as that which has failed is gone."""
@@ -295,7 +602,13 @@ class KeyRows(KeyBuffer):
 
     def plan_retry(self, work: Work, error: str, latest: float, asked: RetryWait | None) -> bool:
         """Count a failed attempt. Return False if it was the last, which changes nothing."""
-        has_retry = self.fail(work.key, error, latest, asked)
+        attempts = 1 + self.count_failures(work.key)
+        has_retry = attempts <= len(RETRY_DELAYS_S)
+        if has_retry:
+            delay_s = RETRY_DELAYS_S[attempts - 1] if asked is None else asked.seconds_from(latest)
+            self.head.failure = [*FailedWork(work.key, attempts, latest + delay_s, error)]
+            self.is_changed = True
+            self._plan_wake()
         self._forget_crashes_if_idle()
         return has_retry
 
@@ -313,15 +626,27 @@ class KeyRows(KeyBuffer):
 
     def end_as_dead_letter(self, work: Work, error: bytes, attempts: int) -> None:
         """Make a dead letter of some work, and end it."""
-        self.give_up(work, error, attempts, self._now())
+        stored = replace(work.stored, seed=b"")  # A replay may follow a part that was saved.
+        if stored.id is not None:  # The id gets a new expiry if the dead letter is replayed.
+            stored = replace(stored, id=[*SendId(*stored.id)._replace(expires_at=None)])
+        content = stored.packed()
+        self.add_dead_letter(
+            DeadLetter(*self.name, work.kind, content, error, attempts, self._now())
+        )
         self.end_work(work)
 
     def end_as_poison(self, work: Work, error: bytes, crashes: int) -> None:
         """Make a dead letter of work whose handler keeps killing its hosts."""
-        last_run = self.mark_as_poison(work)
+        self.blame(work.key, 0)
         self.end_as_dead_letter(work, error, crashes)
-        if last_run.reminder is not None:
-            self.consume(last_run.key, last_run.reminder, self._now())
+        if work.reminder is not None:
+            # A periodic reminder ends, or it would crash hosts again in each interval.
+            self.consume(work.key, replace(work.reminder, every_s=None), self._now())
+
+    def add_dead_letter(self, dead_letter: DeadLetter) -> None:
+        """Store a dead letter."""
+        key = entity_layouts.DEAD_LETTERS + keys.time(dead_letter.at) + self._unique()
+        self.put(key, dead_letter.packed())
 
     # --- handlers that kill the process ---
 
@@ -340,6 +665,18 @@ class KeyRows(KeyBuffer):
         self.head.crashes += 1
         self.is_changed = True
         return True
+
+    def count_blames(self, key: bytes) -> int:
+        """Return the number of crashes during which a message or a reminder has run alone."""
+        if self.head.blamed is None:
+            return 0
+        blamed_key, blames, *_ = self.head.blamed
+        return blames if blamed_key == key else 0
+
+    def blame(self, key: bytes, blames: int) -> None:
+        """Set the number of crashes during which a message or a reminder has run alone."""
+        self.head.blamed = [key, blames] if blames else None
+        self.is_changed = True
 
     def _forget_crashes_if_idle(self, *, has_ended_message: bool = False) -> None:
         """The end of a page counts as idle. Before a read, the harmful message may be unknown."""

@@ -22,8 +22,9 @@ from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.behaviours import Handler
 from holon_actors.actors.keyed.stored_messages import AwaitSends
 from holon_actors.errors import HolonError, Rejected
-from holon_actors.persistence.rows import FULL_WRITE_BYTES, SendId, Work, keys
+from holon_actors.persistence.rows import SendId, Work, keys
 from holon_actors.persistence.rows.crash_limits import CRASHES_TO_ISOLATE, POISON_BLAMES
+from holon_actors.stored.core.rows import FULL_WRITE_BYTES
 from holon_actors.stored.inbox.inbox_reader import STORE_WAIT_S
 from holon_actors.stored.inbox.wake import NUDGE_MARKER, Wake
 from holon_actors.stored.turns.outputs import settle

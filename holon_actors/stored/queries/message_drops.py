@@ -29,10 +29,9 @@ from holon_actors.persistence.rows import (
     Stored,
     entity_layouts,
     keys,
-    pack,
 )
 from holon_actors.storage.store import ABSENT, Write
-from holon_actors.stored.queries.write_buffer import WriteBuffer
+from holon_actors.stored.core.rows import KeyRows
 from holon_actors.util.wire_names import wire_named
 
 _ID = re.compile(r"(?:[0-9a-f]{2}){1,256}")
@@ -134,11 +133,9 @@ async def _try_drop(
     has_stored_actors, heads, is_listed_as_deleted, reminders, *messages = snapshot.rows
     head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
     row_version = heads[0].stamp if heads else ABSENT
-    buffer = WriteBuffer(
-        head,
-        row_version,
-        (Reminder.of(row.value) for row in reminders),
-        connection.new_row_version,
+    stored_reminders = (Reminder.of(row.value) for row in reminders)
+    buffer = KeyRows(
+        head, row_version, stored_reminders, connection.new_row_version, connection.now
     )
     try:
         waiting = _find(
@@ -148,7 +145,8 @@ async def _try_drop(
         )
     except MessageNotFound:
         if heads and head.owner is None and head.is_empty and not is_listed_as_deleted:
-            await connection.write(buffer.write())  # deletes the row that `_create_row` has made
+            # This deletes the row that `_create_row` has made.
+            await connection.write(_remove_head(buffer.write(), name))
         raise
     if not heads:
         await _create_row(connection, name)
@@ -159,8 +157,10 @@ async def _try_drop(
     buffer.put_inbox_marker()
     write = buffer.write()
     write = write._replace(stamp=entity_layouts.make_command_version(write.expected, write.stamp))
-    if write.value is None and has_stored_actors:
-        write = _keep_empty_head(write, head, snapshot.now)
+    # Otherwise the head stays for `prune`, or a stored actor that has loaded no row would write
+    # without noticing the drop.
+    if head.owner is None and head.is_empty and not has_stored_actors:
+        write = _remove_head(write, name)
     dead_letters = [key for key, _ in write.puts if key.startswith(DEAD_LETTERS)]
     # A write also returns False if its response was lost, and the owner has written since.
     if not await connection.write(write) and not any(await connection.get(dead_letters)):
@@ -168,17 +168,10 @@ async def _try_drop(
     return [_dropped(buffer, *pair) for pair in zip(waiting, dead_letters, strict=True)]
 
 
-def _keep_empty_head(write: Write, head: EntityHead, now: float) -> Write:
-    """Return a write that leaves the head for `prune`, in place of removing it.
-
-    Otherwise a stored actor that has loaded no row would write without noticing the drop.
-    """
-    listing_key = Name(head.type, head.key).deleted_key
-    return write._replace(
-        value=head.packed(),
-        puts=[*write.puts, (listing_key, pack(head.key, now))],
-        deletes=[key for key in write.deletes if key != listing_key],
-    )
+def _remove_head(write: Write, name: Name) -> Write:
+    """Return a write that removes an empty head, in place of listing it as deleted."""
+    puts = [(key, value) for key, value in write.puts if key != name.deleted_key]
+    return write._replace(value=None, puts=puts, deletes=[*write.deletes, name.deleted_key])
 
 
 def _key_of(name: Name, message_id: str) -> bytes:
@@ -203,7 +196,7 @@ async def _create_row(connection: StoreConnection, name: Name) -> None:
         await connection.write(Write(name.head, first, second, value))
 
 
-def _find(buffer: WriteBuffer, selection: _Selection, rows: dict[bytes, bytes]) -> list[_Waiting]:
+def _find(buffer: KeyRows, selection: _Selection, rows: dict[bytes, bytes]) -> list[_Waiting]:
     """Return the selected messages and reminders. Raises `MessageNotFound` if one is missing."""
     name = buffer.name
     waiting = []
@@ -228,8 +221,8 @@ def _find(buffer: WriteBuffer, selection: _Selection, rows: dict[bytes, bytes]) 
     return waiting
 
 
-def _drop(buffer: WriteBuffer, waiting: _Waiting, now: float) -> None:
-    """Replace a message or a reminder by its dead letter, in the write buffer."""
+def _drop(buffer: KeyRows, waiting: _Waiting, now: float) -> None:
+    """Replace a message or a reminder by its dead letter, in the next write."""
     failure = buffer.head.failure
     buffer.consume(waiting.key, waiting.reminder, now)
     attempts = 0
@@ -247,7 +240,7 @@ def _kind_of(waiting: _Waiting) -> str:
     return "message" if waiting.reminder is None else "reminder"
 
 
-def _dropped(buffer: WriteBuffer, waiting: _Waiting, dead_letter_key: bytes) -> Dropped:
+def _dropped(buffer: KeyRows, waiting: _Waiting, dead_letter_key: bytes) -> Dropped:
     remaining = buffer.reminders.get(waiting.id) if waiting.reminder else None
     return Dropped(
         kind=_kind_of(waiting),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.cells.state import State
 from holon_actors.persistence.errors import StoreUnavailable
-from holon_actors.persistence.rows import FULL_WRITE_BYTES
+from holon_actors.stored.core.rows import FULL_WRITE_BYTES
 from holon_actors.stored.writes.new_effects import EFFECTS_BYTES_MAX, Effects
 from holon_actors.telemetry.tracer import sender_span
 

@@ -28,7 +28,8 @@ from holon_actors.actors.kernel.running import get_task_origin
 from holon_actors.actors.keyed.stored_messages import AskWithId, AwaitSends, EncodedAsk, Transact
 from holon_actors.errors import ConfigError, RowRefused
 from holon_actors.persistence.errors import StateUnreadable, StoreUnavailable
-from holon_actors.persistence.rows import FULL_WRITE_BYTES, Name, Reminder
+from holon_actors.persistence.rows import Name, Reminder
+from holon_actors.stored.core.rows import FULL_WRITE_BYTES
 from holon_actors.stored.core.transactions import Transactions
 from holon_actors.stored.core.writes import KeyWrites, Release
 from holon_actors.stored.inbox.wake import Wake

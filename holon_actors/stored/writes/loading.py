@@ -45,6 +45,7 @@ class ReadRows(NamedTuple):
         removed = unpack(self.last_deleted_events[0].value)[0] if self.last_deleted_events else 0
         new_version = connection.new_row_version
         rows = KeyRows(head, row_version, reminders, new_version, connection.now, removed)
+        head.owner = head.wanted = None  # The next write takes the key from an owner.
         return rows, StoredState(head.version, data)
 
 
