@@ -195,7 +195,7 @@ class StartedStep(NamedTuple):
 
 
 class RunningJob(Protocol):
-    """A job in memory, as its steps and children use it."""
+    """A job in memory, as its steps, its children and its inbox use it."""
 
     head: Head
     journal: Journal
@@ -216,6 +216,9 @@ class RunningJob(Protocol):
 
     def release(self, held_by: str | None = None) -> None:
         """Release the job when its steps in flight have finished, perhaps to wait for a limit."""
+
+    def terminate(self) -> None:
+        """Finish the job as cancelled, without its cleanup."""
 
     def leave_full_engine(self, held_by: str) -> None:
         """Release the job if none of its steps runs, and another engine has a free slot."""
