@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 
 from holon_actors import blocking, durable
-from holon_actors.blocking.transactions import AfterCommit
+from holon_actors.durable.client import AfterCommit
 from holon_actors.flows import resource
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.django.store_settings import project_store

@@ -11,10 +11,10 @@ import pytest
 import sqlalchemy
 
 from holon_actors import ConfigError, blocking, flow, flows
-from holon_actors.blocking.transactions import AfterCommit
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.admin import job_views
 from holon_actors.durable.admin.job_search import Search, find_jobs
+from holon_actors.durable.client.transactions import AfterCommit
 from holon_actors.flows import FlowInputError
 from holon_actors.jobs import JobNotFound
 from holon_actors.storage import app_connections
