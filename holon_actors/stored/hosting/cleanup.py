@@ -3,17 +3,21 @@
 It creates the jobs that a crashed host has left in the outbox, and deletes expired ids and the rows
 of long histories and tables that were removed. Each write is guarded by the row that it ends, so
 several hosts may do this at once.
+
+It also deletes *marks*. A mark records that an ask without an id was applied, and is needed only
+while its caller may retry.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holon_actors.persistence.rows import EntityHead, Name, entity_layouts, keys, unpack
-from holon_actors.storage.store import Row, Write
-from holon_actors.stored.history.event_rows import delete_expired
+from holon_actors.persistence.connection import StoreConnection
+from holon_actors.persistence.rows import EntityHead, Name, entity_layouts, keys, pack, unpack
+from holon_actors.storage.store import Range, Row, Write
 
 if TYPE_CHECKING:
     from holon_actors.stored.hosting.key_states import StoredStates
@@ -21,6 +25,7 @@ if TYPE_CHECKING:
 _INTERVAL_S = 5.0
 _LEFT_JOB_S = 1.0  # The host that has submitted a job creates it within this time.
 _JOBS_PAGE = 256
+_EXPIRED_PAGE = 500  # The expired rows of each kind that one call of `delete_expired` reads.
 
 
 class Cleanup:
@@ -48,14 +53,8 @@ class Cleanup:
         try:
             now = connection.now()
             left_jobs = keys.until(entity_layouts.OUTBOX, now - _LEFT_JOB_S, 1)
-            garbage = [
-                keys.until(entity_layouts.ID_EXPIRIES, now, 1),
-                keys.until(entity_layouts.MARKS, now, 1),
-                keys.under(entity_layouts.DELETED_HISTORIES, 1),
-                keys.under(entity_layouts.DROPPED_TABLES, 1),
-            ]
             unused_heads = keys.under(entity_layouts.EMPTY_HEADS, _JOBS_PAGE)
-            snapshot = await connection.read([left_jobs, unused_heads, *garbage])
+            snapshot = await connection.read([left_jobs, unused_heads, *_list_garbage(now, 1)])
             has_left_jobs, unused_rows, *garbage_rows = snapshot.rows
             await asyncio.gather(*map(self._delete_unused_head, unused_rows))
             if has_left_jobs:
@@ -76,3 +75,83 @@ class Cleanup:
         if row is not None and (head := EntityHead.of(row.value)).owner and head.is_empty:
             write = write._replace(key=row.key, expected=row.stamp, deletes=[index_row.key])
         await connection.write(write)
+
+
+def _list_garbage(now: float, limit: int) -> list[Range]:
+    """Return the ranges of expired marks and ids, and of one removed history and one table."""
+    return [
+        keys.until(entity_layouts.MARKS, now, limit),
+        keys.until(entity_layouts.ID_EXPIRIES, now, limit),
+        keys.under(entity_layouts.DELETED_HISTORIES, 1),
+        keys.under(entity_layouts.DROPPED_TABLES, 1),
+    ]
+
+
+async def delete_expired(connection: StoreConnection, retention_s: float) -> bool:
+    """Delete some expired ids and marks, and removed events and entries. Return True if more may
+    be left.
+    """
+    now = connection.now()
+    ranges = _list_garbage(now, _EXPIRED_PAGE)
+    marks, ids, histories, tables = (await connection.read(ranges)).rows
+    writes = await _expiry_of_ids(connection, ids, now + max(retention_s, 1))
+    if marks:
+        writes.append(await _expiry_of_marks(connection, marks[-1], ranges[0].end))
+    for row in histories:
+        writes.append(await _plan_deletion_of_events(connection, row))
+    writes += [_plan_deletion_of_entries(connection, row) for row in tables]
+    await asyncio.gather(*(connection.write(write) for write in writes))
+    return bool(histories or tables) or _EXPIRED_PAGE in (len(marks), len(ids))
+
+
+async def _expiry_of_marks(connection: StoreConnection, first: Row, end: bytes) -> Write:
+    """Return the write that deletes the expired marks: all up to `first`, and many after it."""
+    further = Range(first.key, end, 10 * _EXPIRED_PAGE)
+    (rows,) = (await connection.read([further])).rows
+    last = rows[-1] if rows else first
+    clear = (entity_layouts.MARKS, last.key)
+    return Write(last.key, last.stamp, connection.new_row_version(), None, clears=[clear])
+
+
+async def _expiry_of_ids(
+    connection: StoreConnection, rows: Sequence[Row], again_at: float
+) -> list[Write]:
+    """Return the writes that delete expired ids. An id that a job has used stays as long as that
+    job does, so its expiry is put off until `again_at`.
+    """
+    jobs = [unpack(row.value)[0] for row in rows]
+    job_ids = [job for job in dict.fromkeys(jobs) if job is not None]
+    heads = await connection.get([keys.head(job) for job in job_ids])
+    retained = {job for job, head in zip(job_ids, heads, strict=True) if head is not None}
+    writes = []
+    for row, job in zip(rows, jobs, strict=True):
+        key = row.key[9:]  # The key of the id follows a prefix of 1 byte and a time of 8.
+        puts = []
+        deletes = []
+        if job in retained:
+            puts.append((entity_layouts.id_expiry(key, again_at), pack(job)))
+        else:
+            deletes.append(key)
+        writes.append(Write(row.key, row.stamp, connection.new_row_version(), None, puts, deletes))
+    return writes
+
+
+async def _plan_deletion_of_events(connection: StoreConnection, row: Row) -> Write:
+    """Return the write that deletes the next events of a deleted history."""
+    entity_type, key, last_number = unpack(row.value)[:3]
+    prefix = Name(entity_type, key).history
+    page = Range(prefix, prefix + keys.number(last_number + 1), entity_layouts.CLEARED_EVENTS_MAX)
+    (events,) = (await connection.read([page])).rows
+    # The row that announces the deletion stays as long as more events may follow.
+    value = row.value if len(events) == page.limit else None
+    deletes = [event.key for event in events]
+    return Write(row.key, row.stamp, connection.new_row_version(), value, deletes=deletes)
+
+
+def _plan_deletion_of_entries(connection: StoreConnection, row: Row) -> Write:
+    """Return the write that deletes the next part of a dropped table. `row` lists their ends."""
+    prefix = row.key.removeprefix(entity_layouts.DROPPED_TABLES)
+    part_ends = unpack(row.value)[0]
+    end = prefix + keys.number(part_ends[0]) if part_ends else keys.after(prefix)
+    value = pack(part_ends[1:]) if part_ends else None
+    return Write(row.key, row.stamp, connection.new_row_version(), value, clears=[(prefix, end)])

@@ -15,6 +15,7 @@ from typing import Any, Literal
 from holon_transports.errors import CodecError
 
 from holon_actors.actors.keyed.addresses import is_valid_key
+from holon_actors.actors.keyed.stored_messages import ReadHistory
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.codec import values
 from holon_actors.persistence.connection import StoreConnection
@@ -34,7 +35,7 @@ from holon_actors.persistence.rows import (
 )
 from holon_actors.storage.store import Range, Row, Snapshot
 from holon_actors.stored.actor import StoredActor
-from holon_actors.stored.history.event_rows import read_events
+from holon_actors.stored.history.history_pages import read_page
 from holon_actors.stored.inbox.messages import message_of
 from holon_actors.stored.queries.entries import find_entries
 from holon_actors.stored.queries.hosts import HostSummary, find_hosts
@@ -470,9 +471,16 @@ async def read_history(
     connection: StoreConnection, entity_type: str, key: str, after: int = 0, limit: int = 100
 ) -> list[Event]:
     """Return at most `limit` events, from the one behind `after`."""
-    async with connection.time_limit():
-        rows = await read_events(connection, Name(entity_type, key), after, limit)
-    return [Event(int.from_bytes(row.key[-8:]), *plain_of(row.value)) for row in rows]
+    name = Name(entity_type, key)
+    events: list[Event] = []
+    while len(events) < limit:
+        async with connection.time_limit():
+            page = await read_page(connection, name, ReadHistory(after, limit - len(events)))
+        events += (Event(n, *plain_of(data)) for n, data in enumerate(page.events, page.after + 1))
+        after = page.after + len(page.events)
+        if after >= page.newest:
+            break
+    return events
 
 
 # --- new code ---

@@ -12,7 +12,6 @@ from holon_actors.persistence.rows import EntityHead, Name, entity_layouts, keys
 from holon_actors.storage.store import Row, Write
 
 _AGE_MIN_S = 3_600.0
-_PAGE = 1_000
 
 
 async def prune_deleted_keys(connection: StoreConnection, entity_type: str) -> int:
@@ -20,18 +19,14 @@ async def prune_deleted_keys(connection: StoreConnection, entity_type: str) -> i
 
     Raises `StoreUnavailable`, and `ConfigError` if the store cannot be used.
     """
-    page = keys.under(entity_layouts.DELETED_KEYS + keys.text(entity_type), _PAGE)
+    deleted_keys = keys.under(entity_layouts.DELETED_KEYS + keys.text(entity_type))
     pruned_count = 0
-    while True:
+    async for index_rows in connection.scan_by_size(deleted_keys, has_time_limit=True):
+        deleted_before = connection.now() - _AGE_MIN_S
+        old_rows = [row for row in index_rows if unpack(row.value)[1] <= deleted_before]
         async with connection.time_limit():
-            snapshot = await connection.read([page])
-            (index_rows,) = snapshot.rows
-            if not index_rows:
-                return pruned_count
-            deleted_before = snapshot.now - _AGE_MIN_S
-            old_rows = [row for row in index_rows if unpack(row.value)[1] <= deleted_before]
             pruned_count += await _prune(connection, entity_type, old_rows)
-        page = page._replace(start=index_rows[-1].key + b"\x00")
+    return pruned_count
 
 
 async def _prune(connection: StoreConnection, entity_type: str, index_rows: Sequence[Row]) -> int:
