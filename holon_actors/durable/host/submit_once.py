@@ -9,25 +9,23 @@ from dataclasses import replace
 from hashlib import blake2b
 from typing import Any
 
-from holon_actors.durable.client import (
-    JobStore,
+from holon_actors.durable.client import JobStore
+from holon_actors.durable.host.journal import Journal
+from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.replay import Submission
+from holon_actors.persistence.errors import StoreUnavailable
+from holon_actors.persistence.rows import Head, JobRows, keys, pack, unpack
+from holon_actors.persistence.submits.new_jobs import (
     NewJob,
     SubmitOptions,
     check_flow_name,
     new_job,
     with_origin_tags,
 )
-from holon_actors.durable.host.journal import Journal
-from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.replay import (
-    Submission,
-)
-from holon_actors.persistence.connection import current_engine
-from holon_actors.persistence.errors import StoreUnavailable
-from holon_actors.persistence.rows import Head, JobRows, keys, pack, unpack
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.typed_values.setting_checks import check_encodable
+from holon_actors.util.current_engine import current_engine
 
 
 class _Submitted(Exception):
@@ -111,7 +109,7 @@ class SubmitOnce:
         """Commit the write that stores the job, together with the receipt."""
         if write.expected == ABSENT:
             placeholder = _placeholder(head, write, self._connection.new_row_version())
-            if not await self._commit(placeholder):
+            if not await self._connection.write(placeholder):
                 return False
             extra_rows = [key for key, _ in placeholder.puts]
             write = write._replace(
@@ -120,18 +118,17 @@ class SubmitOnce:
             try:
                 await self._check_receipt()
             except _Submitted, ExecutionCancelled:
-                await self._commit(write._replace(value=None, puts=(), deletes=extra_rows))
+                await self._connection.write(
+                    write._replace(value=None, puts=(), deletes=extra_rows)
+                )
                 raise
         else:
             await self._check_receipt()
         with_receipt = write._replace(puts=[*write.puts, (self._receipt, pack(head.id))])
-        self._has_receipt = await self._commit(with_receipt)
+        self._has_receipt = await self._connection.write(with_receipt)
         if not self._has_receipt:  # The write may have been applied although its response was lost.
             await self._check_receipt()
         return self._has_receipt
-
-    async def _commit(self, write: Write) -> bool:
-        return await self._connection.write(write)
 
 
 def _placeholder(head: Head, write: Write, row_version: int) -> Write:

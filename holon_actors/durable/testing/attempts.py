@@ -12,7 +12,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import CancelledError, Future
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
 from copy import deepcopy
@@ -61,9 +61,8 @@ class WaitingThread:
                 self._changed.notify()
             else:
                 result.cancel()
-        is_decided = threading.Event()
-        result.add_done_callback(lambda _: is_decided.set())
-        is_decided.wait()
+        with suppress(CancelledError):
+            result.exception()  # This waits until the call is made or given up.
         return function() if result.cancelled() else result.result()
 
     def wait(self, start: Callable[[], Future[T]]) -> Future[T]:
@@ -249,7 +248,7 @@ class WatchedAttempt:
             else:
                 result = self._thread.call(lambda: self._apply(value))
             if inspect.iscoroutine(result):
-                result = asyncio.run(_awaited(result))
+                result = asyncio.run(result)
             return self._note_result(result)
         finally:
             if self._stop_after():
@@ -303,10 +302,6 @@ class WatchedAttempt:
         with suppress(Exception):
             return deepcopy(value)
         return value
-
-
-async def _awaited(result: Any) -> Any:
-    return await result
 
 
 def _parameters(step: Step) -> Parameters:

@@ -56,7 +56,7 @@ class CaseEngine(DrivenEngine):
                 return str(paused)
             except JobStuck:
                 # The driver has reached its limit of skips, but only its timeout limits a case.
-                if driver.next_timer() < math.inf:
+                if driver.work.next_timer() < math.inf:
                     continue
                 waits = [record for record in self._records() if record.status == "waiting"]
                 names = ", ".join(repr(record.name) for record in waits if record.kind == "event")

@@ -29,8 +29,8 @@ async def fire_reminders(driver: RunningDriver) -> list[str]:
         return []
     skips = 0
     for _ in range(_ALL_SKIPS_MAX):
-        due = driver.next_timer()
-        job_due = driver.next_timer(only_of_jobs=True)
+        due = driver.work.next_timer()
+        job_due = driver.work.next_timer(only_of_jobs=True)
         has_work = plans.are_pending or job_due < math.inf
         if not has_work or due == math.inf:
             break
