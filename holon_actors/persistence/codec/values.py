@@ -24,6 +24,7 @@ from holon_transports import CodecError
 from holon_transports.codec.classes.changes import LOGGED, MESSAGE, RECORD, REPLY, Reading
 from holon_transports.codec.registry import allowed_classes
 from holon_transports.codec.stored import (
+    CLASSLESS,
     Carried,
     Classes,
     Extensions,
@@ -81,6 +82,8 @@ _NO_INPUT = 4
 _NEW = 8
 
 _OLD_READINGS = {new: new._replace(is_old=True) for new in (LOGGED, MESSAGE, RECORD, REPLY)}
+_OLD_RECORD = _OLD_READINGS[RECORD]
+_PLAIN_START = bytes((FORMAT, 0)) + CLASSLESS  # Such a value has neither a flag nor a class.
 
 
 @wire_named("holon.ValueTooLarge")
@@ -359,6 +362,8 @@ def load_message(data: bytes) -> Any:
 
 def load_reply(data: bytes, *, by_name: bool) -> Any:
     """Return a stored reply or result. Only a reader `by_name` gets a dict for an object."""
+    if data.startswith(_PLAIN_START):  # Most replies have no class. This saves them six calls.
+        return decode(data[_HEADER_SIZE:], _TYPED, "known", "caller", _OLD_RECORD)
     check_format(data)
     return load_for_caller(data) if by_name or is_old(data) else load(data)
 

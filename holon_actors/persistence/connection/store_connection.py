@@ -17,7 +17,7 @@ returns that time, and `StoreClock` estimates it between reads.
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from contextvars import Context, copy_context
 from dataclasses import dataclass
@@ -57,6 +57,7 @@ _PASSED_MAX = 1_000  # The search for one batch skips at most this many writes.
 
 T = TypeVar("T")
 CatchUp = Callable[[str | None], Awaitable[bool]]
+OnDone = Callable[[asyncio.Future[bool]], None]
 
 POLL_S = 0.2  # The time between two polls for what other engines have done.
 UNAVAILABLE_S = 30.0  # A caller gets `StoreUnavailable` after waiting this long.
@@ -134,6 +135,7 @@ class QueuedWrite:
     write: Write
     applied: asyncio.Future[bool]
     retries_config_errors: bool  # True for background work, which has no caller to get the error.
+    on_done: OnDone | None = None  # This is a callback of `applied`.
     is_repeated: bool = False  # an earlier attempt may have been applied
     # If the write has failed in a batch of its own: the number of successful commits until then.
     failed_alone_at: int | None = None
@@ -435,10 +437,13 @@ class StoreConnection:
 
     # --- writing ---
 
-    def write(self, write: Write) -> asyncio.Future[bool]:
+    def write(self, write: Write, on_done: OnDone | None = None) -> asyncio.Future[bool]:
         """Commit a write together with the others that wait. The result is False if the guarded row
         has another version than expected, also if another writer has changed it since this write
         was applied without a response. The future raises `RowRefused` for the row of a SQL table.
+
+        `on_done` is a callback of the future, in the connection's context. It is cheaper than one
+        that the caller adds, as those of a commit share one callback of the event loop.
         """
         locked = not self.is_background and locked_stores.get()
         if locked and (self.store in locked or self.store.name in locked):
@@ -446,7 +451,9 @@ class StoreConnection:
                 "a signal handler cannot write to the store while it interrupts a submit: set a"
                 " flag in the handler, or write from a thread that it does not wait for"
             )
-        queued = QueuedWrite(write, self.loop.create_future(), self.is_background)
+        queued = QueuedWrite(write, self.loop.create_future(), self.is_background, on_done)
+        if on_done is not None:
+            queued.applied.add_done_callback(on_done, context=self._context)
         self._queue.waiting.append(queued)
         self._start_committer()
         return queued.applied
@@ -600,6 +607,7 @@ class StoreConnection:
             outcomes = error.outcomes
         self._notify(compress(writes, [outcome is True for outcome in outcomes]))
         unsure = []
+        callbacks = []
         for queued, outcome in zip(batch, outcomes, strict=True):
             if queued.is_repeated and not outcome:
                 unsure.append(queued)
@@ -608,7 +616,12 @@ class StoreConnection:
             elif isinstance(outcome, RowRefused):
                 queued.applied.set_exception(outcome)
             else:
+                if queued.on_done is not None:
+                    queued.applied.remove_done_callback(queued.on_done)
+                    callbacks.append(partial(queued.on_done, queued.applied))
                 queued.applied.set_result(outcome)
+        if callbacks:
+            self.loop.call_soon(self._call_all, iter(callbacks), context=self._context)
         if not unsure:
             return
         # An earlier attempt of these writes may have been applied. The row's version shows whether.
@@ -618,6 +631,14 @@ class StoreConnection:
             if not queued.applied.done():
                 applied = rows[0].stamp == write.stamp if rows else write.value is None
                 queued.applied.set_result(applied)
+
+    def _call_all(self, callbacks: Iterator[Callable[[], None]]) -> None:
+        try:
+            for callback in callbacks:
+                callback()
+        except BaseException:  # The other writes must not wait for ever.
+            self.loop.call_soon(self._call_all, callbacks, context=self._context)
+            raise
 
     def _requeue(self, batch: list[QueuedWrite], error: Exception) -> QueuedWrite | None:
         """Put a failed batch back into the queue. Returns the write that seems to be the cause."""

@@ -403,9 +403,11 @@ class StoredKey:
             self._needless_wakes = 0
             self._expected_version = write.expected
             self._failed_commits = states.writer.failed_commits
-            send = states.writer.write if self.joint_write is None else self.joint_write.send
-            self.in_flight = send(write)
-            self.in_flight.add_done_callback(self._end_write, context=states.system._context)
+            if self.joint_write is None:
+                self.in_flight = states.writer.write(write, self._end_write)
+            else:
+                self.in_flight = self.joint_write.send(write)
+                self.in_flight.add_done_callback(self._end_write, context=states.system._context)
         elif self.unsaved_since is not None:
             self.unsaved_since = None
             if self.instance is None:

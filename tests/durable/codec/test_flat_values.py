@@ -1,10 +1,11 @@
-"""Dataclasses with simple fields, which are decoded in a shorter way from the second time on."""
+"""Dataclasses with simple fields are stored and read in a shorter way from the second time on."""
 
 from decimal import Decimal
 from typing import Any, Literal
 
 import pytest
 from holon_transports import CodecError
+from holon_transports.codec import stored
 
 from holon_actors import message
 from holon_actors.persistence.codec import values
@@ -39,6 +40,32 @@ def test_a_known_class_needs_no_decoder(monkeypatch):
 def test_each_field_keeps_its_type(note):
     for order in (Order(1, note), Order(note)):
         assert repr(values.load(values.dump(order))) == repr(order)
+
+
+@pytest.mark.parametrize("dump", [values.dump, values.dump_command, values.dump_for_callers])
+@pytest.mark.parametrize("note", [None, True, -1.5, "größe", 2**63, 2**80, b"x", [1], Order(3)])
+def test_the_short_way_gives_the_bytes_of_the_long_one(dump, note):
+    dump(Order(1))
+    short = [dump(Order(2, note)), dump(Order(note))]
+    for order, data in zip((Order(2, note), Order(note)), short, strict=True):
+        stored._idle_encoders.clear()
+        assert dump(order) == data
+
+
+def test_a_known_class_needs_no_walk(monkeypatch):
+    monkeypatch.delattr("holon_transports.codec.encoder.Encoder.pack")
+    assert values.load(values.dump(Order(2, "rush"))) == Order(2, "rush")
+
+
+@pytest.mark.parametrize(
+    ("note", "error", "text"),
+    [("\ud800", CodecError, "surrogate"), ("x" * (17 << 20), values.ValueTooLarge, "16 MB")],
+    ids=["half a surrogate pair", "too large"],
+)
+def test_a_known_class_with_a_bad_field_gets_the_usual_error(note, error, text):
+    with pytest.raises(error, match=text):
+        values.dump(Order(1, note))
+    assert values.load(values.dump(Order(1, "fine"))) == Order(1, "fine")
 
 
 def test_a_reader_without_classes_still_gets_a_dict():

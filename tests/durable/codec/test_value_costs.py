@@ -18,7 +18,7 @@ from tests.support.profiling import profiling
 
 WALKS = {
     values._dump.__code__: "dump",
-    values._load.__code__: "load",
+    values.decode.__code__: "load",
     input_digest.__code__: "digest",
     value_digest.__code__: "digest",
 }
