@@ -616,7 +616,7 @@ class StoreConnection:
             elif isinstance(outcome, RowRefused):
                 queued.applied.set_exception(outcome)
             else:
-                if queued.on_done is not None:
+                if queued.on_done is not None and len(batch) > 1:
                     queued.applied.remove_done_callback(queued.on_done)
                     callbacks.append(partial(queued.on_done, queued.applied))
                 queued.applied.set_result(outcome)

@@ -199,3 +199,26 @@ async def test_a_half_deleted_job_is_not_listed_or_resumed_and_goes_after_a_cras
     await asyncio.sleep(5)
     await world.stop(node)
     assert await job_rows(store) == []
+
+
+async def test_each_callback_of_a_commit_runs_once_even_if_an_earlier_one_raises():
+    reported = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, event: reported.append(event))
+    results = asyncio.Queue()
+
+    def note(name, applied):
+        results.put_nowait((name, "cancelled" if applied.cancelled() else applied.result()))
+        if name == "first":
+            raise ValueError(name)
+
+    connection = StoreConnection(store_at(":memory:"))
+    connection.write(creation(b"a"), partial(note, "first"))
+    connection.write(Write(b"b", 7, 8, b""), partial(note, "rejected"))
+    connection.write(creation(b"c"), partial(note, "given up")).cancel()
+    connection.write(creation(b"d"), partial(note, "last"))
+
+    outcomes = dict([await results.get() for _ in range(4)])
+    assert outcomes == {"first": True, "rejected": False, "given up": "cancelled", "last": True}
+    assert await connection.write(creation(b"e"))
+    assert results.empty()
+    assert [type(event["exception"]) for event in reported] == [ValueError]
