@@ -3,6 +3,7 @@
 Pure: outcomes in, text out.
 """
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -13,6 +14,8 @@ from holon_actors.cli.cases.difference import MISSING, Difference
 from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.flows.signatures.json_input import UnknownKey
+
+_NOT_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 
 Status = Literal["passed", "failed", "skipped"]
 
@@ -149,13 +152,4 @@ def _add_case(parent: Element, outcome: CaseOutcome) -> None:
 
 def _xml(text: str) -> str:
     """Replace the characters that XML 1.0 cannot contain."""
-    return "".join(c if _is_xml(ord(c)) else "\N{REPLACEMENT CHARACTER}" for c in text)
-
-
-def _is_xml(code: int) -> bool:
-    return (
-        code in (0x9, 0xA, 0xD)
-        or 0x20 <= code <= 0xD7FF
-        or 0xE000 <= code <= 0xFFFD
-        or (0x10000 <= code <= 0x10FFFF)
-    )
+    return _NOT_XML.sub("\N{REPLACEMENT CHARACTER}", text)

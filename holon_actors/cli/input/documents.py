@@ -138,11 +138,10 @@ def read_bytes(path: str, description: str, limit: int) -> bytes:
         return _within(sys.stdin.buffer.read(limit + 1), limit, f"{description} on stdin")
     try:
         with Path(path).open("rb") as file:
-            return _within(file.read(limit + 1), limit, f"{description} {path!r}")
+            content = file.read(limit + 1)
     except (OSError, ValueError) as error:
-        if isinstance(error, InputRejected):
-            raise
         raise InputMissing(description, path, _reason(error)) from error
+    return _within(content, limit, f"{description} {path!r}")
 
 
 def _within(content: bytes, limit: int, where: str) -> bytes:
