@@ -175,15 +175,10 @@ def load_flow(where: str) -> Flow[Any, Any]:
     Raises:
         FlowLoadError: the subclass gives the reason.
     """
-    source, name = _split(where)
-    module = _load(source)
-    if name is not None:
-        return _find_flow(source, module, name)
-    flows = _flows_of(module)
-    if not flows:
-        raise _why_none(source, module)
+    flows = load_flows(where)
     if len(set(flows.values())) == 1:  # several names may be bound to one flow
         return next(iter(flows.values()))
+    source, _ = _split(where)
     default = flows.get(_default_name(source))
     if default is None:
         raise AmbiguousFlow(source, tuple(flows))

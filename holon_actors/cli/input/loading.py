@@ -149,5 +149,5 @@ def _importing(target: str) -> Iterator[None]:
 
 def _source_of(target: str) -> str:
     """Return `target` without the name of a flow."""
-    source, colon, name = target.rpartition(":")
-    return source if colon and "/" not in name and not name.endswith(".py") else target
+    source, _ = _split(target)
+    return source
