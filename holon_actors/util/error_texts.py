@@ -76,3 +76,10 @@ def shorten_traceback(text: str, length_max: int) -> str:
         return shorten(text, length_max)
     mark = f"…\n[{tail_at - head_length:,} characters are left out]\n"
     return shorten(text[:head_length] + mark + text[tail_at:], length_max)
+
+
+def shorten_list(names: Sequence[str], shown_max: int) -> str:
+    """Return the first names and the number of the others, as in `a, b and 3 more`."""
+    text = ", ".join(names[:shown_max])
+    hidden_count = len(names) - shown_max
+    return f"{text} and {hidden_count} more" if hidden_count > 0 else text
