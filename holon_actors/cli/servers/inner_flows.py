@@ -9,11 +9,10 @@ Steps are declared nowhere, so they are found by the names that a durable functi
 is frozen. It can only stop a server from starting, and `http=` overrides it.
 """
 
-import dis
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from inspect import unwrap
-from types import CodeType, FunctionType
+from types import FunctionType
 from typing import Any
 
 from holon_actors.cli.input import loading
@@ -21,6 +20,7 @@ from holon_actors.cli.servers.served_flows import is_schedule_of, loaded_schedul
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.requirements import stages_of
+from holon_actors.util.code_names import find_operands
 
 AnyFlow = Flow[Any, Any]
 
@@ -100,9 +100,9 @@ def _values_named_by(function: FunctionType) -> Iterator[Any]:
     """Yield the global and enclosed values that a function uses. Of a table such as a dict of
     steps, yield the entries.
     """
-    values: list[Any] = [
-        function.__globals__.get(name) for name in _global_names_in(function.__code__)
-    ]
+    # `co_names` would have the names of attributes too.
+    names = find_operands(function.__code__, "LOAD_GLOBAL")
+    values: list[Any] = [function.__globals__.get(name) for name in names]
     for cell in function.__closure__ or ():
         with suppress(ValueError):  # The variable has not been assigned yet.
             values.append(cell.cell_contents)
@@ -113,13 +113,3 @@ def _values_named_by(function: FunctionType) -> Iterator[Any]:
             yield from value
         else:
             yield value
-
-
-def _global_names_in(code: CodeType) -> Iterator[str]:
-    """Yield the global names that code reads. `co_names` would have those of attributes too."""
-    for instruction in dis.get_instructions(code):
-        if instruction.opname == "LOAD_GLOBAL":
-            yield instruction.argval
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _global_names_in(constant)

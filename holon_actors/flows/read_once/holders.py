@@ -13,7 +13,7 @@ This guess is frozen. No declaration distinguishes a wrapper from a parser, or a
 source of ids, but programs depend on these documented results. Add no rule to it.
 """
 
-from collections.abc import Iterator, Mapping, MutableMapping
+from collections.abc import Mapping, MutableMapping
 from dis import get_instructions
 from functools import lru_cache
 from inspect import GEN_CREATED, getgeneratorstate, unwrap
@@ -22,6 +22,7 @@ from types import CodeType, GeneratorType, GetSetDescriptorType, MemberDescripto
 from typing import Any
 
 from holon_actors.flows.read_once.hints import SCALARS
+from holon_actors.util.code_names import walk_code
 
 DATA_DESCRIPTORS = (MemberDescriptorType, GetSetDescriptorType)
 ENDLESS = (count, cycle, repeat)
@@ -58,7 +59,7 @@ def wrapper_methods(cls: type) -> dict[str, set[str]]:
         function = unwrap(getattr(method, "fget", method))
         if not hasattr(function, "__code__"):
             return {}
-        for code in _with_nested(function.__code__):
+        for code in walk_code(function.__code__):
             if _has_instruction(code, "STORE_ATTR") or not _ASSIGNING.isdisjoint(code.co_names):
                 return {}
             for attribute in code.co_names:
@@ -118,13 +119,6 @@ def _methods_of(cls: type) -> list[tuple[str, Any]]:
             if is_method and not name.startswith(_OF_HOLDERS):
                 methods.append((name, member))
     return methods
-
-
-def _with_nested(code: CodeType) -> Iterator[CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if type(constant) is CodeType:
-            yield from _with_nested(constant)
 
 
 @lru_cache(1024)
