@@ -25,11 +25,18 @@ from holon_actors.actors.keyed.send_order import isolate_sends
 from holon_actors.actors.system import ActorSystem
 from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.sources import ScheduledChoices
-from holon_actors.testing._choices.tape import STREAMS, ReplayedChoices, SeededChoices, Stream, Tape
+from holon_actors.testing._choices.tape import (
+    STREAMS,
+    Choices,
+    ReplayedChoices,
+    SeededChoices,
+    Stream,
+    Tape,
+)
 from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo, Pct, RandomOrder
 from holon_actors.testing._run.cluster import Start
 from holon_actors.testing._run.garbage import collection_pause
-from holon_actors.testing._run.session import Choices, RunLimits, SimulationRun
+from holon_actors.testing._run.session import RunLimits, SimulationRun
 from holon_actors.testing.conditions import invariant
 from holon_actors.testing.disk import SimDisk
 from holon_actors.testing.errors import SimulationNotRunning

@@ -12,7 +12,7 @@ faults at random.
 from collections.abc import Sequence
 
 from holon_actors.testing._choices import tape
-from holon_actors.testing._choices.tape import STREAMS, Draw, NamedStreams, SeededStream, Tape
+from holon_actors.testing._choices.tape import STREAMS, Choices, Draw, SeededStream, Tape
 
 # The streams that decide faults.
 _OF_FAULTS = ("plan", "clock", "net", "disk")
@@ -35,7 +35,7 @@ class SteppedStream:
         return value
 
 
-class SteppedChoices(tape.NamedStreams):
+class SteppedChoices(tape.Choices):
     """All streams of a run. `reseed(number)` sets the seed of the next step; 0 makes all draws 0.
 
     With `fault_seed`, that seed decides the faults of all steps. If those draws were 0 too, a swarm
@@ -89,7 +89,7 @@ class LenientStream:
         return value
 
 
-class ScheduledChoices(NamedStreams):
+class ScheduledChoices(Choices):
     """The choices of a seed, except for the order of callbacks, which is given by `schedule`."""
 
     def __init__(self, seed: int, schedule: Sequence[int]) -> None:
@@ -101,7 +101,7 @@ class ScheduledChoices(NamedStreams):
         }
 
 
-class LenientChoices(NamedStreams):
+class LenientChoices(Choices):
     """The choices of a tape that may not match, as the tape or the program was changed."""
 
     def __init__(self, tape: Tape) -> None:

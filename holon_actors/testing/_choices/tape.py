@@ -166,7 +166,7 @@ def _parse_draw(name: str, place: int, triple: Any) -> Draw:
     raise TapeMalformed(f"draw {place} of stream {name!r} is {triple!r}")
 
 
-class NamedStreams:
+class Choices:
     """Base class of the choices of a run, which has a stream for each name in `STREAMS`."""
 
     _streams: Mapping[str, RecordedStream]
@@ -180,14 +180,14 @@ class NamedStreams:
         return Tape({name: tuple(s.draws) for name, s in self._streams.items() if s.draws})
 
 
-class SeededChoices(NamedStreams):
+class SeededChoices(Choices):
     """All streams of a seed."""
 
     def __init__(self, seed: int) -> None:
         self._streams = {name: SeededStream(seed, name) for name in STREAMS}
 
 
-class ReplayedChoices(NamedStreams):
+class ReplayedChoices(Choices):
     """All streams of a tape."""
 
     _streams: Mapping[str, ReplayedStream]

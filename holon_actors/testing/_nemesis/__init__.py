@@ -1,3 +1,1 @@
-"""Injects the faults of a fault plan: their timing, the faults as values, and the object that
-applies them.
-"""
+"""Injects the faults of a fault plan: the nemesis that causes them, and random partitions."""

@@ -16,11 +16,11 @@ import sys
 import threading
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.system import ActorSystem
 from holon_actors.storage.memory_store import MemoryStore
-from holon_actors.testing._choices.tape import RecordedStream, Tape
+from holon_actors.testing._choices.tape import Choices
 from holon_actors.testing._kernel.platform import SimPlatform
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._kernel.waits import Waits
@@ -48,13 +48,6 @@ _SHUTDOWN_S = 10.0
 # A run that is shorter than this fraction of the mean time between two faults hardly ever has such
 # a fault, which `unusable_faults` reports.
 _LEAST_CHANCE = 0.01
-
-
-class Choices(Protocol):
-    """The source of all random streams of a run."""
-
-    def stream(self, name: str) -> RecordedStream: ...
-    def tape(self) -> Tape: ...
 
 
 class RunLimits(NamedTuple):
