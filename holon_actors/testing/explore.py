@@ -14,13 +14,14 @@ import asyncio
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
+from traceback import walk_tb
 from typing import Any, Literal
 
 from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.schedules import Schedules
-from holon_actors.testing._choices.shrinking import FailingRun, shrink
+from holon_actors.testing._choices.shrinking import Shrinker
 from holon_actors.testing._choices.sources import LenientChoices, ScheduledChoices
 from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.conditions import assert_not_false, call_check
@@ -311,7 +312,7 @@ class _Explorer:
         draws = sum(map(len, failed_run.tape.streams.values()))
         options = {**options, "steps_max": 4 * draws + 1_000}
 
-        def attempt(faults: Any, source: Tape | int) -> FailingRun | None:
+        def attempt(faults: Any, source: Tape | int) -> Run | None:
             if isinstance(source, int):
                 simulation = Simulation(source, faults=faults, **options)
             else:
@@ -320,14 +321,10 @@ class _Explorer:
             run = self._run(simulation)
             if run is None or _kind(run.error) != error_kind:
                 return None
-            return FailingRun(faults, run.tape, run)
+            return run
 
-        best = shrink(
-            attempt,
-            lambda: time.perf_counter() > end,
-            FailingRun(failed_run.faults, failed_run.tape, failed_run),
-        )
-        return None if best.failure is failed_run else replace(best.failure)
+        best = Shrinker(attempt, lambda: time.perf_counter() > end, failed_run).run()
+        return None if best is failed_run else best
 
 
 def _numbers(seeds: int | Iterable[int]) -> Iterator[int]:
@@ -366,10 +363,8 @@ def _pytest_timeout(error: BaseException) -> BaseException | None:
         if cause is None or id(cause) in visited:
             continue
         visited[id(cause)] = None
-        traceback = cause.__traceback__
-        while traceback is not None:
-            if traceback.tb_frame.f_globals.get("__name__") == "pytest_timeout":
+        for frame, _ in walk_tb(cause.__traceback__):
+            if frame.f_globals.get("__name__") == "pytest_timeout":
                 return cause
-            traceback = traceback.tb_next
         pending += [cause.__cause__, cause.__context__, *getattr(cause, "exceptions", ())]
     return None

@@ -33,7 +33,7 @@ from holon_actors.testing._choices.tape import (
     Stream,
     Tape,
 )
-from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo, Pct, RandomOrder
+from holon_actors.testing._loop.scheduling import CallbackScheduler, Pct, RandomOrder
 from holon_actors.testing._run.cluster import Start
 from holon_actors.testing._run.garbage import collection_pause
 from holon_actors.testing._run.session import RunLimits, SimulationRun
@@ -228,7 +228,7 @@ class Simulation:
             self._choices.stream(name).draws.clear()
         session.cluster.forget_starts()
 
-    def _scheduler(self) -> CallbackScheduler:
+    def _scheduler(self) -> CallbackScheduler | None:
         stream = self._choices.stream("sched")
         match self._strategy:
             case "random":
@@ -236,7 +236,7 @@ class Simulation:
             case "pct":
                 return Pct(stream, depth=self._pct_depth, steps=self._pct_steps)
             case "fifo":
-                return Fifo()
+                return None
 
     @property
     def _running(self) -> SimulationRun:

@@ -118,7 +118,7 @@ class _DrawnStream:
         self._draw = draw
 
     def draw(self, label: str, bound: int) -> int:
-        return int(self._draw(st.integers(0, bound - 1), label=label))
+        return int(self._draw(st.integers(0, bound - 1)))
 
 
 def fault_plans(**worst: Any) -> st.SearchStrategy[FaultPlan]:
@@ -129,6 +129,6 @@ def fault_plans(**worst: Any) -> st.SearchStrategy[FaultPlan]:
 
     @st.composite
     def plans(draw: Any) -> FaultPlan:
-        return swarm.draw(_DrawnStream(lambda strategy, label: draw(strategy)))
+        return swarm.draw(_DrawnStream(draw))
 
     return plans()

@@ -10,9 +10,12 @@ has its own *stream* of draws, and a *tape* records all streams of a run.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.testing._choices.tape import Tape
+
+if TYPE_CHECKING:
+    from holon_actors.testing.failure import Run
 
 # The faults come first, as they explain most, and the order of callbacks last, as it has by far the
 # most draws.
@@ -20,15 +23,6 @@ _STREAMS = ("plan", "net", "disk", "clock", "work", "sched")
 # Draws with these labels are not set to 0: seed 0 is not simpler than any other.
 _KEPT_LABELS = ("seed",)
 _SEEDS_TRIED = 4
-
-
-@dataclass(frozen=True, slots=True)
-class FailingRun:
-    """A failing run with fault plan, tape and result (`failure`)."""
-
-    faults: Any
-    tape: Tape
-    failure: Any
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -39,11 +33,11 @@ class Shrinker:
     that fails in the same way, else None. The search ends when `_expired()` returns True.
     """
 
-    _attempt: Callable[[Any, Tape | int], FailingRun | None]
+    _attempt: Callable[[Any, Tape | int], Run | None]
     _expired: Callable[[], bool]
-    best: FailingRun
+    best: Run
 
-    def run(self) -> FailingRun:
+    def run(self) -> Run:
         """Return the simplest attempt that was found."""
         self._leave_out_faults()
         for stream in _STREAMS:
@@ -102,17 +96,6 @@ class Shrinker:
                 changed = _changed(self.best.tape, stream, [place], draws[place].value // 2)
                 if not self._try(self.best.faults, changed):
                     break
-
-
-def shrink(
-    attempt: Callable[[Any, Tape | int], FailingRun | None],
-    expired: Callable[[], bool],
-    original: FailingRun,
-) -> FailingRun:
-    """Return the simplest run found before `expired()` returns True. The arguments are those of
-    `Shrinker`.
-    """
-    return Shrinker(attempt, expired, original).run()
 
 
 def _nonzero(tape: Tape, stream: str) -> list[int]:

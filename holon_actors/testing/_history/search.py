@@ -12,19 +12,16 @@ start.
 """
 
 from collections.abc import Iterator
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.testing._history.history import Operation, OperationHistory
+
+if TYPE_CHECKING:
+    from holon_actors.testing.linearizability import Model
 
 # A node of the search is the front, the mask and the state of the model. It is a plain tuple,
 # because a search makes millions of them.
 _Node = tuple[int, int, Any]
-
-
-class _Model(Protocol):
-    def initial(self) -> Any: ...
-
-    def apply(self, state: Any, call: Any) -> tuple[Any, Any]: ...
 
 
 class Search:
@@ -32,7 +29,7 @@ class Search:
     for the whole history or up to a return.
     """
 
-    def __init__(self, history: OperationHistory, model: _Model) -> None:
+    def __init__(self, history: OperationHistory, model: Model[Any]) -> None:
         self.history = history
         self._model = model
         self._full_order: list[int] | None = None  # an order for the whole history, once found

@@ -28,7 +28,7 @@ from holon_actors.testing import errors
 from holon_actors.testing._loop.ending import finish, is_dead
 from holon_actors.testing._loop.handles import SimFuture, SimTask, TurnGiver, label, waiting_label
 from holon_actors.testing._loop.life import CRASHED, NODE, PAUSED, UP, Life
-from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo
+from holon_actors.testing._loop.scheduling import CallbackScheduler
 from holon_actors.testing._loop.steps import StepTrace
 from holon_actors.testing._loop.virtual_time import VirtualTimeLoop
 from holon_actors.util.loops.asyncio_private import (
@@ -83,7 +83,7 @@ class SimLoop(VirtualTimeLoop):
         trace: StepTrace | None = None,
     ) -> None:
         super().__init__()
-        self._pick = None if scheduler is None or type(scheduler) is Fifo else scheduler.pick
+        self._pick = None if scheduler is None else scheduler.pick
         self._trace = trace
         self.thread_id = threading.get_ident()  # the thread of the loop
         self._steps_max = steps_max

@@ -24,13 +24,6 @@ class CallbackScheduler(Protocol):
         ...
 
 
-class Fifo:
-    """Runs callbacks in the order in which they became ready, as asyncio does."""
-
-    def pick(self, ready: deque[asyncio.Handle]) -> int:
-        return 0
-
-
 class RandomOrder:
     """Picks any ready callback with equal probability."""
 

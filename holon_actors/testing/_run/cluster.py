@@ -9,10 +9,10 @@ import asyncio
 import contextvars
 import inspect
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Protocol, TypeAlias
+from typing import Any, TypeAlias
 
 from holon_actors.actors._shutdown import ShutdownReport
 from holon_actors.actors.kernel.lifecycle.subtrees import crash as crash_cell
@@ -23,19 +23,13 @@ from holon_actors.testing._kernel.platform import SimPlatform
 from holon_actors.testing._loop.life import CRASHED, NODE, PAUSED, UP, Clock, Life
 from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.testing._loop.timing import Timing
+from holon_actors.testing.disk import SimDisk
 from holon_actors.testing.errors import UnknownNode
 
 _NS = 1_000_000_000
 _BUSY = "busy"
 
 Start: TypeAlias = Callable[[ActorSystem], "Awaitable[object] | object"]
-
-
-class NodeListener(Protocol):
-    """The parts of a run that have to know when a node has crashed, or is busy."""
-
-    def node_crashed(self, name: str, torn: bool) -> None: ...
-    def node_busy(self, name: str, busy: bool) -> None: ...
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -56,10 +50,10 @@ class SimNode:
 class SimNodes:
     """The nodes of a run, oldest first."""
 
-    def __init__(self, loop: SimLoop, platform: SimPlatform, listener: NodeListener) -> None:
+    def __init__(self, loop: SimLoop, platform: SimPlatform, disks: Mapping[str, SimDisk]) -> None:
         self._loop = loop
         self._platform = platform
-        self._listener = listener
+        self._disks = disks  # The run adds a node's disk at its first use.
         self._nodes: dict[str, SimNode] = {}
         self._closed = False
 
@@ -111,7 +105,9 @@ class SimNodes:
         self._end_busy(node)
         self._loop.crash(life)
         self._platform.recorder.note("crashed", name)
-        self._listener.node_crashed(name, torn)
+        self._platform.network.crash(name)
+        if name in self._disks:
+            self._disks[name].crash(torn=torn)
         self._platform.waits.node_crashed(life, self._platform.foreign)
         system = node.system
         system.events._close()
@@ -154,7 +150,7 @@ class SimNodes:
         self._end_busy(node)
         self._loop.pause(node.life)
         node.busy = True
-        self._listener.node_busy(name, True)
+        self._platform.network._set_busy(name, True)
         self._platform.recorder.note("busy", name)
         if seconds is not None:
             timing = Timing(self._loop)
@@ -165,7 +161,7 @@ class SimNodes:
         if node.busy_timer is not None:
             node.busy_timer.cancel()
         if node.busy:
-            self._listener.node_busy(node.name, False)
+            self._platform.network._set_busy(node.name, False)
         node.busy = False
         node.busy_timer = None
 

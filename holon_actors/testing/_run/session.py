@@ -64,7 +64,7 @@ class SimulationRun:
     def __init__(
         self,
         choices: Choices,
-        scheduler: CallbackScheduler,
+        scheduler: CallbackScheduler | None,
         faults: FaultPlan | None,
         limits: RunLimits,
     ) -> None:
@@ -86,8 +86,8 @@ class SimulationRun:
         self.loop.holon_on_entity_failure = self._durable_notes.note_failure
         self.network = SimNetwork(self.loop, choices.stream("net"), self._network_note)
         self.platform.network = self.network
-        self.cluster = SimNodes(self.loop, self.platform, self)
         self._disks: dict[str, SimDisk] = {}
+        self.cluster = SimNodes(self.loop, self.platform, self._disks)
         self._disk_profile = DiskProfile() if faults is None else faults.disk_profile()
         self.store: SimStore | None = None
         self._is_calm = False
@@ -221,16 +221,6 @@ class SimulationRun:
     def _crashed(self, system: ActorSystem) -> bool:
         life: Any = getattr(system._dispatcher, "life", None)
         return life is not None and life.state is CRASHED
-
-    def node_crashed(self, name: str, torn: bool) -> None:
-        """Close the network connections of a crashed node, and crash its disk."""
-        self.network.crash(name)
-        if name in self._disks:
-            self._disks[name].crash(torn=torn)
-
-    def node_busy(self, name: str, busy: bool) -> None:
-        """Tell the network whether a node is busy."""
-        self.network._set_busy(name, busy)
 
     def _clock_ns(self) -> int:
         return round(self.loop.time() * 1e9)

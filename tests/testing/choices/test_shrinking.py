@@ -7,13 +7,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.testing import FaultPlan, Tape
-from holon_actors.testing._choices.shrinking import FailingRun, shrink
+from holon_actors.testing import FaultPlan, Run, Tape, Trace
+from holon_actors.testing._choices.shrinking import Shrinker
 from holon_actors.testing._choices.tape import Draw
 
 
 def tape(values: list[int], stream: str = "sched") -> Tape:
     return Tape({stream: tuple(Draw("run", 1000, value) for value in values)})
+
+
+def failing(faults: FaultPlan | None, choices: Tape) -> Run:
+    return Run(AssertionError(), Trace(()), choices, faults)
 
 
 def values(of: Tape, stream: str = "sched") -> list[int]:
@@ -23,11 +27,11 @@ def values(of: Tape, stream: str = "sched") -> list[int]:
 def shrunk(
     start: list[int], fails: Callable[[list[int]], bool], stream: str = "sched"
 ) -> list[int]:
-    def attempt(faults: Any, source: Tape | int) -> FailingRun | None:
+    def attempt(faults: Any, source: Tape | int) -> Run | None:
         assert isinstance(source, Tape)
-        return FailingRun(None, source, None) if fails(values(source, stream)) else None
+        return failing(None, source) if fails(values(source, stream)) else None
 
-    best = shrink(attempt, lambda: False, FailingRun(None, tape(start, stream), None))
+    best = Shrinker(attempt, lambda: False, failing(None, tape(start, stream))).run()
     return values(best.tape, stream)
 
 
@@ -45,31 +49,31 @@ def test_numbers_of_the_workload_get_smaller() -> None:
 
 
 def test_nothing_is_tried_once_the_time_is_up() -> None:
-    found = FailingRun(None, tape([1, 2]), None)
+    found = failing(None, tape([1, 2]))
 
-    def attempt(faults: Any, source: Tape | int) -> FailingRun | None:
+    def attempt(faults: Any, source: Tape | int) -> Run | None:
         raise AssertionError
 
-    assert shrink(attempt, lambda: True, found) is found
+    assert Shrinker(attempt, lambda: True, found).run() is found
 
 
 def test_the_seed_of_the_workload_is_left_alone() -> None:
     start = Tape({"work": (Draw("seed", 1000, 7), Draw("value", 1000, 7))})
-    best = shrink(
-        lambda faults, source: FailingRun(None, source, None) if isinstance(source, Tape) else None,
+    best = Shrinker(
+        lambda faults, source: failing(None, source) if isinstance(source, Tape) else None,
         lambda: False,
-        FailingRun(None, start, None),
-    )
+        failing(None, start),
+    ).run()
     assert values(best.tape, "work") == [7, 0]
 
 
 def test_faults_that_are_not_needed_go_even_if_it_takes_another_seed() -> None:
     plan = FaultPlan(loss=0.1, duplicate=0.1, crash_every_s=1.0)
 
-    def attempt(faults: FaultPlan, source: Tape | int) -> FailingRun | None:
+    def attempt(faults: FaultPlan, source: Tape | int) -> Run | None:
         by_seed = isinstance(source, int) and source == 2
         needed = "loss" in faults.active and (by_seed or "duplicate" in faults.active)
-        return FailingRun(faults, tape([0]), None) if needed else None
+        return failing(faults, tape([0])) if needed else None
 
-    best = shrink(attempt, lambda: False, FailingRun(plan, tape([1]), None))
+    best = Shrinker(attempt, lambda: False, failing(plan, tape([1]))).run()
     assert best.faults.active == ("loss",)

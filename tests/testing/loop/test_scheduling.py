@@ -8,7 +8,7 @@ import pytest
 
 from holon_actors.testing._choices.tape import ReplayedChoices, SeededChoices
 from holon_actors.testing._loop.loop import SimLoop
-from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo, Pct, RandomOrder
+from holon_actors.testing._loop.scheduling import CallbackScheduler, Pct, RandomOrder
 
 
 class Zeros:
@@ -35,7 +35,7 @@ def order(scheduler: CallbackScheduler | None) -> tuple[int, ...]:
 
 
 def test_fifo_is_the_default_and_takes_turns() -> None:
-    assert order(Fifo()) == order(None) == (0, 1, 2, 3) * 5
+    assert order(None) == (0, 1, 2, 3) * 5
 
 
 def test_random_order_replays_from_its_tape() -> None:
@@ -52,7 +52,7 @@ def test_random_orders_differ_by_seed() -> None:
 
 
 def test_the_least_unusual_random_order_is_fifo() -> None:
-    assert order(RandomOrder(Zeros())) == order(Fifo())
+    assert order(RandomOrder(Zeros())) == order(None)
 
 
 def test_pct_of_depth_one_runs_each_task_for_as_long_as_it_can() -> None:
