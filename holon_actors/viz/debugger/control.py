@@ -62,8 +62,8 @@ class Control[W]:
     def __init__(self, history_max: int, *, stop_first: bool) -> None:
         self.history: deque[NodeRun] = deque(maxlen=history_max)
         self.pauses: deque[Pause[W]] = deque()
-        self._stop_first = stop_first  # whether to pause at the very first node
-        self._pause_next = False  # set by `pause_next`, until the next node is entered
+        # Why the next node that is entered pauses, whichever it is, or "".
+        self._next_reason = "start" if stop_first else ""
         self._steps: list[_Step] = []  # the steps that have not ended yet
         self._entered = 0  # the number of nodes that were entered so far
 
@@ -96,7 +96,10 @@ class Control[W]:
         """Return the pause before a node, or None if it runs on. `hit` is the reason that a
         breakpoint gives, or "".
         """
-        reason = hit or self._step_reason(run)
+        reason = hit or self._next_reason
+        self._next_reason = ""
+        if not reason and any(step.ends_at(run) for step in self._steps):
+            reason = "step"
         if not reason:
             run.status = "running"
             return None
@@ -105,17 +108,7 @@ class Control[W]:
 
     def pause_next(self) -> None:
         """Stop at the next node that is entered, whichever it is."""
-        self._pause_next = True
-
-    def _step_reason(self, run: NodeRun) -> str:
-        """Return why a node pauses although it has no breakpoint, or "" if it runs on."""
-        if self._pause_next:
-            self._pause_next = False
-            return "pause"
-        if self._stop_first:
-            self._stop_first = False
-            return "start"
-        return "step" if any(step.ends_at(run) for step in self._steps) else ""
+        self._next_reason = "pause"
 
     def fail(self, run: NodeRun, error: BaseException, hit: str, waits_for: W) -> Pause[W] | None:
         """Return the pause after an error of a node, or None if the error is raised."""

@@ -438,3 +438,10 @@ async def test_a_breakpoint_takes_a_flow_in_place_of_its_name() -> None:
     await debugger.run("Green Tea")
     assert debugger.state.node == "loud"
     await debugger.resume()
+
+
+async def test_a_breakpoint_at_the_first_node_is_also_the_stop_of_stop_first() -> None:
+    debugger = Debugger(pipeline)
+    debugger.set_breakpoint(pipeline.graph().root.id)
+    assert (await debugger.run("Hello", stop_first=True)).reason.startswith("breakpoint")
+    assert (await debugger.resume()).status == "done"
