@@ -53,7 +53,7 @@ _UNREAD_MAX = 20  # the most messages of an actor's mailbox that are shown
 _COMMAND_S = 8.0  # This exceeds the time for which a system waits for the effect of a command.
 # The headers of an event stream. Without `X-Accel-Buffering`, nginx holds the events back until its
 # buffer is full.
-_OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no", **HEADERS}
+_OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
@@ -73,8 +73,8 @@ class PageServer:
 
     def application(self) -> web.Application:
         """Return the application to serve."""
-        guard = _guarded(self.admission)
-        application = web.Application(middlewares=[guard], client_max_size=BODY_MAX)
+        application = web.Application(middlewares=[self._guard], client_max_size=BODY_MAX)
+        application.on_response_prepare.append(_add_headers)
         for path, (data, kind) in self._files.items():
             application.router.add_get(path, _file(data, kind))
         application.router.add_get("/news", self._news)
@@ -90,6 +90,12 @@ class PageServer:
             method = "POST" if route.control else "GET"
             application.router.add_route(method, f"/api/{route.name}", self._handler(route))
         return application
+
+    @web.middleware
+    async def _guard(self, request: web.Request, handler: _Handler) -> web.StreamResponse:
+        """Pass on only admitted requests."""
+        interception = await self.admission.intercept(request)
+        return await handler(request) if interception is None else interception
 
     def _handler(self, route: ApiRoute) -> _Handler:
         """Return the aiohttp handler of a JSON route, which checks the token if required."""
@@ -215,25 +221,8 @@ class PageServer:
         return asdict(answer)
 
 
-def _guarded(admission: Admission) -> Any:
-    """Return a middleware that passes on only admitted requests, and adds the response headers."""
-
-    @web.middleware
-    async def answer(request: web.Request, handler: _Handler) -> web.StreamResponse:
-        interception = await admission.intercept(request)
-        if interception is not None:
-            interception.headers.update(HEADERS)
-            return interception
-        try:
-            response = await handler(request)
-        except web.HTTPException as refused:
-            refused.headers.update(HEADERS)
-            raise
-        if not response.prepared:
-            response.headers.update(HEADERS)
-        return response
-
-    return answer
+async def _add_headers(_: web.Request, response: web.StreamResponse) -> None:
+    response.headers.update(HEADERS)
 
 
 def _file(data: bytes, kind: str) -> _Handler:
