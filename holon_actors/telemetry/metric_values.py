@@ -35,6 +35,11 @@ class Distribution:
     counts: Sequence[int]  # by bucket, with one more for the values above all bounds
     total: float  # the sum of all observed values
 
+    def buckets(self) -> list[tuple[str, int]]:
+        """Return each upper bound as Prometheus writes it, with the count of values up to it."""
+        bounds = (*map("{:g}".format, self.bounds), "+Inf")
+        return list(zip(bounds, accumulate(self.counts), strict=True))
+
     def __add__(self, other: Distribution) -> Distribution:
         counts = list(map(add, self.counts, other.counts))
         return Distribution(self.bounds, counts, self.total + other.total)
@@ -120,12 +125,11 @@ def _samples(metric: Metric, labels: tuple[str, ...], value: Value) -> Iterator[
         number = value if isinstance(value, int) else f"{value:.6f}"
         yield f"{metric.name}{braces} {number}"
         return
-    counts = list(accumulate(value.counts))
-    for bound, count in zip((*map("{:g}".format, value.bounds), "+Inf"), counts, strict=True):
+    for bound, count in value.buckets():
         inside = ",".join([*pairs, f'le="{bound}"'])
         yield f"{metric.name}_bucket{{{inside}}} {count}"
     yield f"{metric.name}_sum{braces} {value.total:.6f}"
-    yield f"{metric.name}_count{braces} {counts[-1]}"
+    yield f"{metric.name}_count{braces} {sum(value.counts)}"
 
 
 def _escaped(text: str) -> str:

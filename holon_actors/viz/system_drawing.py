@@ -8,9 +8,13 @@ The *mesh* is a network of processes, its *nodes*, which offer flows to each oth
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Subgraph, one_line
+
+if TYPE_CHECKING:
+    from holon_actors.actors.admin.messages import ActorRow
+    from holon_actors.actors.kernel.snapshot import ActorSnapshot
 
 # Mermaid draws at most 500 arrows, and the two guardians need one each.
 _ACTORS_MAX = 498
@@ -20,21 +24,8 @@ _BUSY = "#fff0d9"
 _BAD = "#ffb3b3"
 
 
-class ActorFacts(Protocol):
-    """The facts of an actor that are drawn. `ActorSnapshot` and `ActorRow` have them."""
-
-    @property
-    def path(self) -> str: ...
-    @property
-    def state(self) -> str: ...
-    @property
-    def mailbox_depth(self) -> int: ...
-    @property
-    def restarts(self) -> int: ...
-
-
 def draw_actors(
-    system: str, actors: Sequence[ActorFacts], strategies: Mapping[str, str | None]
+    system: str, actors: Sequence[ActorRow | ActorSnapshot], strategies: Mapping[str, str | None]
 ) -> Drawing:
     """Return the supervision tree: an arrow leads from each parent to its children. `strategies`
     has the supervision of parents, by their paths.
@@ -73,7 +64,7 @@ def _name_in(path: str) -> str:
     return one_line(name)
 
 
-def _actor_lines(actor: ActorFacts, strategy: str | None) -> Iterator[str]:
+def _actor_lines(actor: ActorRow | ActorSnapshot, strategy: str | None) -> Iterator[str]:
     yield _name_in(actor.path)
     kind = getattr(actor, "kind", "")
     if kind:
@@ -91,7 +82,7 @@ def _actor_lines(actor: ActorFacts, strategy: str | None) -> Iterator[str]:
         yield one_line(f"{strategy}")
 
 
-def _actor_fill(actor: ActorFacts) -> str:
+def _actor_fill(actor: ActorRow | ActorSnapshot) -> str:
     if actor.state != "running":
         return _BAD
     return _BUSY if actor.restarts or actor.mailbox_depth else ""

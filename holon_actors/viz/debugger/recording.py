@@ -16,6 +16,7 @@ from typing import Any, Self
 
 from holon_actors.errors import ResultNotJson
 from holon_actors.flows.inputs import Args, without_flow
+from holon_actors.telemetry.tracer import error_line
 from holon_actors.typed_values.json_values import (
     escape_bytes,
     mark_bytes,
@@ -24,7 +25,6 @@ from holon_actors.typed_values.json_values import (
 )
 from holon_actors.typed_values.served_values import served_plain
 from holon_actors.typed_values.to_json import dump_json, plain
-from holon_actors.util.values.secret_errors import without_secrets
 from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.errors import RecordingError
 from holon_actors.viz.debugger.node_run import NOT_STARTED, NodeRun, as_one_input, recorded_form
@@ -63,7 +63,7 @@ class RecordedRun:
             value=value,
             status=run.status,
             result=result,
-            error=None if run.error is None else _error_text(run.error),
+            error=None if run.error is None else error_line(run.error),
             edited=run.edited,
         )
 
@@ -121,7 +121,7 @@ class Recording:
             flow=flow,
             input=recorded_input,
             result=recorded_form(result) if succeeded else None,
-            error=None if succeeded else _error_text(result),
+            error=None if succeeded else error_line(result),
             no_case=no_case_reason,
             has_input=has_input,
             runs=tuple(map(RecordedRun.of, history)),
@@ -171,7 +171,3 @@ _NAMES = tuple(member.name for member in fields(Recording) if member.name != "ru
 def _read_run(content: dict[str, Any]) -> RecordedRun:
     """Return a run from its JSON form. Members that a later version has added are ignored."""
     return RecordedRun(**{member.name: content[member.name] for member in fields(RecordedRun)})
-
-
-def _error_text(error: BaseException) -> str:
-    return f"{type(error).__name__}: {without_secrets(error)}"

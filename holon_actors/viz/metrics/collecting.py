@@ -5,7 +5,6 @@ them into the library's metric families at each scrape.
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import accumulate
 from weakref import ref
 
 from prometheus_client import CollectorRegistry
@@ -58,7 +57,7 @@ def _families(readings: Readings) -> Iterator[Metric]:
         family = _FAMILIES[metric.kind](metric.name, metric.meaning, labels=metric.labels)
         for labels, value in values.items():
             if isinstance(value, Distribution):
-                family.add_metric(labels, _buckets(value), value.total)
+                family.add_metric(labels, value.buckets(), value.total)
             else:
                 family.add_metric(labels, value)
         yield family
@@ -69,8 +68,3 @@ _FAMILIES = {
     "gauge": GaugeMetricFamily,
     "histogram": HistogramMetricFamily,
 }
-
-
-def _buckets(value: Distribution) -> list[tuple[str, float]]:
-    bounds = (*map("{:g}".format, value.bounds), "+Inf")
-    return list(zip(bounds, accumulate(value.counts), strict=True))

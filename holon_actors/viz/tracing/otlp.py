@@ -120,7 +120,6 @@ class OtlpExporter:
 
     def _converted(self, span: SpanRecord) -> ReadableSpan:
         """Return a span of Holon's as a span of OpenTelemetry."""
-        from opentelemetry.attributes import BoundedAttributes  # noqa: PLC0415
         from opentelemetry.sdk.trace import ReadableSpan  # noqa: PLC0415
         from opentelemetry.trace import (  # noqa: PLC0415
             Link,
@@ -135,8 +134,7 @@ class OtlpExporter:
             flags = TraceFlags(TraceFlags.SAMPLED)
             return SpanContext(int(trace_id, 16), int(span_id, 16), False, flags)
 
-        # The exporter of OpenTelemetry 1.24 fails on a link whose attributes are of another class.
-        links = [Link(context(*ids), BoundedAttributes()) for ids in span.links]
+        links = [Link(context(*ids)) for ids in span.links]
         error = _encodable(span.error)
         status = Status(StatusCode.ERROR, error) if error else Status(StatusCode.UNSET)
         parent = context(span.trace_id, span.parent_id) if span.parent_id else None
