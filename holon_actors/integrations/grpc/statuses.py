@@ -8,7 +8,7 @@ The outcome is an `Answer`: one of Holon's `Code`s, with an error if the call ha
 
 from typing import Any
 
-from google.protobuf import any_pb2, duration_pb2
+from google.protobuf import duration_pb2
 from google.rpc import code_pb2, error_details_pb2, status_pb2
 from grpc_status import rpc_status
 
@@ -91,7 +91,7 @@ def status_of(answer: Answer, flow: str) -> Any:
         number = _OF_ENTITIES[failure.kind]
         text = f"{text}: {failure.detail}"
     status = status_pb2.Status(code=number, message=_short(text))
-    _add(status, error_details_pb2.ErrorInfo(reason=answer.code.value, domain=_DOMAIN))
+    status.details.add().Pack(error_details_pb2.ErrorInfo(reason=answer.code.value, domain=_DOMAIN))
     is_about_input = is_rejected or answer.code is Code.INVALID_INPUT
     if is_about_input and isinstance(error, FlowInputError):
         errors = (error, *error.others)[:_VIOLATIONS_MAX]
@@ -103,11 +103,11 @@ def status_of(answer: Answer, flow: str) -> Any:
             )
             for misfit in errors
         ]
-        _add(status, error_details_pb2.BadRequest(field_violations=violations))
+        status.details.add().Pack(error_details_pb2.BadRequest(field_violations=violations))
     if answer.retry_after is not None:
         retry_delay = duration_pb2.Duration()
         retry_delay.FromMilliseconds(max(1, int(answer.retry_after * 1000)))
-        _add(status, error_details_pb2.RetryInfo(retry_delay=retry_delay))
+        status.details.add().Pack(error_details_pb2.RetryInfo(retry_delay=retry_delay))
     return status
 
 
@@ -115,7 +115,7 @@ def schema_changed(flow: str) -> Any:
     """Return the status of a call whose client has learned other messages than the server has."""
     text = f"the messages of flow {flow!r} have changed; the call has not started"
     status = status_pb2.Status(code=code_pb2.FAILED_PRECONDITION, message=_short(text))
-    _add(status, error_details_pb2.ErrorInfo(reason=_SCHEMA_CHANGED, domain=_DOMAIN))
+    status.details.add().Pack(error_details_pb2.ErrorInfo(reason=_SCHEMA_CHANGED, domain=_DOMAIN))
     return status
 
 
@@ -155,9 +155,3 @@ def _short(text: str, size: int = _TEXT_MAX) -> str:
     if len(data) <= size:
         return data.decode()
     return f"{data[:size].decode('utf-8', 'ignore')}..."
-
-
-def _add(status: Any, detail: Any) -> None:
-    packed = any_pb2.Any()
-    packed.Pack(detail)
-    status.details.append(packed)

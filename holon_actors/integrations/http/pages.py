@@ -13,7 +13,7 @@ from functools import cache, cached_property
 from html import escape
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from holon_actors.errors import MissingExtra
@@ -21,8 +21,10 @@ from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.openapi import openapi
 from holon_actors.integrations.http.problems import other_method, problem
 from holon_actors.integrations.http.routes import RouteTable
-from holon_actors.serving.jobs import Jobs
-from holon_actors.serving.lifecycle import DRAINING, FatalError
+from holon_actors.serving.lifecycle import DRAINING
+
+if TYPE_CHECKING:
+    from holon_actors.integrations.http.server import HttpServer
 
 _FILES = {
     "/docs/swagger-ui-bundle.js": "text/javascript; charset=utf-8",
@@ -108,20 +110,6 @@ def _file(name: str) -> bytes:
         return b""
 
 
-class Observed(Protocol):
-    """What the pages report of a server."""
-
-    _jobs: Jobs | None
-
-    @property
-    def _fatal(self) -> FatalError: ...
-
-    @property
-    def why_not_ready(self) -> str | None: ...
-
-    async def _metrics_page(self) -> str: ...
-
-
 @dataclass
 class Pages:
     """Serves the requests for `PAGES`."""
@@ -130,7 +118,7 @@ class Pages:
     version: str
     routes: RouteTable
     has_tokens: bool  # whether callers have to authenticate
-    server: Observed
+    server: HttpServer
 
     @cached_property
     def _document(self) -> dict[str, Any]:
