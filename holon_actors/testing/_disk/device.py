@@ -3,6 +3,7 @@
 import asyncio
 import errno
 from collections.abc import Callable
+from functools import partial
 
 from holon_actors.errors import ConfigError
 from holon_actors.storage import StorageClosed, StorageError, SyncFailed
@@ -68,10 +69,9 @@ class Device:
         """Start a sync. When it succeeds, `settle` is called. Then `ended` is called with the error
         or None, in the context of the calling node.
         """
-        end: Callable[[], None] = settle
         error = SyncFailed(path, verb, errno.EIO) if self._fails(verb) else None
         if self.profile.lies and self.chance(f"{verb} lie", 0.5):
-            end = _nothing
+            settle = partial(self._report, "lied", path)  # The sync only reports success.
         label = f"{self._node} disk sync"
         due_ns = self._timing.now_ns + self.profile.sync.draw_ns(self._stream, label)
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -79,10 +79,10 @@ class Device:
         self._syncs[future] = path
         # The device continues while the node is paused.
         neutral = self._timing.neutral
-        self._timing.call_at_ns(due_ns, self._end_sync, future, error, end, context=neutral)
+        self._timing.call_at_ns(due_ns, self._end_sync, future, error, settle, context=neutral)
 
     def _end_sync(
-        self, future: asyncio.Future[None], error: SyncFailed | None, end: Callable[[], None]
+        self, future: asyncio.Future[None], error: SyncFailed | None, settle: Callable[[], None]
     ) -> None:
         path = self._syncs.pop(future, None)
         if path is None:
@@ -91,9 +91,7 @@ class Device:
             self._report("failed", f"{error.operation} {path}")
             future.set_exception(error)
             return
-        if end is _nothing:
-            self._report("lied", path)
-        end()
+        settle()
         future.set_result(None)
 
     def abort(self) -> None:
@@ -102,7 +100,3 @@ class Device:
         for future, path in syncs.items():
             future.set_exception(StorageClosed(path, "sync"))
             future.exception()  # marks it as retrieved: the code that waited for it is gone
-
-
-def _nothing() -> None:
-    """Do nothing: the end of a sync that only reports success."""

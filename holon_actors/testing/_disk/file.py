@@ -79,18 +79,16 @@ class SimFile:
         self._inode.change(Truncate(self._state.next_number(), size))
 
     def sync(self) -> asyncio.Future[None]:
-        self._must_be_sound()
+        self._must_be_sound("sync")
         return self._sync.wait()
 
     def sync_then(self, told: Told) -> None:
-        self._must_be_sound()
+        self._must_be_sound("sync")
         self._sync.then(told)
 
     def store(self, offset: int, data: Buffer, *, keep: bool = True) -> asyncio.Future[None]:
         check_range(offset, 0)
-        self._must_be_open("store")
-        if self._inode.poisoned:
-            raise SyncFailed(self._path, "store", errno.EIO, "an earlier sync of it failed")
+        self._must_be_sound("store")
         try:
             self.write(offset, data)
         except StorageError as error:
@@ -115,11 +113,11 @@ class SimFile:
         if not self._usable():
             raise StorageClosed(self._path, operation)
 
-    def _must_be_sound(self) -> None:
+    def _must_be_sound(self, operation: str) -> None:
         """Raise unless the file is open and no sync of it has failed."""
-        self._must_be_open("sync")
+        self._must_be_open(operation)
         if self._inode.poisoned:
-            raise SyncFailed(self._path, "sync", errno.EIO, "an earlier sync of it failed")
+            raise SyncFailed(self._path, operation, errno.EIO, "an earlier sync of it failed")
 
     def _room(self, offset: int, size: int) -> int:
         """Return how many of `size` bytes fit at an offset."""
