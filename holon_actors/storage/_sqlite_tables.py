@@ -62,14 +62,15 @@ def plan_change(
     change: Change, rows: Sequence[tuple[object, ...]]
 ) -> tuple[str, list[tuple[object, ...]]]:
     """Return the statement for some rows of `Targets.sort_rows`, and its parameters."""
-    table = quote(change.target.table)
-    if change.action == "clear":
+    target, action = change
+    table = quote(target.table)
+    if action == "clear":
         return f"DELETE FROM {table} WHERE EXISTS (VALUES {{rows}})", [(None,)]
-    if change.action == "delete":
+    if action == "delete":
         return f"DELETE FROM {table} WHERE key IN (VALUES {{rows}})", [row[1:2] for row in rows]
-    positions = [1, *[index + 2 for index, _, _ in change.target.columns]]
+    positions = [1, *[index + 2 for index, _, _ in target.columns]]
     values = [tuple(map(row.__getitem__, positions)) for row in rows]
-    return change.make_upsert("", "VALUES {rows}"), values
+    return target.make_upsert("", "VALUES {rows}", action), values
 
 
 def make_comparison(target: Target) -> str:

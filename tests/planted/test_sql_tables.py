@@ -48,7 +48,8 @@ def renames_early(current, *arguments, **options):
 
 async def omits_unchanged_rows(keeper, *arguments):
     await follow_status(keeper, *arguments)
-    keeper.is_filling = False
+    if keeper.rows is not None:
+        keeper.rows.is_filling = False
 
 
 def keeps_the_version(visits, row):

@@ -8,6 +8,6 @@ class. So a query is right, or it fails.
   constraint has refused.
 - `status` decides what to create, fill, keep or refuse. `inspector` finds the facts for that, and
   `keeper` carries it out on a host.
-- `stored_rows` reads the rows that the stored states should have, and `fill` writes them.
+- `fill` writes the rows that the stored states should have, which `inspector` reads for it.
 - `commands` has what the command line prints and checks.
 """

@@ -89,6 +89,7 @@ class Columns:
     Those are the `declared` ones, and the `kept` ones for which the state has a field.
 
     Attributes:
+        owner: The name of the class, which has the `version`.
         declared: The columns that the class names.
         usable: Those, and the kept ones with a field.
         unusable: Why each kept column cannot be written, although the state has its first field.
@@ -98,6 +99,8 @@ class Columns:
         self, codec: StateCodec, declared: Sequence[str], kept: Mapping[str, Column] | None = None
     ) -> None:
         self._codec = codec
+        self.owner = codec.name
+        self.version = codec.version
         self.table_name = name_table(codec.name)
         fields = self._find_declared(declared)
         declared_names = list(fields)
@@ -180,7 +183,7 @@ class Columns:
             row = self.encode("key", self._codec.new_state().state)
         except CodecError as error:
             raise ConfigError(f"{error}; change its default") from None
-        version = self._codec.version
+        version = self.version
         for field, default in zip(self._fields, self._omit_unstored(row, {}), strict=True):
             path = tuple(step.wire_name for step in field.steps)
             yield Column(path, field.sql_type, default, version, version, field.list_constants())

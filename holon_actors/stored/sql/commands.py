@@ -66,9 +66,8 @@ async def find_problems(
     refusal = await inspector.find_refusal(look)
     if refusal is not None:
         yield None, refusal
-    if look.code.usable:
-        stored_rows = inspector.open_rows(look.columns)
-        async for heads in stored_rows.read_pages(None):
-            for row in await stored_rows.make_rows(heads):
+    if look.columns.usable:
+        async for heads in inspector.read_pages(None):
+            for row in await inspector.make_rows(heads, look.columns):
                 if isinstance(row.error, CodecError):
                     yield row.key, str(row.error)

@@ -6,45 +6,48 @@ newer row, a concurrent `delete` cannot miss the row, and a running key keeps it
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
 from holon_actors.errors import RowRefused
-from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import EntityHead, entity_layouts
 from holon_actors.storage.store import Layout, Row, TableRow, Write
+from holon_actors.stored.sql.inspector import Inspector, StoredRow
 from holon_actors.stored.sql.status import Progress
-from holon_actors.stored.sql.stored_rows import StoredRow, StoredRows
+
+if TYPE_CHECKING:
+    from holon_actors.stored.hosting.key_states import StoredStates
 
 _FAILED_MAX = 100  # A fill goes no further while it has so many keys to visit again.
 _RETRY_S = 1.0
-
-StartTask = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 
 _logger = logging.getLogger("holon_actors.durable")
 
 
 class Fill:
-    """The visits of one fill on one host. `writer` commits them with that host's `permit`."""
+    """The visits of one fill on one host, which begin at once, and commit with its `permit`.
+
+    `on_end` is called once all keys have their rows.
+    """
 
     def __init__(
         self,
-        stored_rows: StoredRows,
-        writer: StoreConnection,
-        layout: Layout,
+        states: StoredStates,
+        inspector: Inspector,
         permit: bytes,
         progress: Progress,
+        on_end: Callable[[], None],
     ) -> None:
+        rows = states.table_rows
+        assert rows.layout is not None
         self.progress = progress
-        self._layout = layout
+        self._columns = rows.columns
+        self._layout = rows.layout
         self._permit = permit
-        self._stored_rows = stored_rows
-        self._writer = writer
+        self._inspector = inspector
+        self._writer = states.writer
         self._logged_keys: set[str] = set()
-
-    def start(self, start_task: StartTask, on_end: Callable[[], None]) -> None:
-        """Begin the visits. `on_end` is called once all keys have their rows."""
-        self._task = start_task(self._run(on_end))
+        self._task = states.start_task(self._run(on_end))
 
     def stop(self) -> None:
         """Visit no further keys."""
@@ -56,7 +59,7 @@ class Fill:
         return (layout, permit) == (self._layout, self._permit) and not has_failed
 
     async def _run(self, on_end: Callable[[], None]) -> None:
-        async for heads in self._stored_rows.read_pages(self.progress.after):
+        async for heads in self._inspector.read_pages(self.progress.after):
             await self._visit_failed(_FAILED_MAX)
             failed = await self._visit(heads)
             _, failed_before, key_count, _ = self.progress
@@ -68,7 +71,7 @@ class Fill:
 
     async def _visit_failed(self, tolerated_count: int) -> None:
         while len(self.progress.failed) > tolerated_count:
-            failed = await self._visit(await self._stored_rows.read_heads(self.progress.failed))
+            failed = await self._visit(await self._inspector.read_heads(self.progress.failed))
             self.progress = self.progress._replace(failed=failed)
             if len(failed) > tolerated_count:
                 await asyncio.sleep(_RETRY_S)
@@ -77,7 +80,7 @@ class Fill:
         """Write the rows of some keys. Return the keys that have to be visited again."""
         failed = []
         sent = []
-        for row in await self._stored_rows.make_rows(heads):
+        for row in await self._inspector.make_rows(heads, self._columns):
             if row.error is None:
                 sent.append((row, self._writer.write(self._make_write(row))))
             else:
@@ -91,7 +94,7 @@ class Fill:
             except RowRefused as error:
                 self._log(row.key, error)
                 failed.append(row.key)
-        later_heads = await self._stored_rows.connection.get([row.head.key for row in rejected])
+        later_heads = await self._inspector.connection.get([row.head.key for row in rejected])
         for row, later in zip(rejected, later_heads, strict=True):
             if later is not None and not is_written_by_host(row.head.stamp, later.stamp):
                 failed.append(row.key)

@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.cells.behaviours import Handler
 from holon_actors.errors import HolonError, RowRefused
+from holon_actors.storage.store import Layout
 from holon_actors.stored.core.writes import StoredState
-from holon_actors.stored.sql.key_row import KeyRow, Refusal, TableRules
+from holon_actors.stored.sql.key_row import KeyRow, Refusal
 from holon_actors.stored.turns.instance import Instance
 
 if TYPE_CHECKING:
@@ -89,9 +90,11 @@ class TableRows:
 
     make_instance = TableInstance
 
-    def __init__(self, rules: TableRules, columns: Columns) -> None:
+    def __init__(self, columns: Columns) -> None:
         self.columns = columns
-        self._rules = rules
+        # What the host knows of its table at present.
+        self.layout: Layout | None = None  # This is None while no rows are written.
+        self.is_filling = self.has_constraints = False
         self._refusals: dict[str, Refusal] = {}
 
     def open_row(self, key: StoredKey, loaded: Recorder, stored: StoredState) -> KeyRow:
@@ -104,7 +107,7 @@ class TableRows:
         elif values is not None:
             values = self.columns.omit_generated(values, key.name, stored)
         row = KeyRow(
-            self._rules,
+            self,
             key.name.key,
             values,
             has_state=stored.version > 0,

@@ -36,7 +36,7 @@ _logger = logging.getLogger("holon_actors.durable")
 
 
 class TableKeeper:
-    """See `TableRules`. The constructor raises `ConfigError`.
+    """The constructor raises `ConfigError`.
 
     In a store without SQL, values are checked and no row is written.
 
@@ -48,9 +48,7 @@ class TableKeeper:
 
     def __init__(self, states: StoredStates) -> None:
         columns = Columns(states.codec, states.codec.cls._holon_columns)
-        self.layout: Layout | None = None
-        self.is_filling = self.has_constraints = False
-        self.rows = TableRows(self, columns) if columns.declared else None
+        self.rows = TableRows(columns) if columns.declared else None
         self.writer = states.background
         self.refusal: str | None = None
         self.fill_report: TableFill | None = None
@@ -137,13 +135,13 @@ class TableKeeper:
             return True
         if self.refusal is not None:
             return False
-        if look.status.owner != look.code.owner:  # This class has no columns, and no table.
+        if look.status.owner != look.columns.owner:  # This class has no columns, and no table.
             self._entered = own
             return False
         await self._follow_status(look, own)
         status = self._follow_fill(look, own)
         new_fill = self.writer.new_row_version()
-        status = rules.plan_status(status, look.facts, look.code, own, new_fill)
+        status = rules.plan_status(status, look.facts, look.columns, own, new_fill)
         if status == look.stored:
             return await self._alter_table(look)
         await self._store_status(look, status)
@@ -179,13 +177,13 @@ class TableKeeper:
         table = look.facts.table
         has_no_keys = self._entered != own  # A loaded key keeps the columns that it has.
         is_outdated = self.rows is None or self.rows.columns is not look.columns
-        if has_no_keys and is_outdated and (look.code.declared or status.done):
-            self.rows = TableRows(self, look.columns)
-        self.layout = None
-        if self.rows is not None and KEY in status.columns:
-            self.layout = Layout(look.facts.name, self.rows.columns.types, status.fill)
-        self.is_filling = bool(status.filling)
-        self.has_constraints = table is not None and table.has_constraints
+        if has_no_keys and is_outdated and (look.columns.declared or status.done):
+            self.rows = TableRows(look.columns)
+        if self.rows is not None:
+            layout = Layout(look.facts.name, self.rows.columns.types, status.fill)
+            self.rows.layout = layout if KEY in status.columns else None
+            self.rows.is_filling = bool(status.filling)
+            self.rows.has_constraints = table is not None and table.has_constraints
         self._report_fill(look)
         if own in status.hosts:
             self._entered = own
@@ -198,15 +196,14 @@ class TableKeeper:
         """Run the visits on the first listed host. Return the status with their progress."""
         status = look.status
         is_first = own == self._entered == min(look.facts.hosts, default=None)
-        if not is_first or status.progress is None or self.layout is None or self.rows is None:
+        if not is_first or status.progress is None or self.rows is None or not self.rows.layout:
             self._stop_fill()
             return status
         permit = name_permit(own)
-        if self._fill is None or not self._fill.is_working_on(self.layout, permit):
+        if self._fill is None or not self._fill.is_working_on(self.rows.layout, permit):
             self._stop_fill()
-            stored_rows = self._inspector.open_rows(self.rows.columns)
-            self._fill = Fill(stored_rows, self.writer, self.layout, permit, status.progress)
-            self._fill.start(self._states.start_task, on_end=self._wants_look.set)
+            on_end = self._wants_look.set
+            self._fill = Fill(self._states, self._inspector, permit, status.progress, on_end)
         return rules.note_progress(status, self._fill.progress)
 
     def _stop_fill(self) -> None:
@@ -218,10 +215,10 @@ class TableKeeper:
         """Create what is missing, and rename what is filled. Return whether to look again."""
         assert self._store is not None
         facts = look.facts
-        if all(map(facts.find_type, look.code.declared)):
+        if all(map(facts.find_type, look.columns.declared)):
             self._may_create = False
         alteration = rules.plan_alteration(
-            look.status, facts, look.code, may_create=self._may_create
+            look.status, facts, look.columns, may_create=self._may_create
         )
         # Another host may just have done the same, so only a second failure counts.
         has_failed = alteration == self._failed_alteration
@@ -242,7 +239,7 @@ class TableKeeper:
     def _report_fill(self, look: Look) -> None:
         status = look.status
         incomplete = rules.list_incomplete(
-            status, look.facts, look.code, may_create=self._may_create
+            status, look.facts, look.columns, may_create=self._may_create
         )
         before = self.fill_report
         table = COMPLETE + look.facts.name
@@ -251,7 +248,7 @@ class TableKeeper:
             if before is not None and before.key_count and KEY in status.done:
                 _logger.info("the table %s is complete", table)
             return
-        obstacle = rules.explain_wait(status, look.facts, look.code)
+        obstacle = rules.explain_wait(status, look.facts, look.columns)
         if self._failed_alteration is not None:
             obstacle = "the host cannot change the table, and its log has the SQL"
         now = self._states.system.clock()

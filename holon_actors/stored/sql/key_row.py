@@ -1,21 +1,16 @@
 """Decides which write of a key has its row, and who gets the refusal of one. It does no I/O."""
 
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple
 
 from holon_actors.errors import RowRefused
-from holon_actors.storage.store import Layout, TableRow
+from holon_actors.storage.store import TableRow
+
+if TYPE_CHECKING:
+    from holon_actors.stored.sql.instance import TableRows
 
 Values = tuple[object, ...]
 
 _UNKNOWN: Values = (object(),)  # This equals no row.
-
-
-class TableRules(Protocol):
-    """What a host knows of its table at present."""
-
-    layout: Layout | None  # This is None while no rows are written.
-    is_filling: bool
-    has_constraints: bool
 
 
 class Refusal(NamedTuple):
@@ -41,16 +36,15 @@ class KeyRow:
         "_message_count",
         "_open_call_count",
         "_refusal",
-        "_rules",
         "_sent",
         "_staged",
-        "_was_refused",
+        "_table",
         "_was_replaced",
     )
 
     def __init__(
         self,
-        rules: TableRules,
+        table: TableRows,
         key: str,
         stored: Values | None,
         *,
@@ -58,8 +52,7 @@ class KeyRow:
         is_certain: bool,
         refusal: Refusal | None,
     ) -> None:
-        self._was_refused = refusal is not None
-        self._rules = rules
+        self._table = table
         self._key = key
         self._refusal = refusal
         self._has_state = has_state
@@ -97,9 +90,9 @@ class KeyRow:
         self._is_replaced = False
         is_changed = is_replaced or values != self._sent
         self._sent = values
-        layout = self._rules.layout
+        layout = self._table.layout
         # A fill takes any write of a host for the visit of its key.
-        if layout is None or not (is_changed or (self._has_state and self._rules.is_filling)):
+        if layout is None or not (is_changed or (self._has_state and self._table.is_filling)):
             return None
         return TableRow(layout, self._key, values, is_replaced)
 
@@ -113,7 +106,7 @@ class KeyRow:
     @property
     def needs_own_writes(self) -> bool:
         """True if each message has to wait for its write, so that a refusal is its own."""
-        return self._was_refused or self._rules.has_constraints
+        return self._refusal is not None or self._table.has_constraints
 
     def count_message(self, *, is_saved: bool) -> None:
         """Note that the handler of a message begins."""
@@ -140,5 +133,5 @@ class KeyRow:
         refusal = self._refusal
         if refusal is None or refusal.work_key != work_key:
             return None
-        self._refusal = None
+        self._refusal = refusal._replace(work_key=None)
         return refusal.error

@@ -17,10 +17,13 @@ and makes a column *done*. These rules keep a done column right:
 """
 
 from collections.abc import Collection, Mapping
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.persistence.rows import pack, unpack
 from holon_actors.storage.sql_tables import COMPLETE, FILLING, Alteration, Found, NewColumn
+
+if TYPE_CHECKING:
+    from holon_actors.stored.sql.columns import Columns
 
 KEY = "key"
 # The stages of a column. One that is filled still has to be renamed.
@@ -107,16 +110,6 @@ def _read_columns(stored: Mapping[str, Any]) -> dict[str, Column]:
     return {name: Column(tuple(path), *rest[:count]) for name, (path, *rest) in stored.items()}
 
 
-class Code(NamedTuple):
-    """What the class of one host can write: see `Columns`."""
-
-    owner: str
-    version: int
-    declared: Mapping[str, Column]
-    usable: Mapping[str, Column]
-    unusable: Mapping[str, str]
-
-
 class Facts(NamedTuple):
     """What was found while the status did not change."""
 
@@ -173,7 +166,7 @@ def follow_table(status: Status, facts: Facts) -> Status:
     return status._replace(is_stale=is_stale, progress=status.progress if status.filling else None)
 
 
-def find_refusal(status: Status, facts: Facts, code: Code) -> str | None:
+def find_refusal(status: Status, facts: Facts, code: Columns) -> str | None:
     """Return why some code cannot keep the table right, with the cure, or else None."""
     name = COMPLETE + facts.name
     if status.owner != code.owner:
@@ -208,7 +201,7 @@ def _find_table_problem(status: Status, facts: Facts, table: Found) -> str | Non
     return None
 
 
-def _find_column_problem(name: str, status: Status, facts: Facts, code: Code) -> str | None:
+def _find_column_problem(name: str, status: Status, facts: Facts, code: Columns) -> str | None:
     own = code.usable.get(name)
     done = status.done.get(name)
     if done is None and not facts.is_public(name):
@@ -229,7 +222,7 @@ def _find_column_problem(name: str, status: Status, facts: Facts, code: Code) ->
     return None if own.path == done.path else "has been filled from another field"
 
 
-def list_unchecked(status: Status, code: Code) -> list[str]:
+def list_unchecked(status: Status, code: Columns) -> list[str]:
     """Return the done columns to which some code may give other values than the table has."""
     return [
         name
@@ -239,7 +232,7 @@ def list_unchecked(status: Status, code: Code) -> list[str]:
     ]
 
 
-def _note_checked(status: Status, code: Code) -> Status:
+def _note_checked(status: Status, code: Columns) -> Status:
     """Return the status once a host enters, which has compared the columns of `list_unchecked`.
 
     If it lacks a field, its new rows get the column's `DEFAULT`, which may not be the field's. So
@@ -259,7 +252,7 @@ def _note_checked(status: Status, code: Code) -> Status:
     return status._replace(columns=columns)
 
 
-def make_offer(facts: Facts, code: Code) -> dict[str, Column]:
+def make_offer(facts: Facts, code: Columns) -> dict[str, Column]:
     """Return the columns that some code names and can write."""
     if not code.declared or facts.table is None or not facts.table.is_writable:
         return {}
@@ -271,7 +264,7 @@ def make_offer(facts: Facts, code: Code) -> dict[str, Column]:
     return {KEY: _KEY_COLUMN, **fitting}
 
 
-def plan_status(status: Status, facts: Facts, code: Code, own: int, new_fill: int) -> Status:
+def plan_status(status: Status, facts: Facts, code: Columns, own: int, new_fill: int) -> Status:
     """Return the next status, for the host with the registration `own`, which may be unlisted.
 
     That host has ended its writes from before the fill of `status`. `new_fill` is a random number.
@@ -326,7 +319,7 @@ def must_clear(before: Status, after: Status) -> bool:
 
 
 def plan_alteration(
-    status: Status, facts: Facts, code: Code, *, may_create: bool
+    status: Status, facts: Facts, code: Columns, *, may_create: bool
 ) -> Alteration | None:
     """Return the DDL that a stored status asks for, or None."""
     table = facts.table
@@ -345,14 +338,14 @@ def plan_alteration(
     return Alteration(table.name, added=missing, completed=completed, new_name=new_name)
 
 
-def list_incomplete(status: Status, facts: Facts, code: Code, *, may_create: bool) -> list[str]:
+def list_incomplete(status: Status, facts: Facts, code: Columns, *, may_create: bool) -> list[str]:
     """Return the declared columns that no query can name yet, apart from dropped ones."""
     complete = [name for name, column in status.columns.items() if column.stage == IS_COMPLETE]
     expected = [name for name in code.declared if may_create or facts.find_type(name)]
     return [name for name in expected if name not in complete]
 
 
-def explain_wait(status: Status, facts: Facts, code: Code) -> str | None:
+def explain_wait(status: Status, facts: Facts, code: Columns) -> str | None:
     """Return what keeps the declared columns from being filled, such as a host, or else None."""
     if facts.table is not None and not facts.table.is_writable:
         return f"grant SELECT, INSERT, UPDATE and DELETE on {facts.table.name}"

@@ -18,7 +18,7 @@ from holon_actors.durable import StateUnreadable, StoreUnavailable
 from holon_actors.persistence.connection import connect
 from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
 from holon_actors.storage.store import Write
-from holon_actors.stored.sql import keeper, stored_rows
+from holon_actors.stored.sql import inspector, keeper
 from holon_actors.stored.states.class_codecs import make_codec
 from holon_actors.testing import Constant, Simulation, StoreProfile
 from holon_actors.testing.delays import Exponential
@@ -263,7 +263,7 @@ def check_seed(seed, events=EVENTS, releases=None, messages=MESSAGES, poll_s=1):
     with (
         tempfile.TemporaryDirectory() as folder,
         closing(SqliteRows(Path(folder, "store.db"))) as rows,
-        mock.patch.object(stored_rows, "PAGE_KEYS", 1),
+        mock.patch.object(inspector, "PAGE_KEYS", 1),
         mock.patch.object(keeper, "_POLL_S", poll_s),
     ):
         Simulation(seed=seed, steps_max=10**7).run(scenario)

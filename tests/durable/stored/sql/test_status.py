@@ -1,10 +1,23 @@
 """The decisions on what to create, fill, keep or refuse."""
 
+from typing import NamedTuple
+
 import pytest
 
 from holon_actors.storage.sql_tables import Alteration, Found, NewColumn
 from holon_actors.stored.sql import status as rules
-from holon_actors.stored.sql.status import Code, Column, Entry, Facts, Progress, Status
+from holon_actors.stored.sql.status import Column, Entry, Facts, Progress, Status
+
+
+class Code(NamedTuple):
+    """What the rules use of `Columns`."""
+
+    owner: str
+    version: int
+    declared: dict
+    usable: dict
+    unusable: dict
+
 
 CENTS = Column(("cents",), "bigint", 0, 1, 1)
 CODE = Code("Wallet", 1, {"cents": CENTS}, {"cents": CENTS}, {})
