@@ -1,5 +1,6 @@
 """Decides which write of a key has its row, and who gets the refusal of one. It does no I/O."""
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from holon_actors.errors import RowRefused
@@ -10,8 +11,6 @@ if TYPE_CHECKING:
 
 Values = tuple[object, ...]
 
-_UNKNOWN: Values = (object(),)  # This equals no row.
-
 
 class Refusal(NamedTuple):
     """A refused row, for the next load of its key."""
@@ -20,51 +19,31 @@ class Refusal(NamedTuple):
     work_key: bytes | None  # The stored message or the reminder whose attempt has thus failed.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class KeyRow:
-    """The row of one loaded key. Values are None for a state that does not fit its columns.
+    """The row of one loaded key. Values are None for a state that does not fit its columns."""
 
-    `stored` has those of the state in the store. `is_certain` is False if the table may have other
-    ones, because that state is loaded differently each time.
-    """
+    _table: TableRows
+    _key: str
+    _latest: Values | None  # The values of the state in the next write, at first the stored one.
+    has_state: bool
+    # False if the table may have other values than `_sent`, as when a state loads differently each
+    # time.
+    is_certain: bool
+    refusal: Refusal | None
+    _staged: Values | None = None  # The values of the last checkpoint or load.
+    # What the table has after the write in flight. None stands for no row.
+    _sent: Values | None = None
+    _is_replaced: bool = False  # This is for the next write.
+    _was_replaced: bool = False  # This is for the write in flight.
+    # These two count since the key was saved.
+    _message_count: int = 0
+    _checkpoint_count: int = 0
+    _open_call_count: int = 0
 
-    __slots__ = (
-        "_checkpoint_count",
-        "_has_state",
-        "_is_replaced",
-        "_key",
-        "_latest",
-        "_message_count",
-        "_open_call_count",
-        "_refusal",
-        "_sent",
-        "_staged",
-        "_table",
-        "_was_replaced",
-    )
-
-    def __init__(
-        self,
-        table: TableRows,
-        key: str,
-        stored: Values | None,
-        *,
-        has_state: bool,
-        is_certain: bool,
-        refusal: Refusal | None,
-    ) -> None:
-        self._table = table
-        self._key = key
-        self._refusal = refusal
-        self._has_state = has_state
-        self._staged: Values | None = None  # The values of the last checkpoint or load.
-        self._latest = stored  # The values of the state in the next write.
-        # What the table has after the write in flight. None stands for no row.
-        self._sent: Values | None = None
-        if has_state:
-            self._sent = stored if is_certain and stored is not None else _UNKNOWN
-        self._is_replaced = self._was_replaced = False  # For the next write, and that in flight.
-        self._message_count = self._checkpoint_count = 0  # These count since the key was saved.
-        self._open_call_count = 0
+    def __post_init__(self) -> None:
+        self._sent = self._latest
+        self.is_certain = not self.has_state or (self.is_certain and self._latest is not None)
 
     # --- the row of the next write ---
 
@@ -74,7 +53,7 @@ class KeyRow:
 
     def note_state(self, *, exists: bool) -> None:
         """Note that the next write has that state, or deletes it."""
-        self._has_state = exists
+        self.has_state = exists
         self._latest = self._staged if exists else None
 
     def note_delete(self) -> None:
@@ -84,21 +63,22 @@ class KeyRow:
     def take(self) -> TableRow | None:
         """Return the row for a write, and assume that the write will be applied."""
         values = self._latest
-        if self._has_state and values is None:
+        if self.has_state and values is None:
             return None
         is_replaced = self._was_replaced = self._is_replaced
         self._is_replaced = False
-        is_changed = is_replaced or values != self._sent
+        is_changed = is_replaced or not self.is_certain or values != self._sent
         self._sent = values
+        self.is_certain = True
         layout = self._table.layout
         # A fill takes any write of a host for the visit of its key.
-        if layout is None or not (is_changed or (self._has_state and self._table.is_filling)):
+        if layout is None or not (is_changed or (self.has_state and self._table.is_filling)):
             return None
         return TableRow(layout, self._key, values, is_replaced)
 
     def take_back(self) -> None:
         """Note that the last write has become a part of the next one."""
-        self._sent = _UNKNOWN
+        self.is_certain = False
         self._is_replaced |= self._was_replaced
 
     # --- constraints ---
@@ -106,7 +86,7 @@ class KeyRow:
     @property
     def needs_own_writes(self) -> bool:
         """True if each message has to wait for its write, so that a refusal is its own."""
-        return self._refusal is not None or self._table.has_constraints
+        return self.refusal is not None or self._table.has_constraints
 
     def count_message(self, *, is_saved: bool) -> None:
         """Note that the handler of a message begins."""
@@ -130,8 +110,8 @@ class KeyRow:
 
     def take_refusal(self, work_key: bytes) -> RowRefused | None:
         """Return the refusal of the last attempt of some work, once."""
-        refusal = self._refusal
+        refusal = self.refusal
         if refusal is None or refusal.work_key != work_key:
             return None
-        self._refusal = refusal._replace(work_key=None)
+        self.refusal = refusal._replace(work_key=None)
         return refusal.error
