@@ -13,7 +13,7 @@ import errno
 import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from mmap import mmap
 from pathlib import Path
@@ -214,30 +214,24 @@ def sync_all(folders: list[Path], last: int, sync: _Sync, told: Told) -> None:
     ended, with the first error if there is one. Raises `OSError` if a directory cannot be opened.
     """
     opened: list[int] = []
-    try:
+    with ExitStack() as stack:
         for directory in folders:
             # A directory may allow new names but forbid reading, and then cannot be synced.
             with suppress(PermissionError):
                 opened.append(os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
-    except OSError:
-        _close(opened)
-        raise
+                stack.callback(os.close, opened[-1])
+        open_directories = stack.pop_all()
     errors: list[BaseException | None] = []
 
     def ended(error: BaseException | None) -> None:
         errors.append(error)
         if len(errors) > len(opened):
-            _close(opened)
+            open_directories.close()
             first_error = next((failure for failure in errors if failure is not None), None)
             told(first_error)
 
     for fd in (*opened, last):
         sync(fd, ended)
-
-
-def _close(descriptors: list[int]) -> None:
-    for fd in descriptors:
-        os.close(fd)
 
 
 class OsDisk:
@@ -384,10 +378,8 @@ class OsDisk:
     def _start_names_sync(self, ended: Told) -> None:
         self._check_open("sync_names")
         with _storage_errors(str(self.folder), "sync_names"):
-            sync_all(self._changed, self._directory_fd, self._flush_directory, ended)
-
-    def _flush_directory(self, fd: int, ended: Told) -> None:
-        self._flush(fd, str(self.folder), "sync_names", ended)
+            sync = partial(self._flush, str(self.folder), "sync_names")
+            sync_all(self._changed, self._directory_fd, sync, ended)
 
     def _names_synced(self, error: BaseException | None) -> None:
         if error is not None:
@@ -397,7 +389,7 @@ class OsDisk:
         if self._closed:
             os.close(self._directory_fd)
 
-    def _flush(self, fd: int, path: str, operation: str, ended: Told) -> None:
+    def _flush(self, path: str, operation: str, fd: int, ended: Told) -> None:
         loop = asyncio.get_running_loop()
         if self._flusher is None or self._flusher.loop is not loop:
             self._flusher = flusher_of(loop)
@@ -530,7 +522,7 @@ class OsFile:
     def _start_sync(self, ended: Told) -> None:
         if self._closed:
             raise StorageClosed(self._path, "sync")
-        self._disk._flush(self._fd, self._path, "sync", ended)
+        self._disk._flush(self._path, "sync", self._fd, ended)
 
     def _synced(self, error: BaseException | None) -> None:
         if error is not None:
