@@ -136,13 +136,9 @@ async def _list_jobs(jobs: JobStore, statuses: Sequence[JobStatus]) -> AsyncGene
     connection = jobs.connection
     async with connection.time_limit():
         await connection.catch_up(None)
-        lists = await jobs.listed.in_use(statuses)
-    starts = [keys.listed(status) for status in statuses]
-    names: set[bytes] = set()
-    for start in starts:
-        names.update(prefix[len(start) :] for prefix in lists if prefix.startswith(start))
-    for name in sorted(names):
-        prefixes = [start + name for start in starts]
+        names = await jobs.listed.find_flows(keys.LISTS, statuses)
+    for name in names:
+        prefixes = [keys.listed(status) + name for status in statuses]
         after = b""
         while True:
             async with connection.time_limit():

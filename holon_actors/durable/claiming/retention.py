@@ -14,23 +14,23 @@ _EVERY_S = 1.0  # The interval of `delete_expired`.
 _AGE_S = 5.0  # What has expired is left to each engine for this long, the newest one first.
 
 
-def expired_range(connection: StoreConnection, fleet: Fleet | None, limit: int) -> Range:
+def expired_range(connection: StoreConnection, fleet: Fleet, limit: int) -> Range:
     """Return this engine's range of the expiry rows that are due.
 
     A row passes from one engine to the next as it ages, so that they share the work when there is
     much. The oldest engine takes all the rest.
     """
-    newer_count = fleet.peers.newer_than(fleet.engine_id) if fleet else 0
+    newer_count = fleet.peers.newer_than(fleet.engine_id)
     until = connection.now() - newer_count * _AGE_S
     expired = keys.until(keys.EXPIRIES, until, limit)
-    older_leases = fleet.peers.leases[: -newer_count - 1] if fleet else []
+    older_leases = fleet.peers.leases[: -newer_count - 1]
     is_oldest = all(lease.until <= connection.now() for lease in older_leases)
     start = keys.EXPIRIES + keys.time(until - _AGE_S)
     return expired if is_oldest else expired._replace(start=start)
 
 
 async def delete_expired(
-    connection: StoreConnection, unreadable: Unreadable, fleet: Fleet | None = None
+    connection: StoreConnection, unreadable: Unreadable, fleet: Fleet
 ) -> float | Idle:
     """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
     snapshot = await connection.read([expired_range(connection, fleet, _EXPIRED)])

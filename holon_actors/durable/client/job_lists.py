@@ -270,7 +270,7 @@ class JobLists:
 
     async def in_use(self, statuses: Sequence[str] = STATUSES) -> list[bytes]:
         """Return the prefix of each status and flow that has jobs."""
-        flows = await self._flows(keys.LISTS, statuses)
+        flows = await self.find_flows(keys.LISTS, statuses)
         return [prefix for prefixes in flows.values() for prefix in prefixes]
 
     async def oldest(self, statuses: Sequence[str] = STATUSES) -> list[Head]:
@@ -285,7 +285,7 @@ class JobLists:
         statuses = selected.possible_statuses
         if selected.flow is None:
             async with self._connection.time_limit():
-                names = [*await self._flows(root, statuses)]
+                names = [*await self.find_flows(root, statuses)]
         else:
             names = [keys.text(selected.flow)]
         return [root + keys.text(status) + name for name in names for status in statuses]
@@ -297,7 +297,7 @@ class JobLists:
         async with self._connection.time_limit():
             return sum((await self._connection.read([], ranges)).counts)
 
-    async def _flows(self, root: bytes, statuses: Sequence[str]) -> dict[bytes, list[bytes]]:
+    async def find_flows(self, root: bytes, statuses: Sequence[str]) -> dict[bytes, list[bytes]]:
         """Return the flows that have jobs, as parts of keys, each with the prefixes of its lists.
         Each read has all statuses, or it would miss a job whose status changes meanwhile.
         """

@@ -95,33 +95,31 @@ class StateCodec:
         check_upgrade(self.subject, cls, root, version)
         self.state_class = get_origin(cls._state_class) or cls._state_class
         base_name = "Entity" if cls._holon_is_entity else "StoredActor"
-        self._hints = dict(hints_of_state(self.subject, cls._state_class, base_name))
+        self.hints = hints_of_state(self.subject, cls._state_class, base_name)  # by field
         self.entry_codecs: dict[str, EntryCodec] = {}  # for each `StoredDict`, by its field
-        for field in self._hints:
+        for field in self.hints:
             self._check_stored_dict(field)
         self._own = struct_of(self.state_class).own
         self._removed = " ".join(sorted(self._own.removed))
-        self.wire_names = tuple(map(self._own.wire_name, self._hints))
+        self.wire_names = tuple(map(self._own.wire_name, self.hints))
         # A state of the model `Page[Item]` may be replaced by a `Page`.
         generic = getattr(self.state_class, "__pydantic_generic_metadata__", {})
         self._accepted = (self.state_class, generic.get("origin"))
-        self._checksums: dict[str, float] = {
-            n: checksum_of(hint) for n, hint in self._hints.items()
-        }
+        self._checksums: dict[str, float] = {n: checksum_of(hint) for n, hint in self.hints.items()}
         hidden = hidden_fields(self.state_class)
         if hidden:
             hidden_names = {*hidden.excluded, *hidden.not_in_repr, *hidden.serialized}
-            for field in hidden_names & self._hints.keys():
+            for field in hidden_names & self.hints.keys():
                 self._checksums[field] = float(self._checksums[field])
-        self._loader = FieldLoader(self._hints)
-        inline = {name: hint for name, hint in self._hints.items() if name not in self.entry_codecs}
+        self._loader = FieldLoader(self.hints)
+        inline = {name: hint for name, hint in self.hints.items() if name not in self.entry_codecs}
         self.defaults = GeneratedDefaults(self.state_class, inline)
         self._get_field = getter_of(self.state_class)
         self._has_extra = getattr(self.state_class, "model_config", {}).get("extra") == "allow"
         is_model = hasattr(self.state_class, "model_fields")
         self._is_ordinary = not (is_model or self._own.wire_names)  # It needs only one note.
         self._warnings: set[str] = set()
-        self.attributes = Attributes(self.subject, self._hints)
+        self.attributes = Attributes(self.subject, self.hints)
         self.attributes.note_constructed(self.new_state().state)
         allow_classes_of(cls)
         for message_class in routes_of(cls):
@@ -131,19 +129,14 @@ class StateCodec:
     def _check_stored_dict(self, field: str) -> None:
         """Give a field that is a `StoredDict` its codec, and the hint of a dict."""
         where = f"{self.subject}, field {field}"
-        dict_hint = find_dict_hint(self._hints[field])
+        dict_hint = find_dict_hint(self.hints[field])
         if dict_hint is not None:
-            self._hints[field] = dict_hint
+            self.hints[field] = dict_hint
             self.entry_codecs[field] = EntryCodec(self.subject, field, dict_hint)
             if type(getattr(self.new_state().state, field, None)) is not StoredDict:
                 raise ConfigError(f"{where}: give it default_factory=StoredDict")
-        elif has_stored_dict(self._hints[field]):
+        elif has_stored_dict(self.hints[field]):
             raise ConfigError(f"{where}: {MISPLACED}")
-
-    @property
-    def hints(self) -> Mapping[str, Any]:
-        """The type hints of the state's fields."""
-        return self._hints
 
     def new_state(self) -> Loaded:
         """Return the state of a key that has none stored."""
@@ -219,7 +212,7 @@ class StateCodec:
             if type(unknown) is Mismatch:
                 removed = " ".join(sorted(own.removed | unknown.leftovers))
             items[:0] = items[0], REMOVED_NOTE, removed
-        unset = self._hints.keys() - getattr(state, "__pydantic_fields_set__", self._hints)
+        unset = self.hints.keys() - getattr(state, "__pydantic_fields_set__", self.hints)
         if unset:
             names = map(own.wire_name, unset) if own.wire_names else unset
             items[:0] = items[0], UNSET_NOTE, " ".join(sorted(names))
@@ -243,9 +236,7 @@ class StateCodec:
 
     def list_objects(self, state: Any) -> list[Any]:
         """Return the objects in a state that can be stored, apart from those in its entries."""
-        contents = shared_objects.contents_of(
-            [get_field(state, name, None) for name in self._hints]
-        )
+        contents = shared_objects.contents_of([get_field(state, name, None) for name in self.hints])
         return [*chain.from_iterable(contents.objects.values())]
 
     def share_carried(self, objects: list[Any], unknown: Fields, of_entries: Carried) -> Fields:
@@ -312,7 +303,7 @@ class StateCodec:
         except CodecError as error:
             raise StateUnreadable(*entity, None, str(error)) from error
         leftovers: frozenset[str] = frozenset()
-        if fields.keys() != self._hints.keys():
+        if fields.keys() != self.hints.keys():
             leftovers = self._check_change(entity, fields, notes.get(REMOVED_NOTE), baseline)
         state = self._take_state(load, fields, notes, open_dict)
         if not (leftovers or load.carried):
@@ -339,9 +330,7 @@ class StateCodec:
         """Return the stored fields after all upgrades, under the names that the class has."""
         fields = load.old
         if load.is_upgraded:
-            classes = {
-                self._own.wire_name(name): self._loader.classes[name] for name in self._hints
-            }
+            classes = {self._own.wire_name(name): self._loader.classes[name] for name in self.hints}
             fields = upgrade_fields(load, self.cls, range(version, self.version), classes)
         if not self._own.other_names:
             return fields
@@ -365,7 +354,7 @@ class StateCodec:
         baseline: Collection[str] | None,
     ) -> frozenset[str]:
         """Raise `StateUnreadable` if a field may have been renamed. Return the leftovers."""
-        unknown = frozenset(fields.keys() - self._hints.keys() - self._own.removed)
+        unknown = frozenset(fields.keys() - self.hints.keys() - self._own.removed)
         excused: Collection[str]
         if removed_note is None:  # In an old state, only the changes since the baseline count.
             excused = self.wire_names if baseline is None else baseline
@@ -377,7 +366,7 @@ class StateCodec:
         extra = {name for name in unknown if self._has_extra and fields[name].checksum == NO_HINT}
         written = [name for name in fields if name not in leftovers and name not in extra]
         remarks = Remarks(removed=set(excused) - unknown)
-        change = Change(self.state_class.__name__, written, remarks, self._own, self._hints)
+        change = Change(self.state_class.__name__, written, remarks, self._own, self.hints)
         try:
             change.check_names(REPLY)
         except ClassChanged as error:
@@ -394,11 +383,11 @@ class StateCodec:
         shared = notes.get(SHARED_NOTE)
         names = {}
         if shared:
-            names = _new_names(load.old, fields, fields if self._has_extra else self._hints)
+            names = _new_names(load.old, fields, fields if self._has_extra else self.hints)
             names = {self._own.wire_name(old_name): name for old_name, name in names.items()}
         unset = set(map(self._own.own_name, notes.get(UNSET_NOTE, "").split()))
         loaded = self._take_links(load.entity, fields, open_dict)
-        for name in filter(fields.__contains__, self._hints):
+        for name in filter(fields.__contains__, self.hints):
             checksum, stored = fields.pop(name)
             loaded[name] = self._loader.load(load, name, checksum, stored)
             if checksum == NO_HINT:
@@ -421,7 +410,7 @@ class StateCodec:
             if name in self.entry_codecs and open_dict is not None:
                 dicts[name] = open_dict(self.entry_codecs[name], link)
                 del fields[name]
-            elif name in self._hints:
+            elif name in self.hints:
                 raise StateUnreadable(*entity, name, f"it is stored as a StoredDict: {RECIPE}")
         return dicts
 
@@ -434,12 +423,12 @@ class StateCodec:
     def _check_added_fields(self, load: Load, fields: Fields) -> None:
         """Raise if the upgrade has added a field that the state class lacks."""
         for name in fields:
-            if name not in load.old and name not in self._hints:
+            if name not in load.old and name not in self.hints:
                 raise StateUnreadable(*load.entity, name, _ADDED.format(self.state_class.__name__))
 
     def _state_with(self, entity: Name, loaded: dict[str, Any], unset: set[str]) -> Any:
         """Build the state from the values of its fields."""
-        extra = {name: loaded.pop(name) for name in [*loaded] if name not in self._hints}
+        extra = {name: loaded.pop(name) for name in [*loaded] if name not in self.hints}
         for name in self.entry_codecs:
             if isinstance(loaded.get(name), dict):  # Its rows come with the next write.
                 try:

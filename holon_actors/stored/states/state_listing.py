@@ -32,9 +32,9 @@ class StateListing:
             allow_classes_of(cls)
         self._ref = ref
         # A member of a `StrEnum` would be sent with its class.
-        self._prefix = str.__str__(prefix)
+        prefix = str.__str__(prefix)
         plain_after = None if after is None else str.__str__(after)
-        self._request: ListStates | None = ListStates(self._prefix, plain_after, _FIRST_PAGE_KEYS)
+        self._request: ListStates | None = ListStates(prefix, plain_after, _FIRST_PAGE_KEYS)
 
     async def read_all(self) -> AsyncGenerator[tuple[str, Any]]:
         """See `Cluster.list`."""
@@ -52,6 +52,6 @@ class StateListing:
         if page.after is not None:
             # A page without states may be followed by many more deleted keys.
             limit = 4 * (len(page.keys) or min(request.limit, 1_000))
-            self._request = ListStates(self._prefix, page.after, max(limit, _FIRST_PAGE_KEYS))
+            self._request = ListStates(request.prefix, page.after, max(limit, _FIRST_PAGE_KEYS))
         load = partial(values.load_reply, by_name=isinstance(self._ref._actor_class, str))
         return zip(page.keys, map(load, page.states), strict=True)

@@ -10,7 +10,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.claiming import delete_expired
+from holon_actors.durable.claiming import Fleet, delete_expired
 from holon_actors.durable.client import Unreadable
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.connection import StoreConnection
@@ -20,6 +20,7 @@ from holon_actors.storage.store import ABSENT, Range, StoreFailure, Write
 from tests.durable.kit import LEASE_S, durable, simulated
 
 EVERYTHING = Range(b"", b"\xff")
+ALONE = Fleet("engine", lambda: 0.0, is_search_costly=False)
 
 
 class Hooked:
@@ -163,7 +164,7 @@ async def test_a_large_job_is_deleted_in_small_commits(store_url):
 
     connection = StoreConnection(Hooked(store, measure))
     while await job_rows(store):
-        await delete_expired(connection, Unreadable())
+        await delete_expired(connection, Unreadable(), ALONE)
     store.close()
     assert 100 <= max(sizes) <= 200
 
@@ -187,7 +188,7 @@ async def test_a_half_deleted_job_is_not_listed_or_resumed_and_goes_after_a_cras
     connection = StoreConnection(Hooked(store, crash))
     await asyncio.sleep(1)
     await connection.read([])
-    deleting = asyncio.create_task(delete_expired(connection, Unreadable()))
+    deleting = asyncio.create_task(delete_expired(connection, Unreadable(), ALONE))
     await crashed.wait()
     deleting.cancel()
     connection.close()
