@@ -66,11 +66,14 @@ class Inbox:
         self.loose_markers: set[bytes] = set()
         self._read_markers: frozenset[bytes] = _NO_KEYS  # The page has all messages of these.
 
-    def note_notice(self, marker: bytes) -> None:
-        """Note that the store may have further messages."""
+    def note_notice(self, marker: bytes) -> bool:
+        """Note that the store may have further messages. Return True for a new loose marker."""
         self._has_notice = True
-        if marker.startswith(self._markers) and not marker.startswith(self._own_markers):
-            self.loose_markers.add(marker)
+        is_loose = marker.startswith(self._markers) and not marker.startswith(self._own_markers)
+        if not is_loose or marker in self.loose_markers:
+            return False
+        self.loose_markers.add(marker)
+        return True
 
     @property
     def may_have_unread(self) -> bool:

@@ -52,7 +52,12 @@ class InboxReader:
     def note(self, wake: Wake) -> None:
         """Note a wake, and read if that is of use."""
         if wake.marker and not self.was_held(wake):
-            self.inbox.note_notice(wake.marker)
+            is_new_loose_marker = self.inbox.note_notice(wake.marker)
+            key = self._key
+            if is_new_loose_marker and key.instance and key.instance.stashed:
+                # If a command has dropped the stashed message, the store rejects this write.
+                key.writes.rows.touch()
+                key.write()
         self.advance()
 
     def was_held(self, wake: Wake) -> bool:

@@ -306,8 +306,12 @@ class StoredKey:
         # the actor gets a wake only if the read finds work.
         keeps_order = nudge.marker == NUDGE_MARKER or self.states.test_clock is not None
         is_expected = keeps_order and reader is not None and reader.is_worth_waiting
-        if self.instance is not None and (is_expected or self.has_due_work):
-            self.instance.post_own_wake()
+        instance = self.instance
+        if instance is None:
+            return
+        # Only a wake finds out that a stash is over.
+        if is_expected or self.has_due_work or instance.stashed is not None:
+            instance.post_own_wake()
 
     def take_poll(self, wake: Wake) -> bool:
         """See `KeyState`."""

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from holon_actors import handler
+from holon_actors import DurableEngine, handler
 from holon_actors.durable.admin import drop_messages
 from holon_actors.stored.queries import pruning
 from holon_actors.testing import StoreProfile
@@ -94,6 +94,39 @@ async def test_a_message_of_a_new_key_is_handled_or_dropped_and_never_both(bank,
     await find_outcome(drop(bank, Payer, "bob", ids=["00"]))  # A typo removes no row.
     await asyncio.sleep(60)
     assert await bank.ref(Payer, "bob").ask(Account.note(None)) == notes
+
+
+class Doorman(Payer):
+    @handler
+    def wait_for_ever(self) -> None:
+        self.stash()
+
+
+async def stash_at_doorman(bank, *later_messages):
+    await bank.host_all(Doorman, Payer, idle_timeout=600)
+    messages = [Doorman.wait_for_ever(), *later_messages]
+    await bank.ref(Payer).ask(Payer.pass_on(Doorman.ref("ada"), messages))
+    await asyncio.sleep(20)
+    stashed, *_ = (await bank.read_stored(Doorman)).messages
+    return stashed.id
+
+
+@simulated
+async def test_the_drop_of_a_stashed_message_frees_the_others_at_once(bank):
+    await drop(bank, Doorman, ids=[await stash_at_doorman(bank, Account.add(1))])
+    await asyncio.sleep(3)
+    assert await bank.read_cents(Doorman) == 1
+
+
+@simulated
+async def test_the_first_poll_after_the_drop_of_a_stashed_message_delivers_a_send(bank):
+    await drop(bank, Doorman, ids=[await stash_at_doorman(bank)])
+    await bank.ref(Doorman).ask(Account.add(10))  # This write shows the key the drop.
+    await asyncio.sleep(0.1)
+    async with DurableEngine(bank.sim.store()) as sender:
+        await sender.ref(Doorman, "ada").send(Account.add(1))
+    await asyncio.sleep(1)
+    assert await bank.read_cents(Doorman) == 11
 
 
 @simulated
