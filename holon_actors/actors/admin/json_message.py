@@ -18,6 +18,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.typed_values.hints import resolved_hints
 from holon_actors.typed_values.json_fitting import from_json
 from holon_actors.typed_values.json_values import exact_value, without_marks
+from holon_actors.util.error_texts import shorten_list
 
 _TEXT_MAX = 16 * 1024 * 1024
 _LISTED_MAX = 5
@@ -158,8 +159,4 @@ def _first_reason(error: Any) -> str:
 
 def _listed(names: Iterable[str]) -> str:
     """Return the first few names in quotes, and a count of the rest."""
-    all_names = list(names)
-    text = ", ".join(repr(name) for name in all_names[:_LISTED_MAX])
-    if len(all_names) > _LISTED_MAX:
-        text += f" and {len(all_names) - _LISTED_MAX} more"
-    return text
+    return shorten_list([repr(name) for name in names], _LISTED_MAX)

@@ -12,6 +12,7 @@ from typing import Any
 
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.kafka.clients import NO_LEADER, unreachable_errors
+from holon_actors.util.error_texts import shorten_list
 
 _LISTED_MAX = 10  # A message names this many partitions.
 
@@ -77,5 +78,4 @@ async def end_offsets(
 def listed(partitions: Collection[Any]) -> str:
     """Return the names of partitions, for a message."""
     names = [f"partition {name.partition} of {name.topic!r}" for name in sorted(partitions)]
-    text = ", ".join(names[:_LISTED_MAX])
-    return text if len(names) <= _LISTED_MAX else f"{text} and {len(names) - _LISTED_MAX} more"
+    return shorten_list(names, _LISTED_MAX)
