@@ -6,6 +6,7 @@ stores its reply, if the handler has changed anything.
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -107,27 +108,17 @@ async def _follow_sends_of(asking: Instance, recipient: Name, target: KeyRef) ->
     return sent_at
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class _EntityAsk:
     """One call of `ask`."""
 
-    __slots__ = ("_encoded", "_id", "_message", "_ref", "_sender", "_target", "_timeout_s")
-
-    _encoded: EncodedAsk
-    _target: KeyRef
-
-    def __init__(
-        self,
-        ref: EntityRef,
-        message: Any,
-        timeout_s: float,
-        ask_id: str | None,
-        sender: list[str] | None,
-    ) -> None:
-        self._ref = ref
-        self._message = message
-        self._timeout_s = timeout_s
-        self._id = ask_id
-        self._sender = sender
+    _ref: EntityRef
+    _message: Any
+    _timeout_s: float
+    _id: str | None
+    _sender: list[str] | None
+    _encoded: EncodedAsk = field(init=False)
+    _target: KeyRef = field(init=False)
 
     def _prepare(self, calls: Calls) -> None:
         span = innermost_span()

@@ -22,6 +22,7 @@ its retries would count.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 
 from holon_actors.persistence.rows import Reminder, Seeds
@@ -99,72 +100,45 @@ class Step(NamedTuple):
     passes_turn: bool  # The step runs beside a handler that waits, and has changed nothing.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Transactions:
     """The turns, steps and outputs of one actor object."""
 
-    __slots__ = (
-        "_awaits_first_turn",
-        "_cause",
-        "_deleted_data",
-        "_ends_with_failure",
-        "_erased_count",
-        "_is_checkpoint_due",
-        "_is_deleting",
-        "_is_dirty",
-        "_is_lazy",
-        "_is_shown",
-        "_keep_events",
-        "_shell",
-        "_staged_count",
-        "_uncovered",
-        "_writes",
-        "change_count",
-        "effects",
-        "error",
-        "is_held",
-        "is_strict",
-        "is_turn_open",
-        "saves_behind",
-        "staged",
-        "strict_turn",
-    )
+    _shell: Shell
+    _writes: KeyWrites
+    _: KW_ONLY
+    saves_behind: bool  # The class has `save_every`, and that is in force.
+    keep_events: int | None
+    is_entity: bool  # Even a failure without changes discards the object.
+    is_strict: bool = field(init=False)  # Outputs wait, and a failure undoes its changes.
+    is_turn_open: bool = False
+    is_held: bool = False  # The open turn is a part of a transaction across keys.
+    change_count: int = 0  # So many checkpoints have left something to write.
+    error: BaseException | None = None  # Why the object is discarded.
+    # The changes of reminders since the last checkpoint, by name. None cancels a reminder.
+    staged: dict[str, Reminder | None] = field(default_factory=dict)
+    effects: Effects | None = None  # The staged effects.
+    # After a `delete` that concerns the history: how many staged events came before it.
+    _erased_count: int | None = None
+    _staged_count: int = 0
+    strict_turn: StrictTurn | None = None  # This is set while such a turn is open.
+    # What `started` has changed is a part of that turn.
+    _awaits_first_turn: bool = field(init=False)
+    _is_lazy: bool = field(init=False)  # A turn makes no checkpoint.
+    # Code has run since the last checkpoint. The constructor and `started` count as such.
+    _is_dirty: bool = field(init=False)
+    _is_checkpoint_due: bool = False  # A checkpoint waits for the end of the open turn.
+    _deleted_data: bytes | None = None  # The bytes of the state that `delete` has left.
+    _is_deleting: bool = False  # The latest turn has called `delete`.
+    _is_shown: bool = False  # An output since the last checkpoint may show the state.
+    _cause: BaseException | None = None  # The failure whose changes are undone.
+    _uncovered: list[Release] | None = None
 
-    def __init__(
-        self,
-        shell: Shell,
-        writes: KeyWrites,
-        *,
-        saves_behind: bool,
-        keep_events: int | None,
-        is_entity: bool,
-    ) -> None:
-        self._ends_with_failure = is_entity  # Even a failure without changes discards the object.
-        self._awaits_first_turn = is_entity  # What `started` has changed is a part of that turn.
-        self.saves_behind = saves_behind  # The class has `save_every`, and that is in force.
-        self.is_strict = not saves_behind  # Outputs wait, and a failure undoes its changes.
-        self.is_turn_open = False
-        self.is_held = False  # The open turn is a part of a transaction across keys.
-        self.change_count = 0  # So many checkpoints have left something to write.
-        self.error: BaseException | None = None  # Why the object is discarded.
-        # The changes of reminders since the last checkpoint, by name. None cancels a reminder.
-        self.staged: dict[str, Reminder | None] = {}
-        self.effects: Effects | None = None  # The staged effects.
-        # After a `delete` that concerns the history: how many staged events came before it.
-        self._erased_count: int | None = None
-        self._staged_count = 0
-        self.strict_turn: StrictTurn | None = None  # This is set while such a turn is open.
-        self._keep_events = keep_events
-        self._shell = shell
-        self._writes = writes
-        self._is_lazy = saves_behind and not writes.was_unstorable  # A turn makes no checkpoint.
-        # Code has run since the last checkpoint. The constructor and `started` count as such.
+    def __post_init__(self) -> None:
+        self.is_strict = not self.saves_behind
+        self._awaits_first_turn = self.is_entity
+        self._is_lazy = self.saves_behind and not self._writes.was_unstorable
         self._is_dirty = not self._is_lazy
-        self._is_checkpoint_due = False  # A checkpoint waits for the end of the open turn.
-        self._deleted_data: bytes | None = None  # The bytes of the state that `delete` has left.
-        self._is_deleting = False  # The latest turn has called `delete`.
-        self._is_shown = False  # An output since the last checkpoint may show the state.
-        self._cause: BaseException | None = None  # The failure whose changes are undone.
-        self._uncovered: list[Release] | None = None
 
     # --- turns ---
 
@@ -458,7 +432,7 @@ class Transactions:
             rows.change_reminders(self.staged)
             self.staged = {}
         if self.effects is not None:
-            rows.apply_effects(self.effects, self._erased_count, self._keep_events)
+            rows.apply_effects(self.effects, self._erased_count, self.keep_events)
             self.effects = self._erased_count = None
         self._staged_count = 0
 
@@ -523,7 +497,7 @@ class Transactions:
         if self.error is not None:
             return
         if self.is_strict:
-            must_undo = self._ends_with_failure or self._read_version() != before
+            must_undo = self.is_entity or self._read_version() != before
         else:
             must_undo = not self._is_lazy and self._read_version() is None
         if must_undo:

@@ -11,6 +11,7 @@ under which the key was loaded, so no write of a former host is applied after it
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from holon_actors.storage.store import ABSENT, Write
@@ -31,60 +32,34 @@ class StoredState(NamedTuple):
     data: bytes
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class KeyWrites:
-    """The writes of one key. `data` has the bytes of the state that was loaded from `stored`."""
+    """The writes of one key. `data` has the bytes of the state that was loaded from `_stored`."""
 
-    __slots__ = (
-        "_in_flight",
-        "_latest",
-        "_next_notes",
-        "_next_outputs",
-        "_notes",
-        "_outputs",
-        "_permit",
-        "_stored",
-        "_version",
-        "data",
-        "error",
-        "has_generated_default",
-        "is_in_flight",
-        "row",
-        "rows",
-        "tables",
-        "was_unstorable",
-    )
+    rows: KeyRows
+    # The version and the bytes in the store, in the write in flight, and in the next write.
+    _stored: tuple[int, bytes]
+    _in_flight: tuple[int, bytes] = field(init=False)
+    _latest: tuple[int, bytes] = field(init=False)
+    data: bytes  # The state as of the last checkpoint.
+    _version: int
+    _permit: bytes
+    _: KW_ONLY
+    tables: KeyTables | None = None  # Only a key with a `StoredDict` has these.
+    row: KeyRow | None = None  # Only a key with a SQL table has this.
+    # `data` has a default that the store lacks, and that the next load would not give again.
+    has_generated_default: bool = False
+    is_in_flight: bool = False
+    error: BaseException | None = None  # Why the key writes nothing more.
+    was_unstorable: bool = False  # From then on, `save_every` makes a checkpoint of each turn.
+    _outputs: list[Release] | None = None  # These wait for the write in flight.
+    _next_outputs: list[Release] | None = None
+    # So many of the entries in those two lists are no replies.
+    _notes: int = 0
+    _next_notes: int = 0
 
-    def __init__(
-        self,
-        rows: KeyRows,
-        stored: StoredState,
-        data: bytes,
-        version: int,
-        permit: bytes,
-        *,
-        tables: KeyTables | None = None,
-        row: KeyRow | None = None,
-        has_generated_default: bool = False,
-    ) -> None:
-        self.rows = rows
-        self.tables = tables  # Only a key with a `StoredDict` has these.
-        self.row = row  # Only a key with a SQL table has this.
-        self.data = data  # The state as of the last checkpoint.
-        self.is_in_flight = False
-        self.error: BaseException | None = None  # Why the key writes nothing more.
-        self.was_unstorable = False  # From then on, `save_every` makes a checkpoint of each turn.
-        # `data` has a default that the store lacks, and that the next load would not give again.
-        self.has_generated_default = has_generated_default
-        self._version = version
-        self._permit = permit
-        # The version and the bytes in the store, in the write in flight, and in the next write.
-        self._stored: tuple[int, bytes] = stored
-        self._in_flight: tuple[int, bytes] = stored
-        self._latest: tuple[int, bytes] = stored
-        self._outputs: list[Release] | None = None  # These wait for the write in flight.
-        self._next_outputs: list[Release] | None = None
-        # So many of the entries in those two lists are no replies.
-        self._notes = self._next_notes = 0
+    def __post_init__(self) -> None:
+        self._in_flight = self._latest = self._stored
 
     @property
     def is_saved(self) -> bool:

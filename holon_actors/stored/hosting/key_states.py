@@ -18,7 +18,7 @@ from holon_actors.actors.keyed.stored_messages import ListStates
 from holon_actors.errors import ConfigError
 from holon_actors.flows.clock import store_clock
 from holon_actors.persistence.connection import SharedReads, StoreConnection
-from holon_actors.persistence.rows import keys
+from holon_actors.persistence.rows import Name, keys
 from holon_actors.storage.sql_tables import SqlStore, name_table
 from holon_actors.storage.store import Write
 from holon_actors.stored.actor import StoredActor
@@ -162,7 +162,7 @@ class StoredStates:
             self._registration = registration
             self._permit = name_permit(registration)  # All keys share these bytes.
         self.roster_rows.on_use()
-        stored_key = StoredKey(self, key, self._permit, on_change)
+        stored_key = StoredKey(self, Name(self.codec.name, key), self._permit, on_change)
         self._loader.add(stored_key)
         return stored_key
 

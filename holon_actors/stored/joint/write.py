@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.keyed.router import KeyRef
@@ -40,54 +41,33 @@ def announce(key: StoredKey, participant: Participant, later_parts: Sequence[Any
                 ref.tell(news)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class JointWrite:
     """One key's part of a joint write.
 
-    The first key commits it with `later_writes`. Any other key gives it to `hand_over`. `has_table`
-    is true if this key or an earlier one has a SQL table.
+    The first key commits it with `_later_writes`. Any other key gives it to `_hand_over`.
+    `has_table` is true if this key or an earlier one has a SQL table.
 
     Attributes:
         refusal: The error of a SQL table that has refused one of the rows.
     """
 
-    __slots__ = (
-        "_failed_commits",
-        "_hand_over",
-        "_has_table",
-        "_is_committed",
-        "_key",
-        "_later_parts",
-        "_later_writes",
-        "_participant",
-        "_pending",
-        "_write",
-        "_writer",
-        "refusal",
-    )
+    _key: StoredKey
+    _participant: Participant
+    _later_parts: Sequence[Any]
+    _later_writes: Sequence[Write | bytes]
+    _hand_over: Callable[[Write], None]
+    has_table: bool = field(kw_only=True)
+    refusal: RowRefused | None = None
+    _failed_commits: int = 0
+    _is_committed: asyncio.Future[bool] = field(init=False)
+    _write: Write = field(init=False)
+    _writer: StoreConnection = field(init=False)  # Only the first key has this.
+    # What leads to the next event.
+    _pending: asyncio.TimerHandle | asyncio.Future[Any] = field(init=False)
 
-    _write: Write
-    _writer: StoreConnection  # Only the first key has this.
-    _pending: asyncio.TimerHandle | asyncio.Future[Any]  # What leads to the next event.
-
-    def __init__(
-        self,
-        key: StoredKey,
-        participant: Participant,
-        later_parts: Sequence[Any],
-        later_writes: Sequence[Write | bytes],
-        hand_over: Callable[[Write], None],
-        *,
-        has_table: bool,
-    ) -> None:
-        self.refusal: RowRefused | None = None
-        self._key = key
-        self._participant = participant
-        self._later_parts = later_parts
-        self._later_writes = later_writes
-        self._hand_over = hand_over
-        self._has_table = has_table
-        self._failed_commits = 0
-        self._is_committed: asyncio.Future[bool] = key.states.system.loop.create_future()
+    def __post_init__(self) -> None:
+        self._is_committed = self._key.states.system.loop.create_future()
 
     def send(self, write: Write) -> asyncio.Future[bool]:
         """Like `StoreConnection.write`. After False, the write can no longer be applied."""
@@ -176,6 +156,6 @@ class JointWrite:
         """
         states = self._key.states
         later_rows = [joint.unpack_write(write).row for write in self._later_writes]
-        if self._has_table or any(later_rows):
+        if self.has_table or any(later_rows):
             return states.store.open_writer("fences")
         return states.background

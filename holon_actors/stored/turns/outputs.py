@@ -7,6 +7,7 @@ parts of the state that it refers to.
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -60,19 +61,15 @@ class HeldReply(DeferredReply):
         super()._answer(value, refusal or error)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class HeldError:
     """Stands for the future of an ask whose handler has raised, and passes the error on later."""
 
-    __slots__ = ("_has_error", "_has_id", "_is_encoded", "_reply", "_transactions")
-
-    def __init__(
-        self, reply: Any, transactions: Transactions, *, has_id: bool, is_encoded: bool
-    ) -> None:
-        self._has_id = has_id
-        self._is_encoded = is_encoded  # See `EncodedAsk`.
-        self._reply = reply
-        self._transactions = transactions
-        self._has_error = False
+    _reply: Any
+    _transactions: Transactions
+    has_id: bool
+    is_encoded: bool  # See `EncodedAsk`.
+    _has_error: bool = False
 
     def done(self) -> bool:
         """See `asyncio.Future.done`."""
@@ -82,14 +79,14 @@ class HeldError:
         """See `asyncio.Future.set_exception`."""
         self._has_error = True
         transactions = self._transactions
-        hold = transactions.hold_strict_error if self._has_id else transactions.hold_error
+        hold = transactions.hold_strict_error if self.has_id else transactions.hold_error
         hold(error, partial(self._release, error))
 
     def _release(self, error: BaseException, refusal: BaseException | None) -> None:
-        if self._is_encoded and refusal is None and not self._reply.done():
+        if self.is_encoded and refusal is None and not self._reply.done():
             self._reply.set_result([dump_error(error)])
             return
-        if self._has_id and refusal is None and isinstance(error, _LIKE_REFUSALS):
+        if self.has_id and refusal is None and isinstance(error, _LIKE_REFUSALS):
             setattr(error, RAISED_BY_HANDLER, True)
         reject(self._reply, refusal or error)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, NodeUnreachable
@@ -51,62 +52,34 @@ _GONE_BACK = (
 _logger = logging.getLogger("holon_actors.durable")
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class StoredKey:
     """See `KeyState`. It has `writes` from the end of its load on."""
 
-    __slots__ = (
-        "_alarm",
-        "_expected_version",
-        "_failed_commits",
-        "_fence_timer",
-        "_is_looking",
-        "_loaded",
-        "_needless_wakes",
-        "_on_change",
-        "error",
-        "ids",
-        "in_flight",
-        "instance",
-        "is_loaded",
-        "is_ready",
-        "joint_write",
-        "name",
-        "permit",
-        "reader",
-        "server",
-        "states",
-        "unsaved_since",
-        "writes",
-    )
-
-    writes: KeyWrites
-
-    def __init__(
-        self, states: StoredStates, key: str, permit: bytes, on_change: Callable[[], None]
-    ) -> None:
-        self.states = states
-        self.permit = permit  # The key of the row that each write requires.
-        self.name = Name(states.codec.name, key)
-        self.is_loaded = False
-        self.is_ready = False
-        self.error: BaseException | None = None
-        self.instance: Instance | None = None
-        self.reader: InboxReader | None = None
-        self.ids: KeyIds | None = None
-        self.joint_write: JointWrite | None = None  # This takes the next write, or has it.
-        self.server: object = None  # The store's server at the load: see `identify_server`.
-        # The write that the store has not answered, or the read that follows its rejection.
-        self.in_flight: asyncio.Future[Any] | None = None
-        # Since when the oldest checkpoint that is not confirmed has waited, or None.
-        self.unsaved_since: float | None = None
-        self._on_change: Callable[[], None] | None = on_change
-        self._loaded: Recorder | None = None  # A state that no actor has used.
-        self._alarm: Alarm | None = None
-        self._failed_commits = 0  # The connection's count at the start of the write in flight.
-        self._expected_version = 0  # The write in flight expects this row version.
-        self._needless_wakes = 0  # So many have found nothing due since the last write.
-        self._is_looking = False  # The key waits for its inbox, and has no actor.
-        self._fence_timer: asyncio.TimerHandle | None = None
+    states: StoredStates
+    name: Name
+    permit: bytes  # The key of the row that each write requires.
+    _on_change: Callable[[], None] | None
+    writes: KeyWrites = field(init=False)
+    is_loaded: bool = False
+    is_ready: bool = False
+    error: BaseException | None = None
+    instance: Instance | None = None
+    reader: InboxReader | None = None
+    ids: KeyIds | None = None
+    joint_write: JointWrite | None = None  # This takes the next write, or has it.
+    server: object = None  # The store's server at the load: see `identify_server`.
+    # The write that the store has not answered, or the read that follows its rejection.
+    in_flight: asyncio.Future[Any] | None = None
+    # Since when the oldest checkpoint that is not confirmed has waited, or None.
+    unsaved_since: float | None = None
+    _loaded: Recorder | None = None  # A state that no actor has used.
+    _alarm: Alarm | None = None
+    _failed_commits: int = 0  # The connection's count at the start of the write in flight.
+    _expected_version: int = 0  # The write in flight expects this row version.
+    _needless_wakes: int = 0  # So many have found nothing due since the last write.
+    _is_looking: bool = False  # The key waits for its inbox, and has no actor.
+    _fence_timer: asyncio.TimerHandle | None = None
 
     @property
     def address(self) -> Address:
