@@ -12,9 +12,10 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from holon_actors.util.backoff import backoff_s
+
 _FIRST_BACKOFF_S = 1.0
 _BACKOFF_MAX_S = 180.0  # A key that cannot start is tried this often, and keeps its reminders.
-_DOUBLINGS_MAX = 16
 _HELD_UP_S = 5.0  # A key whose stored messages wait behind a failure gets a wake this often.
 
 PLACES = 128  # Each host has this many.
@@ -51,9 +52,9 @@ class WakeAttempts:
 
     def note_failure(self, row_key: bytes, now: float) -> None:
         """Note that a wake has failed."""
-        failures = self._count_failures(row_key)
-        backoff_s = min(_FIRST_BACKOFF_S * 2 ** min(failures, _DOUBLINGS_MAX), _BACKOFF_MAX_S)
-        self._attempts[row_key] = _Attempt(failures + 1, now + backoff_s)
+        failures = self._attempts.get(row_key, _Attempt(0, 0.0)).failures + 1
+        wait_s = backoff_s(failures, _FIRST_BACKOFF_S, _BACKOFF_MAX_S)
+        self._attempts[row_key] = _Attempt(failures, now + wait_s)
 
     def find_next_retry(self, now: float) -> float:
         """Return the next time at which the backoff of a failed wake ends, or infinity."""
@@ -69,10 +70,6 @@ class WakeAttempts:
         """Forget rows whose wake has succeeded, or that are gone."""
         for row_key in row_keys:
             self._attempts.pop(row_key, None)
-
-    def _count_failures(self, row_key: bytes) -> int:
-        attempt = self._attempts.get(row_key)
-        return 0 if attempt is None else attempt.failures
 
 
 @dataclass(slots=True)
