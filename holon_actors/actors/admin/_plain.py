@@ -15,6 +15,7 @@ from dataclasses import is_dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from itertools import islice
 from pathlib import PurePath
 from typing import Any
 from uuid import UUID
@@ -159,15 +160,15 @@ def _compound(value: Any, depth: int) -> str:
         return f"{type(value).__name__}({_word(str(value), depth)})"
     named = _fields(value, "operator")
     if named is not None:
-        inside = _joined([f"{name}={_inner(item, depth)}" for name, item in _first(named.items())])
-        return f"{type(value).__name__}({inside}{_more(named)})"
+        fields = [f"{name}={_inner(item, depth)}" for name, item in _first(named.items())]
+        return f"{type(value).__name__}({_join_leading(fields, len(named))})"
     if type(value) is dict:
         pairs = [f"{_inner(k, depth)}: {_inner(v, depth)}" for k, v in _first(value.items())]
-        return f"{{{_joined(pairs)}{_more(value)}}}"
+        return f"{{{_join_leading(pairs, len(value))}}}"
     if type(value) in (list, tuple):
-        items = _joined([_inner(item, depth) for item in _first(value)])
+        items = _join_leading([_inner(item, depth) for item in _first(value)], len(value))
         left, right = "[]" if type(value) is list else "()"
-        return f"{left}{items}{_more(value)}{right}"
+        return f"{left}{items}{right}"
     return _label(value)
 
 
@@ -176,12 +177,9 @@ def _inner(value: Any, depth: int) -> str:
 
 
 def _first(items: Any) -> list[Any]:
-    return [item for _, item in zip(range(_LEADING), items, strict=False)]
+    return list(islice(items, _LEADING))
 
 
-def _joined(parts: list[str]) -> str:
-    return ", ".join(parts)
-
-
-def _more(items: Any) -> str:
-    return ", ..." if len(items) > _LEADING else ""
+def _join_leading(words: list[str], count: int) -> str:
+    text = ", ".join(words)
+    return f"{text}, ..." if count > _LEADING else text

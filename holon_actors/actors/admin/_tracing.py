@@ -56,7 +56,6 @@ class ActiveTraces:
         self.traces = (*self.traces, trace)
         if len(self.traces) == 1:
             self._system._instruments = (*self._system._instruments, self._attach)
-        if self._dead_letter_subscription is None:
             self._dead_letter_subscription = self._system.events.subscribe(
                 DeadLetter, self._on_dead_letter
             )
