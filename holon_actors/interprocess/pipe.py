@@ -11,6 +11,7 @@ import select
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence
+from itertools import islice
 
 from holon_actors.interprocess.processes import Frame, FrameReader, framed, receive
 
@@ -56,7 +57,7 @@ class Pipe:
         self.sent_bytes = 0  # All that the socket has accepted so far.
         self.is_open = True
         self.broken: Exception | None = None
-        loop.add_reader(link, self._readable)
+        loop.add_reader(link, self.read)
 
     def send(self, frames: Sequence[Frame]) -> None:
         """Send one message. A closed pipe drops the message, as a dead process would."""
@@ -106,8 +107,7 @@ class Pipe:
         unsent = self._unsent
         if len(unsent) == 1:
             return self._link.send(unsent[0])
-        parts = [part for part, _ in zip(unsent, range(_PARTS_MAX), strict=False)]
-        return self._link.sendmsg(parts)
+        return self._link.sendmsg(list(islice(unsent, _PARTS_MAX)))
 
     def _wait(self) -> None:
         """Block the thread until the socket can take more data."""
@@ -133,9 +133,6 @@ class Pipe:
         self.unsent_bytes = 0
 
     # --- in ---
-
-    def _readable(self) -> None:
-        self.read()
 
     def read(self) -> bool:
         """Read some of the available data, and pass its messages on. Returns False if no data is

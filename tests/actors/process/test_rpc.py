@@ -14,5 +14,5 @@ async def test_a_tell_that_finds_the_pipe_full_is_a_dead_letter(system: ActorSys
     letters = Heard(system, DeadLetter)
     full_pipe: Any = SimpleNamespace(unsent_bytes=2**60)
     ref = system.spawn(Echo)
-    RpcConnection(system, system.ref, full_pipe).tell(ref, "too much", None)
+    RpcConnection(system, full_pipe).tell(ref, "too much", None)
     assert [(letter.message, letter.reason) for letter in letters] == [("too much", "link-full")]
