@@ -25,7 +25,7 @@ from typing import Any
 from holon_actors.typed_values.hint_checks import adapter_of, check_of
 from holon_actors.typed_values.json_structs import ANY, STRUCTS, StructSchema, struct_of
 from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
-from holon_actors.util.values.core_schemas import choices_of
+from holon_actors.util.values.core_schemas import choices_of, item_schemas
 
 Path = tuple[Any, ...]  # (the path of the parent, a key or an index); () is the whole value
 Schema = Mapping[str, Any]
@@ -141,10 +141,8 @@ class Fitting:
             return self._items(value, entries, path, config)
         if items is None:
             return MISFIT
-        if isinstance(items, Mapping):
-            schemas = [items] * len(value)
-        else:
-            schemas = _spread(items, schema, len(value))
+        has_fixed_length = isinstance(items, list) and schema.get("variadic_item_index") is None
+        schemas = items if has_fixed_length else item_schemas(schema, len(value))
         return self._list(schemas, value, path, config)
 
     def _struct(self, struct: StructSchema, config: Schema, value: Any, path: Path) -> Any:
@@ -300,15 +298,6 @@ def _is_simple(value: Any) -> bool:
 
 def _is_marked(value: Any) -> bool:
     return type(value) is str and value.startswith(MARK)
-
-
-def _spread(items: Sequence[Schema], schema: Schema, size: int) -> list[Schema]:
-    """Return the schemas for the `size` values of a tuple."""
-    schemas = list(items)
-    variadic = schema.get("variadic_item_index")
-    if variadic is not None:
-        schemas[variadic : variadic + 1] = [schemas[variadic]] * (size - len(schemas) + 1)
-    return schemas
 
 
 def _choices_for(schema: Schema, value: Any) -> Iterable[Schema]:

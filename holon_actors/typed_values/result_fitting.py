@@ -22,7 +22,7 @@ from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.json_structs import ANY
 from holon_actors.typed_values.orm_rows import fetched, is_query, set_field
 from holon_actors.typed_values.to_json import in_order
-from holon_actors.util.values.core_schemas import choices_of, is_required, item_schemas
+from holon_actors.util.values.core_schemas import alias_paths, choices_of, is_required, item_schemas
 from holon_actors.util.values.deprecated_fields import get_field
 
 Schema = Mapping[str, Any]
@@ -293,11 +293,8 @@ def _has_items(value: Any) -> bool:
 
 def _paths_of(name: str, field: Schema) -> list[list[Any]]:
     """Return the places at which a value may have a field: its name, then its aliases."""
-    alias = field.get("validation_alias") or name
-    is_single = type(alias) is str or type(alias[0]) is not list
-    paths = [alias] if is_single else alias
-    places: Any = (name, *paths, field.get("serialization_alias") or name)
-    return [[place] if type(place) is str else place for place in places]
+    read_paths = alias_paths(field.get("validation_alias") or name)
+    return [[name], *read_paths, [field.get("serialization_alias") or name]]
 
 
 def _found(fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:

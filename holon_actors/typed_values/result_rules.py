@@ -108,7 +108,8 @@ class ResultRules:
             before = self._config
             if kind == "model":
                 self._config = schema.get("config")
-            rewritten = dict(with_parts(_simplified(schema), partial(self._part, in_model)))
+            rewrite = partial(self._rewritten, in_model=in_model)
+            rewritten = dict(with_parts(_simplified(schema), rewrite))
             self._config = before
             if "ref" in rewritten and not in_model:
                 rewritten["ref"] = _OUTSIDE + rewritten["ref"]
@@ -150,9 +151,6 @@ class ResultRules:
             return union
         bare = {key: part for key, part in union.items() if key not in ("serialization", "ref")}
         return union | {"serialization": serializer | {"schema": self._written_apart(bare, bare)}}
-
-    def _part(self, in_model: bool, schema: Schema) -> Schema:
-        return self._rewritten(schema, in_model)
 
     def _defined(self, ref: str, in_model: bool) -> str:
         """Rewrite a definition once, and return its name."""
