@@ -153,10 +153,6 @@ def _masked(data: np.ndarray, mask: np.ndarray | None, fill_value: Any, hard: bo
     return np.ma.MaskedArray(data, given, fill_value=fill_value, hard_mask=hard, shrink=False)
 
 
-def _masked_constant() -> Any:
-    return np.ma.masked
-
-
 def _read_dtype(value: Any) -> list[Any]:
     if value.kind == "O":
         return [_OBJECTS]
@@ -173,6 +169,6 @@ ADAPTERS = (
     adapter(np.void, "numpy.void", lambda value: [np.asarray(value)], _void),
     adapter(np.record, "numpy.record", lambda value: _read_records(np.asarray(value)), _record),
     adapter(np.ma.MaskedArray, "numpy.MaskedArray", _read_masked, _masked),
-    adapter(type(np.ma.masked), "numpy.masked", lambda value: [], _masked_constant),
+    adapter(type(np.ma.masked), "numpy.masked", lambda value: [], lambda: np.ma.masked),
     adapter(np.dtype, "numpy.dtype", _read_dtype, _dtype, subclasses=True),
 )

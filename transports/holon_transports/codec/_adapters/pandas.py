@@ -8,7 +8,6 @@ as a list of fields, and another builds the value from these fields.
 """
 
 from collections.abc import Iterator
-from functools import partial
 from typing import Any
 
 import numpy as np
@@ -186,10 +185,6 @@ def _interval(left: Any, right: Any, closed: str) -> Any:
     return pd.Interval(left, right, closed)
 
 
-def _constant(value: Any) -> Any:
-    return value
-
-
 ADAPTERS = (
     adapter(pd.DataFrame, "pandas.DataFrame", _read_table, _frame),
     adapter(pd.Series, "pandas.Series", _read_table, _series),
@@ -212,6 +207,6 @@ ADAPTERS = (
     adapter(pd.Timedelta, "pandas.Timedelta", lambda value: [value.asm8], _timedelta),
     adapter(pd.Period, "pandas.Period", lambda value: [value.ordinal, value.freqstr], _period),
     adapter(pd.Interval, "pandas.Interval", lambda v: [v.left, v.right, v.closed], _interval),
-    adapter(type(pd.NA), "pandas.NA", lambda value: [], partial(_constant, pd.NA)),
-    adapter(type(pd.NaT), "pandas.NaT", lambda value: [], partial(_constant, pd.NaT)),
+    adapter(type(pd.NA), "pandas.NA", lambda value: [], lambda: pd.NA),
+    adapter(type(pd.NaT), "pandas.NaT", lambda value: [], lambda: pd.NaT),
 )

@@ -43,9 +43,7 @@ def lower_frequency(offset: Any) -> Any:
 
 
 def lift_frequency(frequency: Any) -> Any:
-    """Return the frequency that `lower_frequency` was given."""
-    if frequency is None:
-        return None
+    """Return the frequency that `lower_frequency` was given, if that was not None."""
     name, count, normalize, parameters = frequency
     cls = getattr(pd.offsets, name)
     if not (isinstance(cls, type) and issubclass(cls, pd.offsets.BaseOffset)):

@@ -47,9 +47,11 @@ def is_of_numpy(dtype: Any) -> bool:
 
 
 def simple_dtype(text: Any) -> Any:
-    """Return the simple dtype with a received name."""
-    _, dtype = _numpy_and_dtype(text)
-    return dtype
+    """Return the simple dtype with a received name, after checking that name."""
+    numpy = _numpy()
+    if not (type(text) is str and _DTYPE.fullmatch(text)):
+        raise CodecError(f"{str(text)[:64]!r} is not a serializable dtype")
+    return numpy.dtype(text)
 
 
 def _dtype_text(dtype: Any) -> str:
@@ -83,17 +85,9 @@ def _numpy() -> Any:
     return imported("numpy", "receiving a numpy value")
 
 
-def _numpy_and_dtype(text: Any) -> tuple[Any, Any]:
-    """Return the numpy module, and the dtype for a received name after checking that name."""
-    numpy = _numpy()
-    if not (type(text) is str and _DTYPE.fullmatch(text)):
-        raise CodecError(f"{str(text)[:64]!r} is not a serializable dtype")
-    return numpy, numpy.dtype(text)
-
-
 def lift_array(text: Any, order: Any, shape: Any, content: Buffer) -> Any:
     """Return a writable array. It takes over a writable buffer, and copies any other."""
-    numpy, dtype = _numpy_and_dtype(text)
+    dtype = simple_dtype(text)
     if order not in ("C", "F") or type(shape) is not list:
         raise CodecError("a numpy array without an order and a shape")
     are_sizes = (type(size) is int and size >= 0 for size in shape)
@@ -104,8 +98,8 @@ def lift_array(text: Any, order: Any, shape: Any, content: Buffer) -> Any:
             f"{len(content)} bytes do not make a {dtype} array of the shape {shape[:8]}"
         )
     if not content:  # numpy makes no views of empty buffers
-        return numpy.empty(shape, dtype, order)
-    flat = numpy.frombuffer(content, dtype=dtype)
+        return _numpy().empty(shape, dtype, order)
+    flat = _numpy().frombuffer(content, dtype=dtype)
     if not (flat.flags.writeable and flat.flags.aligned):
         flat = flat.copy()
     return flat.reshape(shape, order=order)
@@ -114,9 +108,8 @@ def lift_array(text: Any, order: Any, shape: Any, content: Buffer) -> Any:
 def lift_scalar(text: Any, content: Any) -> Any:
     """Return the scalar."""
     if type(text) is str and type(content) is _TEXTS.get(text):
-        numpy, dtype = _numpy_and_dtype(f"<{text}1")
-        return dtype.type(content)
-    numpy, dtype = _numpy_and_dtype(text)
+        return simple_dtype(f"<{text}1").type(content)
+    dtype = simple_dtype(text)
     if type(content) is not bytes or len(content) != dtype.itemsize:
         raise CodecError(f"not the bytes of a {dtype}")
-    return numpy.frombuffer(content, dtype=dtype)[0]
+    return _numpy().frombuffer(content, dtype=dtype)[0]

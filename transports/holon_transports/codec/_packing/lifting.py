@@ -30,20 +30,16 @@ if TYPE_CHECKING:
 Lifter = Callable[["Decoder", list[Any], int], Any]
 
 
-def _elements(decoder: Decoder, parts: list[Any], depth_left: int) -> list[Any]:
-    return decoder.lift_all(parts[1:], depth_left)
-
-
 def _tuple(decoder: Decoder, parts: list[Any], depth_left: int) -> tuple[Any, ...]:
-    return tuple(_elements(decoder, parts, depth_left))
+    return tuple(decoder.lift_all(parts[1:], depth_left))
 
 
 def _set(decoder: Decoder, parts: list[Any], depth_left: int) -> set[Any]:
-    return set(_elements(decoder, parts, depth_left))
+    return set(decoder.lift_all(parts[1:], depth_left))
 
 
 def _frozenset(decoder: Decoder, parts: list[Any], depth_left: int) -> frozenset[Any]:
-    return frozenset(_elements(decoder, parts, depth_left))
+    return frozenset(decoder.lift_all(parts[1:], depth_left))
 
 
 def _dict(decoder: Decoder, parts: list[Any], depth_left: int) -> dict[Any, Any]:
