@@ -1,6 +1,7 @@
 """The event loop, ZeroMQ context, limits and log that the parts of one transport share."""
 
 import asyncio
+import itertools
 import logging
 import threading
 from collections.abc import Callable
@@ -44,12 +45,7 @@ class TransportContext:
         self.settings = settings
         self.receiver = receiver
         self.limited_log = LimitedLog(system_name, self.loop.time)
-        self._number = 0
-
-    def number(self) -> int:
-        """Return the next number, for names that are unique within the context."""
-        self._number += 1
-        return self._number
+        self.numbers = itertools.count(1)  # for names that are unique within the context
 
     def socket(self, kind: int, *, measured: bool) -> zmq.Socket[bytes]:
         """Return a new socket with the limits that all sockets of the transport have.

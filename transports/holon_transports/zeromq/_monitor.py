@@ -46,7 +46,7 @@ class Monitor:
     ) -> None:
         self._watched = socket
         self._on_event = on_event
-        address = f"inproc://monitor-{transport_context.number()}"
+        address = f"inproc://monitor-{next(transport_context.numbers)}"
         socket.monitor(address, _WATCHED)
         try:
             self._pair = transport_context.context.socket(zmq.PAIR)
@@ -73,11 +73,9 @@ class Monitor:
 
     def _take(self) -> int:
         try:
-            head = self._pair.recv(zmq.NOBLOCK)
+            head, *_ = self._pair.recv_multipart(zmq.NOBLOCK)
         except zmq.Again:
             return 0
-        while self._pair.getsockopt(zmq.RCVMORE):
-            self._pair.recv(zmq.NOBLOCK)
         kind, value = struct.unpack("=Hi", head)
         self._on_event(SocketEvent(kind, value))
         return len(head)
