@@ -426,17 +426,9 @@ class Instance:
         self.transactions.delete(self._recorder.begin_anew())
         effects.erase_history(self)
 
-    def send(self, ref: object, message: object) -> None:
-        """See `StoredActor.send`."""
-        effects.send(self, ref, message)
-
-    def submit(self, flow: Any, data: Any, job_id: str | None, *, notify: bool) -> str:
-        """See `StoredActor.submit`."""
-        return effects.submit(self, flow, data, job_id, notify=notify)
-
-    def emit(self, event: object) -> None:
-        """See `StoredActor.emit`."""
-        effects.emit(self, event)
+    send = effects.send
+    submit = effects.submit
+    emit = effects.emit
 
     def remind(self, name: str, new: NewReminder) -> None:
         """See `StoredActor.remind`."""

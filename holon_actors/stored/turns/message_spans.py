@@ -28,7 +28,6 @@ class MessageSpan:
         self._tracer = tracer
         self._entity = entity
         self._delivery = delivery
-        self._name = entity.type
         self._started_at = tracer.clock()
         self._parent_id = ""
         self._links: tuple[tuple[str, str], ...] = ()
@@ -51,22 +50,22 @@ class MessageSpan:
     @contextmanager
     def show(self, message: Any) -> Iterator[None]:
         """Make this the current span during the block, and record it afterwards."""
-        self._name = f"{self._entity.type} {type(message).__name__}"
+        name = f"{self._entity.type} {type(message).__name__}"
         outer_span = current_trace.get()
         current_trace.set(self._context)
         previous_shown = show_span(self._context)
         try:
             yield
         except BaseException as error:
-            self._record(error if isinstance(error, Exception) else "cancelled")
+            self._record(name, error if isinstance(error, Exception) else "cancelled")
             raise
         else:
-            self._record(None)
+            self._record(name, None)
         finally:
             current_trace.set(outer_span)
             restore_span(previous_shown)
 
-    def _record(self, error: Exception | str | None) -> None:
+    def _record(self, name: str, error: Exception | str | None) -> None:
         if not self._context.sampled:
             return
         entity = self._entity
@@ -74,7 +73,7 @@ class MessageSpan:
         self._tracer.record(
             self._context,
             self._parent_id,
-            self._name,
+            name,
             "message",
             self._started_at,
             error,
