@@ -176,7 +176,9 @@ class WriteQueue:
 
     def take_batch(self, max_writes: int) -> list[QueuedWrite]:
         """Remove and return the writes of the next commit."""
-        if len(self.waiting) <= 1:  # the usual case, in which there is nothing to compare
+        if not self.waiting:
+            return []
+        if len(self.waiting) == 1:  # the usual case, in which there is nothing to compare
             return self._take_single()
         max_writes = min(max_writes, self._max_writes)
         batch: list[QueuedWrite] = []
@@ -208,7 +210,7 @@ class WriteQueue:
 
     def _take_single(self) -> list[QueuedWrite]:
         batch = self.waiting
-        if not batch or batch[0].is_delayed:
+        if batch[0].is_delayed:
             return []
         self.waiting = []
         return [] if batch[0].applied.done() else batch
@@ -286,8 +288,7 @@ class StoreConnection:
         self.failure: str | None = None
         self.had_outage = False  # True once an operation has failed twice in a row.
         self.failed_commits = 0  # A commit that has failed may still be applied.
-        # Called with the duration of each successful commit, and with its number of writes.
-        self.on_commit: Callable[[float, int], None] = lambda seconds, write_count: None
+        self._on_commit: Callable[[float, int], None] = lambda seconds, write_count: None
         self.catch_up = catch_up or _never
         self._failures: dict[str, str] = {}  # by operation
         self._watched: dict[str, Cancellable] = {}  # see `watch`
@@ -458,6 +459,10 @@ class StoreConnection:
         self._start_committer()
         return queued.applied
 
+    def observe_commits(self, observer: Callable[[float, int], None]) -> None:
+        """Pass the seconds and the number of writes of each successful commit to one observer."""
+        self._on_commit = observer
+
     async def write_now(self, write: Write) -> bool:
         """Commit a write alone, without waiting for those in the queue. The result is False if the
         guarded row has another version than expected, also if a failed attempt was applied.
@@ -521,7 +526,8 @@ class StoreConnection:
     async def _commit_all(self) -> None:
         """Commit one batch after another, until the queue has no write that is ready."""
         failed = 0
-        max_writes = self._first_batch_size()
+        is_large = len(self._queue.waiting) >= _LARGE_BATCH
+        max_writes = self._first_batch_size() if is_large else BATCH_WRITES
         while batch := self._queue.take_batch(max_writes):
             self._batch = batch
             max_writes = BATCH_WRITES
@@ -547,7 +553,7 @@ class StoreConnection:
                 self.note_success(_NO_COMMIT)
                 self._last_commit_started = started
                 self._last_commit_finished = self.local_time()
-                self.on_commit(self._last_commit_finished - started, len(batch))
+                self._on_commit(self._last_commit_finished - started, len(batch))
 
     def _delay(self, queued: QueuedWrite, error: Exception, took_s: float) -> None:
         """Leave a write that keeps failing out of the batches for as long as its failure has taken,
@@ -592,10 +598,9 @@ class StoreConnection:
         """
         started = self._last_commit_started
         finished = self._last_commit_finished
-        waiting = len(self._queue.waiting)
+        half = (len(self._queue.waiting) + 1) // 2
         has_slow_writers = 0 < finished - started < self.local_time() - finished
-        is_halved = waiting >= _LARGE_BATCH and has_slow_writers
-        return min((waiting + 1) // 2, BATCH_WRITES) if is_halved else BATCH_WRITES
+        return min(half, BATCH_WRITES) if has_slow_writers else BATCH_WRITES
 
     async def _commit_batch(self, batch: list[QueuedWrite]) -> None:
         """Commit a batch, and tell each write whether it was applied."""

@@ -201,6 +201,10 @@ class KeyRows:
             self._key, expected, self.row_version, head.packed(), puts, deletes, (), (), permit, row
         )
 
+    def forget_sent(self) -> None:
+        """Drop the rows of the write in flight, as the store has applied it."""
+        self.sent = None
+
     def take_sent_notes(self) -> WriteNotes | None:
         """Return the notes of the write in flight, once."""
         notes = self.sent_notes

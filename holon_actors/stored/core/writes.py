@@ -161,7 +161,7 @@ class KeyWrites:
         """Note that the store has applied the write in flight. `advance` has to follow."""
         self.is_in_flight = False
         self._stored = self._in_flight
-        self.rows.sent = None  # A method would cost each write a call.
+        self.rows.forget_sent()
 
     def is_based_on(self, stored: StoredState) -> bool:
         """Return whether the store has the state that the write in flight was to replace."""

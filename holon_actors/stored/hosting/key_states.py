@@ -87,7 +87,7 @@ class StoredStates:
         self.roster_rows = self.store.roster
         self.background = self.connection.background
         self.writer = self.background  # This commits the writes of the keys.
-        self.writer.on_commit = partial(_prepare_for_askers, self.system)
+        self.writer.observe_commits(partial(_prepare_for_askers, self.system))
         self.mailbox = hide_wakes(hosting.mailbox)
         self.nudge_class: type = Wake
         self.retention_s = cls._holon_retention_s
@@ -204,7 +204,7 @@ class StoredStates:
 
         self.table = TableKeeper(self)
         self.writer = self.table.writer
-        self.writer.on_commit = partial(_prepare_for_askers, self.system)
+        self.writer.observe_commits(partial(_prepare_for_askers, self.system))
 
     async def _look_for_table(self, registration: int) -> None:
         """A class without columns has to keep a table that another release has made."""

@@ -97,6 +97,14 @@ class TableRows:
         self.is_filling = self.has_constraints = False
         self._refusals: dict[str, Refusal] = {}
 
+    def follow_table(
+        self, layout: Layout | None, *, is_filling: bool, has_constraints: bool
+    ) -> None:
+        """Note what the host has found out about its table."""
+        self.layout = layout
+        self.is_filling = is_filling
+        self.has_constraints = has_constraints
+
     def open_row(self, key: StoredKey, loaded: Recorder, stored: StoredState) -> KeyRow:
         """Return the row of a key that has just been loaded. Raises `CodecError` for its name."""
         values = loaded.row

@@ -181,9 +181,11 @@ class TableKeeper:
             self.rows = TableRows(look.columns)
         if self.rows is not None:
             layout = Layout(look.facts.name, self.rows.columns.types, status.fill)
-            self.rows.layout = layout if KEY in status.columns else None
-            self.rows.is_filling = bool(status.filling)
-            self.rows.has_constraints = table is not None and table.has_constraints
+            self.rows.follow_table(
+                layout if KEY in status.columns else None,
+                is_filling=bool(status.filling),
+                has_constraints=table is not None and table.has_constraints,
+            )
         self._report_fill(look)
         if own in status.hosts:
             self._entered = own

@@ -443,7 +443,7 @@ class StoredKey:
         elif not is_applied:
             self.in_flight = self.states.start_task(self._resolve_conflict(is_sure=is_sure))
         elif self.writes.rows.sent_notes is None or self._act_on_notes(applied):
-            self.states.counts.writes += 1  # A method would cost each write a call.
+            self.states.counts.note_write()
             self.writes.note_applied()
             self.write()
 
