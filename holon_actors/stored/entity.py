@@ -1,12 +1,9 @@
 """`Entity`: a `StoredActor` with other defaults."""
 
-from __future__ import annotations
-
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Coroutine
 from contextvars import Context, copy_context
 from functools import partial
-from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.actors.errors import NotInHandler
 from holon_actors.actors.kernel.actor import Actor
@@ -15,12 +12,11 @@ from holon_actors.actors.kernel.message import Request
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.stored.actor import StoredActor
-from holon_actors.stored.entity_ref import ASK_TIMEOUT_S, EntityRef, bound_ref
+from holon_actors.stored.entity_ref import ASK_TIMEOUT_S, EntityRef
+from holon_actors.stored.references import bound_ref
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.current_engine import current_engine
-from holon_actors.util.loops.eager_tasks import steps_in
-
-S = TypeVar("S")
+from holon_actors.util.loops.eager_tasks import await_in, call_in_own_context
 
 # A handler of an entity may have the name of any other member of `StoredActor`.
 _HOOKS = {"receive", "started", "stopped", "restarting", "restarted", "unhandled", "upgrade"}
@@ -28,7 +24,7 @@ _MEMBERS = {"state", "key", "ref", "ask", "send", "submit", "emit", "delete"}
 _RESERVED_NAMES = {*_HOOKS, *_MEMBERS, "remind", "cancel_reminder"}
 
 
-class Entity(StoredActor[S], raises=Exception):
+class Entity[S](StoredActor[S], raises=Exception):
     """A `StoredActor` for which each handler is a fresh start. Only an engine can host it.
 
     - Each exception is an answer, and the caller gets it with its class. It undoes the
@@ -139,7 +135,7 @@ class Entity(StoredActor[S], raises=Exception):
 
     def _holon_wrap(self, handler: Handler) -> Handler:
         if self._has_started_hook:
-            vars(self)["started"] = partial(_call_in_own_context, self.started)
+            vars(self)["started"] = partial(call_in_own_context, self.started)
         return partial(self._holon_handle, handler)
 
     def _holon_handle(self, handler: Handler, message: Any, sender: Any) -> Any:
@@ -168,7 +164,7 @@ class Entity(StoredActor[S], raises=Exception):
                 work.close()
             raise
         context.run(self._holon_guard.mark_turn)  # The context was copied before the turn's mark.
-        result = await steps_in(context, _wait(work))
+        result = await await_in(context, work)
         if self._holon_is_deleted:
             self._holon_delete_now()
         return result
@@ -182,14 +178,3 @@ class Entity(StoredActor[S], raises=Exception):
 def _to_entity_ref(ref: Any) -> EntityRef:
     name = ref.type if isinstance(ref, EntityRef) else ref._type_name
     return bound_ref(name, ref.key, current_engine.get())
-
-
-def _call_in_own_context(hook: Callable[[], Any]) -> Any:
-    context = copy_context()
-    result = context.run(hook)
-    # The kernel needs a coroutine, and so does `steps_in`, which runs each step in the context.
-    return _wait(steps_in(context, _wait(result))) if isawaitable(result) else result
-
-
-async def _wait(result: Awaitable[Any]) -> Any:
-    return await result

@@ -100,6 +100,12 @@ def check_id(setting: str, text: object) -> None:
     check_text(setting, text, ID_MAX)
 
 
+def checked_text(setting: str, text: str) -> str:
+    """Return a key or an id as a plain `str`, which a member of a `StrEnum` is not."""
+    check_id(setting, text)
+    return str.__str__(text)
+
+
 def check_text(setting: str, text: object, longest: int) -> None:
     """Raise `ConfigError` unless this is a string of 1 to `longest` characters."""
     is_valid = isinstance(text, str) and 0 < len(text) <= longest

@@ -17,8 +17,8 @@ A class is *allowed* once a type hint has named it, and only then may its instan
 
 from collections.abc import Callable
 from contextlib import suppress
-from functools import lru_cache
-from typing import Any, NamedTuple, cast
+from functools import cache, lru_cache
+from typing import Any, NamedTuple, cast, get_args, get_origin
 
 from holon_transports import CodecError
 from holon_transports.codec.classes.changes import LOGGED, MESSAGE, RECORD, REPLY, Reading
@@ -41,6 +41,7 @@ from holon_transports.codec.stored import (
 )
 
 from holon_actors.actors.kernel.address import KEYED_PREFIX
+from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.ref import ActorRef, WrappedRef, ordinary
 from holon_actors.flows import Err, Flow
 from holon_actors.flows.inputs import (
@@ -101,6 +102,15 @@ def allow_flow(flow: Flow[Any, Any]) -> None:
 def allow_type(hint: Any) -> None:
     """Allow the classes that a type hint names, directly or through their fields."""
     allow_classes(make_once(_classes_in, hint))
+
+
+@cache
+def allow_reply(message_class: Any) -> None:
+    """Allow the classes of the reply to a `Request[...]`."""
+    for cls in message_class.__mro__:
+        for base in vars(cls).get("__orig_bases__", ()):
+            if get_origin(base) is Request:
+                allow_type(get_args(base)[0])
 
 
 def _classes_in(hint: Any) -> list[type]:

@@ -18,19 +18,16 @@ from holon_actors.actors.keyed.stored_messages import AskWithId, EncodedAsk, Tra
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.persistence.codec import load_error, values
+from holon_actors.persistence.codec.values import allow_reply
 from holon_actors.persistence.errors import StoreUnavailable
 from holon_actors.persistence.rows import Name, entity_layouts
-from holon_actors.stored.entity_ref import (
-    ASK_TIMEOUT_S,
-    EntityRef,
-    allow_reply,
-    checked_text,
-    load_with_refs,
-)
+from holon_actors.stored.entity_ref import ASK_TIMEOUT_S, EntityRef
 from holon_actors.stored.for_engines.calls import Calls, explain_no_host, get_calls
+from holon_actors.stored.references import load_with_refs
 from holon_actors.stored.turns.instance import Instance
 from holon_actors.stored.turns.observing import find_running_instance
 from holon_actors.telemetry.application_spans import innermost_span
+from holon_actors.typed_values.setting_checks import checked_text
 
 _TOKEN_S = 60.0  # The row of a token outlasts the timeout of its ask by this much,
 _TOKEN_MAX_S = 7 * 86_400.0  # and lasts this long without a timeout.

@@ -12,8 +12,6 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.stored.actor import StoredActor as StoredActor
     from holon_actors.stored.entity import Entity as Entity
     from holon_actors.stored.entity_ref import EntityRef as EntityRef
-    from holon_actors.stored.entity_ref import bound_ref as bound_ref
-    from holon_actors.stored.entity_ref import load_with_refs as load_with_refs
     from holon_actors.stored.for_engines.calls import Calls as Calls
     from holon_actors.stored.for_engines.calls import bind_to_engine as bind_to_engine
     from holon_actors.stored.for_engines.driven_hosts import DrivenHosts as DrivenHosts
@@ -22,6 +20,8 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.stored.for_engines.surroundings import Surroundings as Surroundings
     from holon_actors.stored.hosting.roster_rows import decode_entries as decode_entries
     from holon_actors.stored.hosting.roster_rows import identify_copy as identify_copy
+    from holon_actors.stored.references import bound_ref as bound_ref
+    from holon_actors.stored.references import load_with_refs as load_with_refs
     from holon_actors.stored.turns.observing import find_running_instance as find_running_instance
 else:
     __getattr__, __dir__ = on_first_use(__name__)

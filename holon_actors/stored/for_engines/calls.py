@@ -30,6 +30,7 @@ from holon_actors.actors.remote.conversations.proxies import is_unreadable
 from holon_actors.errors import ConfigError
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_step
+from holon_actors.persistence.codec.values import allow_reply
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.drivers import Driver
 from holon_actors.persistence.errors import StateUnreadable, StoreUnavailable
@@ -37,10 +38,11 @@ from holon_actors.persistence.rows import Name, StagedCall, keys
 from holon_actors.serving.entity_failures import mark_as_of_entity
 from holon_actors.storage.store import Store
 from holon_actors.stored.actor import StoredActor
-from holon_actors.stored.entity_ref import EntityRef, allow_reply, bound_ref, load_with_refs
+from holon_actors.stored.entity_ref import EntityRef
 from holon_actors.stored.history.history_pages import read_page
 from holon_actors.stored.history.history_reading import NUMBER_MAX, HistoryReading
 from holon_actors.stored.hosting.roster_rows import StoredHostListing, decode_entries
+from holon_actors.stored.references import bound_ref, load_with_refs
 from holon_actors.stored.states.declarations import allow_classes_of
 from holon_actors.typed_values.setting_checks import Duration, check_integer, require
 from holon_actors.util.current_engine import current_engine

@@ -20,11 +20,11 @@ from holon_actors.actors.keyed.stored_messages import Transact
 from holon_actors.actors.remote.conversations.proxies import mark_unreadable, take_lost_process
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.codec import dump_error, values
+from holon_actors.persistence.codec.values import allow_reply
 from holon_actors.persistence.rows import Seeds, UsedId
 from holon_actors.storage.store import Write
 from holon_actors.stored.core import joint
 from holon_actors.stored.core.joint import Event, Participant, Phase, Vote
-from holon_actors.stored.entity_ref import allow_reply
 from holon_actors.stored.inbox.messages import (
     PARTLY_STORED,
     explain_missing_reply,

@@ -18,7 +18,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.resources import needs_of
 from holon_actors.persistence.codec import hints_by_field, values
-from holon_actors.stored.entity_ref import allow_reply
+from holon_actors.persistence.codec.values import allow_reply
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.code_names import globals_named, names_in

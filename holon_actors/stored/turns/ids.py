@@ -19,10 +19,10 @@ from holon_actors.actors.keyed.stored_messages import AskWithId
 from holon_actors.actors.remote.conversations.proxies import mark_unreadable
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.codec import request_digest, values, wire_digest
+from holon_actors.persistence.codec.values import allow_reply
 from holon_actors.persistence.errors import OutcomeUnknown, StoreUnavailable
 from holon_actors.persistence.rows import Seeds, UsedId, entity_layouts, keys
 from holon_actors.stored.core.ids import KnownIds
-from holon_actors.stored.entity_ref import allow_reply
 from holon_actors.stored.handler_checks import explain_no_transaction
 from holon_actors.stored.inbox.inbox_reader import STORE_WAIT_S
 from holon_actors.stored.inbox.messages import digest_of, explain_missing_reply, reused

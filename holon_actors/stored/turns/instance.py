@@ -44,7 +44,7 @@ from holon_actors.stored.turns.work_turn import StashedWork, WorkTurn
 from holon_actors.stored.writes.erasure import erase_row
 from holon_actors.stored.writes.new_effects import NewReminder
 from holon_actors.telemetry.tracer import sender_span
-from holon_actors.util.loops.eager_tasks import steps_in
+from holon_actors.util.loops.eager_tasks import await_in, steps_in
 from holon_actors.util.values.item_copies import IMMUTABLE, snapshot
 
 if TYPE_CHECKING:
@@ -320,11 +320,7 @@ class Instance:
 
     async def run_pipe(self, awaitable: Awaitable[Any]) -> Any:
         """See `StateGuard`."""
-
-        async def wait() -> Any:
-            return await awaitable
-
-        return await steps_in(_PipeSteps(self), wait())
+        return await await_in(_PipeSteps(self), awaitable)
 
     def hold(self, release: Release) -> None:
         """See `StateGuard`."""

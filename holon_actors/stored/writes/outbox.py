@@ -20,9 +20,10 @@ from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.rows import Name
 from holon_actors.storage.store import Row
-from holon_actors.stored.entity_ref import EntityRef, name_recipient
+from holon_actors.stored.entity_ref import EntityRef
 from holon_actors.stored.handler_checks import explain_no_transaction
 from holon_actors.stored.inbox.wake import NUDGE_MARKER, Wake
+from holon_actors.stored.references import name_recipient
 
 if TYPE_CHECKING:
     from holon_actors.stored.hosting.key_states import StoredStates
