@@ -8,7 +8,7 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from holon_actors.actors.errors import AskDeadlock, AskTimeout, NodeUnreachable
 from holon_actors.actors.keyed.repeated_asks import INTERRUPTIONS, ask_with_id
@@ -19,8 +19,10 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.persistence.codec import load_error, values
 from holon_actors.persistence.codec.values import allow_reply
+from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.errors import StoreUnavailable
 from holon_actors.persistence.rows import Name, entity_layouts
+from holon_actors.serving.entity_failures import mark_as_of_entity
 from holon_actors.stored.entity_ref import ASK_TIMEOUT_S, EntityRef
 from holon_actors.stored.for_engines.calls import Calls, explain_no_host, get_calls
 from holon_actors.stored.references import load_with_refs
@@ -28,6 +30,9 @@ from holon_actors.stored.turns.instance import Instance
 from holon_actors.stored.turns.observing import find_running_instance
 from holon_actors.telemetry.application_spans import innermost_span
 from holon_actors.typed_values.setting_checks import checked_text
+
+if TYPE_CHECKING:
+    from holon_actors.stored.hosting.key_states import StoredStates
 
 _TOKEN_S = 60.0  # The row of a token outlasts the timeout of its ask by this much,
 _TOKEN_MAX_S = 7 * 86_400.0  # and lasts this long without a timeout.
@@ -57,6 +62,8 @@ def ask_entity(
     if isinstance(recorder, Recorder):
         return recorder.step_for_key(f"{ref.type}.ask", ref, message, ask.run_in_step)
     calls = get_calls(ref._engine)
+    if calls.caller.driver is None:
+        return ask.run(calls)  # This saves each ask a coroutine.
     return calls.run(message, partial(ask.run, calls), is_ask=True)
 
 
@@ -74,6 +81,23 @@ async def prepare_transaction(
         request.id = f"holon.{calls.caller.connection.rng.getrandbits(128):x}"
         request.id_s = min(timeout_s + _TOKEN_S, _TOKEN_MAX_S)
     return partial(_is_temporary, targets[0])
+
+
+def _get_clock_of_host(target: KeyRef) -> StoreConnection | None:
+    """Return the connection of this system's host, which is quicker to find than the caller's."""
+    host = target._router.own_host
+    if host is None or host.states is None:
+        return None
+    connection = cast("StoredStates", host.states).connection
+    return connection if connection.knows_clock else None
+
+
+async def _read_clock(connection: StoreConnection) -> StoreConnection:
+    """Return a connection once it knows the store's time, which each read shows."""
+    if not connection.knows_clock:
+        async with connection.time_limit():
+            await connection.read([])
+    return connection
 
 
 def _is_temporary(target: KeyRef, error: Exception) -> bool:
@@ -143,29 +167,31 @@ class _EntityAsk:
             raise self._explain_deadlock()
         self._prepare(calls)
         target = self._target
-        if target._router.routes[target._shard] is None:  # This test saves most asks a call.
-            await _check_hosted(calls, target)
-        if self._id is None:
-            connection = calls.caller.connection
-            if not connection.knows_clock:
-                async with connection.time_limit():
-                    await connection.read([])  # Each read shows the store's time.
-            expires_at = connection.in_seconds(min(self._timeout_s + _TOKEN_S, _TOKEN_MAX_S))
-            row_version = connection.new_row_version()
-            self._encoded.token = entity_layouts.mark_until(expires_at, row_version)
-        request = AskWithId(self._id or _NO_ID, self._encoded)
-        sent_at = 0.0 if asking is None else await _follow_sends_of(asking, self._ref._name, target)
         try:
-            reply = await ask_with_id(target, request, self._timeout_s, None, self._plan_repeat)
-        except AskTimeout as error:
-            raise self._explain_timeout(error) from None
-        except NodeUnreachable:
-            if target._router.is_closed:
-                raise _explain_no_host(target) from None
+            if target._router.routes[target._shard] is None:  # This test saves most asks a call.
+                await _check_hosted(calls, target)
+            if self._id is None:
+                clock = _get_clock_of_host(target) or await _read_clock(calls.caller.connection)
+                expires_at = clock.in_seconds(min(self._timeout_s + _TOKEN_S, _TOKEN_MAX_S))
+                self._encoded.token = entity_layouts.mark_until(expires_at, clock.new_row_version())
+            request = AskWithId(self._id or _NO_ID, self._encoded)
+            sent_at = 0.0
+            if asking is not None:
+                sent_at = await _follow_sends_of(asking, self._ref._name, target)
+            try:
+                reply = await ask_with_id(target, request, self._timeout_s, None, self._plan_repeat)
+            except AskTimeout as error:
+                raise self._explain_timeout(error) from None
+            except NodeUnreachable:
+                if target._router.is_closed:
+                    raise _explain_no_host(target) from None
+                raise
+            if asking is not None and sent_at:
+                asking.note_followed(self._ref._name, sent_at)
+            return self._read_reply(calls, reply)
+        except Exception as error:
+            mark_as_of_entity(error)
             raise
-        if asking is not None and sent_at:
-            asking.note_followed(self._ref._name, sent_at)
-        return self._read_reply(calls, reply)
 
     def _plan_repeat(self, error: Exception) -> bool:
         """Note that an attempt has failed, and return whether a further one is of use."""
