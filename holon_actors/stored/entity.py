@@ -100,22 +100,22 @@ class Entity[S](StoredActor[S], raises=Exception):
         self._holon_is_deleted = True
 
     @overload  # type: ignore[override]
-    async def ask[R](
+    def ask[R](
         self,
         ref: EntityRef,
         message: Request[R],
         timeout: Duration | None = ASK_TIMEOUT_S,
         id: str | None = None,
-    ) -> R: ...
+    ) -> Coroutine[Any, Any, R]: ...
     @overload
-    async def ask(
+    def ask(
         self,
         ref: EntityRef,
         message: object,
         timeout: Duration | None = ASK_TIMEOUT_S,
         id: str | None = None,
-    ) -> object: ...
-    async def ask(
+    ) -> Coroutine[Any, Any, object]: ...
+    def ask(
         self,
         ref: EntityRef,
         message: Any,
@@ -129,7 +129,7 @@ class Entity[S](StoredActor[S], raises=Exception):
         from holon_actors.stored.callers.entity_asks import ask_entity  # noqa: PLC0415
 
         require("ask(ref)", ref, isinstance(ref, EntityRef), "a reference to an entity")
-        return await ask_entity(ref, message, timeout, id, [self._holon_stored_name, self.key])
+        return ask_entity(ref, message, timeout, id, [self._holon_stored_name, self.key])
 
     # --- for the host, whose `Instance` of this object is `_holon_guard` ---
 
@@ -141,9 +141,12 @@ class Entity[S](StoredActor[S], raises=Exception):
     def _holon_handle(self, handler: Handler, message: Any, sender: Any) -> Any:
         guard = self._holon_guard
         assert guard is not None
-        if sender is not None:
-            is_key = isinstance(sender, EntityRef) or sender._is_storable
-            sender = _to_entity_ref(sender) if is_key else None
+        if isinstance(sender, EntityRef):
+            sender = bound_ref(sender.type, sender.key, current_engine.get())
+        elif sender is not None and sender._is_storable:
+            sender = bound_ref(sender._type_name, sender.key, current_engine.get())
+        elif sender is not None:
+            sender = None
         elif (turn := guard.work_turn) is not None and turn.work.reminder is not None:
             sender = self.ref(self.key)
         context = copy_context()
@@ -173,8 +176,3 @@ class Entity[S](StoredActor[S], raises=Exception):
         self._holon_is_deleted = False  # A transaction may have a further ask for this object.
         StoredActor.delete(self)
         Actor.stop(self)
-
-
-def _to_entity_ref(ref: Any) -> EntityRef:
-    name = ref.type if isinstance(ref, EntityRef) else ref._type_name
-    return bound_ref(name, ref.key, current_engine.get())

@@ -4,6 +4,8 @@ A reference is only a name and a key, so it can be stored and sent. It finds its
 because it was *bound* to one, or through a context variable, and passes each call to that engine.
 """
 
+from __future__ import annotations
+
 from collections.abc import AsyncIterator, Coroutine
 from dataclasses import dataclass
 from inspect import markcoroutinefunction

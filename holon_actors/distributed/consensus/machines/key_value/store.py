@@ -176,7 +176,7 @@ class KeyValueStore:
         """
         return HeldLock(self, name, ttl, timeout)
 
-    async def watch(self, prefix: str = "", *, after: int | None = None) -> AsyncIterator[Event]:
+    def watch(self, prefix: str = "", *, after: int | None = None) -> AsyncIterator[Event]:
         """Watch the keys that start with `prefix`: `async for event in kv.watch("prefix"):`. The
         changes come in order and without gaps, starting after the revision `after`, or by default
         when the loop starts.
@@ -184,11 +184,10 @@ class KeyValueStore:
         Raises `Compacted` if changes were deleted from the history before they were read. After any
         other error, continue with the revision of the last event.
         """
-        revision: int
-        if after is None:
-            revision = await self.read(GetRevision())
-        else:
-            revision = after
+        return self._follow_events(prefix, after)
+
+    async def _follow_events(self, prefix: str, after: int | None) -> AsyncIterator[Event]:
+        revision: int = await self.read(GetRevision()) if after is None else after
         while True:
             try:
                 page: EventPage = await self.read(GetEvents(prefix, revision, wait=True))
