@@ -178,8 +178,10 @@ class WriteQueue:
         """Remove and return the writes of the next commit."""
         if not self.waiting:
             return []
-        if len(self.waiting) == 1:  # the usual case, in which there is nothing to compare
-            return self._take_single()
+        # This is the usual case, in which there is nothing to compare.
+        if len(self.waiting) == 1 and not self.waiting[0].is_delayed:
+            only = self.waiting.pop()
+            return [] if only.applied.done() else [only]
         max_writes = min(max_writes, self._max_writes)
         batch: list[QueuedWrite] = []
         later: list[QueuedWrite] = []
@@ -207,13 +209,6 @@ class WriteQueue:
             earlier_keys.update(touched)
         self.waiting = later
         return batch
-
-    def _take_single(self) -> list[QueuedWrite]:
-        batch = self.waiting
-        if batch[0].is_delayed:
-            return []
-        self.waiting = []
-        return [] if batch[0].applied.done() else batch
 
     def note_success(self) -> None:
         """Note that a batch was committed."""
