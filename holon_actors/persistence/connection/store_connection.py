@@ -616,6 +616,7 @@ class StoreConnection:
             elif isinstance(outcome, RowRefused):
                 queued.applied.set_exception(outcome)
             else:
+                # The callback of a single write has nothing to share, and stays on its future.
                 if queued.on_done is not None and len(batch) > 1:
                     queued.applied.remove_done_callback(queued.on_done)
                     callbacks.append(partial(queued.on_done, queued.applied))

@@ -63,7 +63,7 @@ def ask_entity(
         return recorder.step_for_key(f"{ref.type}.ask", ref, message, ask.run_in_step)
     calls = get_calls(ref._engine)
     if calls.caller.driver is None:
-        return ask.run(calls)  # This saves each ask a coroutine.
+        return ask.run(calls)  # Only a test needs `Calls.run`, which would cost a coroutine.
     return calls.run(message, partial(ask.run, calls), is_ask=True)
 
 
