@@ -97,7 +97,8 @@ def _keep_running_loops_apart(hub: Any) -> None:
     """Hide a greenlet's running loop and task while it waits. Otherwise no second loop could run,
     and Django would reject the queries of all other greenlets.
 
-    Only switches to and from the hub count: SQLAlchemy's greenlets need their parent's loop.
+    Only a switch to another thread counts, as SQLAlchemy's greenlets need their parent's loop. It
+    need not pass the hub: eventlet switches straight to a thread that it kills.
     """
     greenlet = sys.modules["greenlet"]
     if hub in _traced_hubs:
@@ -105,17 +106,22 @@ def _keep_running_loops_apart(hub: Any) -> None:
     _traced_hubs.add(hub)
     hidden: WeakKeyDictionary[Any, tuple[asyncio.AbstractEventLoop, Any, Any]] = WeakKeyDictionary()
 
+    def find_thread(member: Any) -> Any:
+        while member is not hub and member.parent not in (None, hub):
+            member = member.parent
+        return member
+
     def on_switch(event: str, greenlets: tuple[Any, Any]) -> None:
         origin, target = greenlets
-        loop = running_loop() if target is hub else None
-        if loop is not None:
+        loop = running_loop()
+        if loop is not None and find_thread(origin) is not find_thread(target):
             task = asyncio.current_task(loop)
             hidden[origin] = loop, task, sys.get_asyncgen_hooks()
             if task is not None:
                 leave_task(loop, task)
             set_running_loop(None)
             sys.set_asyncgen_hooks(None, None)
-        elif target in hidden:
+        if target in hidden:
             loop, task, hooks = hidden.pop(target)
             set_running_loop(loop)
             if task is not None:
