@@ -3,6 +3,7 @@
 import asyncio
 from contextvars import ContextVar
 
+import anyio
 import pytest
 
 from holon_actors.util.loops.wakeups import Wakeup
@@ -75,3 +76,13 @@ def test_a_task_that_exits_leaves_no_other_task_waiting():
             loop.run_forever()
         loop.run_until_complete(other)
         assert isinstance(exiting.exception(), SystemExit)
+
+
+async def test_anyio_sees_that_the_task_is_blocked():
+    wakeup = Wakeup(asyncio.get_running_loop())
+    task = asyncio.create_task(wait_for(wakeup))
+    await anyio.wait_all_tasks_blocked()
+    assert not task.done()
+    wakeup.wake()
+    await anyio.wait_all_tasks_blocked()
+    assert task.done()

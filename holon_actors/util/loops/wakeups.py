@@ -35,9 +35,14 @@ class Wakeup(FutureLike):
         if callback is not None:
             self._loop.call_soon(callback, self, context=self._context)
 
+    def done(self) -> bool:
+        """Return whether no task waits. anyio asks this to tell whether a task is blocked."""
+        return self._callback is None
+
     # --- for the task ---
 
-    # The task calls these two at each wait, and built-in functions spare it two Python calls.
+    # The task calls these two at each wait, and built-in functions spare it two Python calls. So
+    # asyncio does not notice a task of another loop.
     get_loop = staticmethod(asyncio.get_running_loop)
     result = staticmethod[[], None](NoneType)
 
