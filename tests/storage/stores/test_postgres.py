@@ -223,6 +223,23 @@ async def test_a_sent_commit_whose_caller_has_left_still_times_out(store, postgr
     postgres.thaw()
 
 
+async def test_the_commits_behind_a_sent_one_that_times_out_fail_without_a_new_connection(
+    store, postgres, monkeypatch
+):
+    store.close()  # so that a new thread, which is idle between its requests, takes over
+    monkeypatch.setattr(_store_threads._Worker, "_maintain", lambda worker: None)
+    await store.commit([insert(b"0")])
+    for module in (postgres_store, _store_threads):
+        monkeypatch.setattr(module, "TIMEOUT_S", 0.4)
+    monkeypatch.setattr(store._workers["writer"], "_connect", None)
+    postgres.freeze()
+    try:
+        messages = await all_fail(*(store.commit([UPDATE_A]) for _ in range(2)))
+    finally:
+        postgres.thaw()
+    assert messages[0] == messages[1]
+
+
 async def test_threads_that_share_a_store_each_get_the_responses_of_their_own_commits(store):
     async def write(name):
         for number in range(150):
