@@ -6,7 +6,8 @@ import pytest
 
 from benchmarks import fleet
 
-pytestmark = pytest.mark.timeout(300)
+# Hosts of entities tell each other of each join, so the start of 32 takes minutes in one process.
+pytestmark = pytest.mark.timeout(1_200)
 measure = cache(fleet.measure)
 
 
