@@ -123,6 +123,8 @@ class Book:
         self.delete()
 
     def relay(self, tag, to, _):
+        # Behind a slow message, the second one is still waiting when an ask arrives.
+        self.send(to, Order("note", f"before-{tag}", None, 0.3))
         self.send(to, Order("add", tag))
 
     async def verify(self, tag, to, _):
