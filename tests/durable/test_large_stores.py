@@ -22,7 +22,8 @@ from tests.durable.test_scale import EVERYTHING, add, row_count, ten_steps
 from tests.support.soak import SOAK
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.system, pytest.mark.skipif(not SOAK, reason="takes minutes")]
+pytestmark = pytest.mark.system
+takes_minutes = pytest.mark.skipif(not SOAK, reason="takes minutes")
 
 MODEL = "<number>"  # as long as the ids of the copies
 MILLION = 1_000_000
@@ -79,9 +80,17 @@ async def fill(address, count):
         await engine.execute(add, 1, id=MODEL)
     with closing(store_at(address)) as store:
         (rows,) = (await store.read([EVERYTHING])).rows
-    await asyncio.to_thread(copy_job, address, rows, count - 1)
+    rows_of_job = [row for row in rows if MODEL.encode() in row.key]
+    await asyncio.to_thread(copy_job, address, rows_of_job, count - 1)
 
 
+async def test_the_copies_of_a_job_are_jobs(store_url):
+    await fill(store_url, 3)
+    async with DurableEngine(store_url) as engine:
+        assert [job.status for job in await engine.jobs()] == ["done"] * 3
+
+
+@takes_minutes
 async def test_a_step_and_a_page_take_as_long_with_a_million_jobs_as_with_a_thousand(
     store_url, request
 ):
@@ -101,6 +110,7 @@ async def test_a_step_and_a_page_take_as_long_with_a_million_jobs_as_with_a_thou
     assert pages[1] < 2 * pages[0]
 
 
+@takes_minutes
 async def test_retention_returns_the_space_of_a_sqlite_store_while_the_engine_runs(tmp_path):
     @flow
     async def report(size: int) -> bytes:
