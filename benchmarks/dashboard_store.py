@@ -44,7 +44,9 @@ async def look(address: str) -> dict[str, float]:
             "next page, ms": await until_rows_change(
                 page, page.get_by_role("link", name="Next").click()
             ),
-            "search, ms": await until_rows_change(page, page.get_by_role("searchbox").fill("7f")),
+            "search, ms": await until_rows_change(
+                page, page.get_by_label("Job ID begins with").fill("7f")
+            ),
         }
         await browser.close()
     return found

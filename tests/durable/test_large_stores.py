@@ -1,4 +1,4 @@
-"""Real stores with a million jobs. These tests run in `make soak`, and print their figures."""
+"""Real stores with a million jobs. The long tests run in `make soak`, and print their figures."""
 
 # ruff: noqa: T201
 
