@@ -62,6 +62,39 @@ async def test_the_message_of_a_failed_handler_is_not_sent(bank):
     assert await read_bob(bank) == ["kept"]
 
 
+ATTEMPTS = []
+
+
+class Replier(Payer):
+    @handler
+    async def add_and_reply(self, cents: int, failures: int) -> None:
+        self.state.cents += cents
+        self.reply("added")
+        ATTEMPTS.append(self.key)
+        await asyncio.sleep(1)
+        if len(ATTEMPTS) <= failures:
+            raise PermissionError
+
+    def unhandled(self, message):
+        self.state.notes.append(repr(message))
+
+
+@pytest.mark.parametrize("fault", ["none", "exception", "crash"])
+@simulated
+async def test_a_reply_to_a_sent_message_stores_nothing_and_reaches_nobody(bank, fault):
+    ATTEMPTS.clear()
+    await bank.host_all(Replier)
+    credit = Replier.add_and_reply(500, failures=int(fault == "exception"))
+    await bank.ref(Replier).ask(Payer.pass_on(Replier.ref("bob"), [credit]))
+    await asyncio.sleep(0.5)
+    if fault == "crash":
+        await bank.crash_and_restart()
+    await asyncio.sleep(20)
+    assert len(ATTEMPTS) == (1 if fault == "none" else 2)
+    assert await bank.read_cents(Replier, "bob") == 500
+    assert await bank.ref(Replier).ask(Account.note(None)) == []
+
+
 class Greeter(Payer):
     async def started(self):
         self.send(Payer.ref("bob"), Account.note(self.key))
