@@ -6,7 +6,7 @@ resources:
 images:
   - name: holon
     newName: registry.example/holon # the registry that you pushed the image to
-    newTag: "0.17.0"
+    newTag: "0.18.0"
 configMapGenerator:
   - name: holon-consumer-flows
     files: [flows.py]
